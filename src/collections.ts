@@ -18,8 +18,8 @@ export const unique = <T>(items: Iterable<T>): T[] => [...new Set(items)]
 const toSortKey = (name: string): string => name.toLowerCase().replace(/\d+/g, (digits) => digits.padStart(20, '0'))
 
 /**
- * Orders names as people do: `kafka-2` comes before `kafka-10`. `localeCompare` would first load Unicode's tables, which
- * a short command notices.
+ * Orders names as people do: `kafka-2` comes before `kafka-10`. `localeCompare` would first load Unicode's tables,
+ * which a short command notices.
  */
 export const compareNames = (a: string, b: string): number => {
   const [keyA, keyB] = [toSortKey(a), toSortKey(b)]
@@ -101,3 +101,12 @@ export const joinTruncatedBy = <T>(items: readonly T[], getName: (item: T) => st
   const names = items.slice(0, limit).map(getName).join(', ')
   return items.length <= limit ? names : `${names} and ${items.length - limit} more`
 }
+
+export const countBytes = (pieces: readonly Uint8Array[]): number => sumBy(pieces, ({ length }) => length)
+
+/** Splits a list at its commas, and drops blanks and empty items. */
+export const splitList = (text = ''): readonly string[] => text.split(',').flatMap((item) => item.trim() || [])
+
+export const isNumeric = (value: unknown): boolean => typeof value === 'number' || typeof value === 'bigint'
+
+export const sumBytes = (items: readonly { readonly bytes: number }[]): number => sumBy(items, ({ bytes }) => bytes)

@@ -99,3 +99,5 @@ export const plural = (count: number | bigint, one: string, many = `${one}s`): s
 export const KIB = 1024
 export const MIB = 1024 * KIB
 export const GIB = 1024 * MIB
+
+export const TAR_BLOCK_BYTES = 512

@@ -14,7 +14,7 @@ export const sightingSchema = v.object({
   ]),
 })
 
-const toPrefix = (clusterId: string): string => `surveys/location_${clusterId.replace(/[^\w-]/g, '_')}.`
+const toLocationPrefix = (clusterId: string): string => `surveys/location_${clusterId.replace(/[^\w-]/g, '_')}.`
 
 /** Returns the latest location of a Kafka cluster, or null if its file is missing or damaged. */
 export const readSavedLocation = async (
@@ -22,7 +22,7 @@ export const readSavedLocation = async (
   clusterId: string,
   signal: AbortSignal,
 ): Promise<ClusterSighting | null> => {
-  const name = (await listStoredNames(store, toPrefix(clusterId), signal)).at(-1)
+  const name = (await listStoredNames(store, toLocationPrefix(clusterId), signal)).at(-1)
   if (name === undefined) return null
   const parsed = v.safeParse(
     v.pipe(v.string(), v.parseJson(), sightingSchema),
@@ -40,5 +40,5 @@ export const writeSavedLocation = async (
   const saved = await readSavedLocation(store, clusterId, signal)
   if (saved !== null && isSameLocation(saved.location, sighting.location)) return
   const text = `${JSON.stringify({ schema: 'kdr/location/1', ...v.parse(sightingSchema, sighting) })}\n`
-  await putIfAbsent(store, `${toPrefix(clusterId)}${Math.floor(sighting.at)}.json`, text, signal)
+  await putIfAbsent(store, `${toLocationPrefix(clusterId)}${Math.floor(sighting.at)}.json`, text, signal)
 }

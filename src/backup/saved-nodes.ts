@@ -25,7 +25,7 @@ const savedNodesSchema = v.object({
  * Returns the prefix of a project's files. A project name has no dot, so the final dot keeps the prefix from matching
  * another project.
  */
-const toPrefix = (project: string): string => `surveys/nodes_${project}.`
+const toSavedNodesPrefix = (project: string): string => `surveys/nodes_${project}.`
 
 /** Returns the nodes in a file, or null if the file is damaged. */
 const parseSavedNodes = (text: string): readonly SavedNode[] | null => {
@@ -39,8 +39,10 @@ const parseSavedNodes = (text: string): readonly SavedNode[] | null => {
 /**
  * Reads the project's newest file. `sequence` is its number, or 0 if there is none. `nodes` is null if it is damaged.
  */
-const readNewest = async (store: BackupStoreReader, project: string, signal: AbortSignal) => {
-  const name = (await listStoredNames(store, toPrefix(project), signal)).findLast((each) => SEQUENCE_PATTERN.test(each))
+const readNewestSavedNodes = async (store: BackupStoreReader, project: string, signal: AbortSignal) => {
+  const name = (await listStoredNames(store, toSavedNodesPrefix(project), signal)).findLast((each) =>
+    SEQUENCE_PATTERN.test(each),
+  )
   if (name === undefined) return { sequence: 0, nodes: [] }
   const nodes = parseSavedNodes(String(await readSmallObject(store, name, signal)))
   return { sequence: Number(SEQUENCE_PATTERN.exec(name)?.[1]), nodes }
@@ -54,7 +56,7 @@ export const readSavedNodes = async (
   store: BackupStoreReader,
   project: string,
   signal: AbortSignal,
-): Promise<readonly SavedNode[]> => (await readNewest(store, project, signal)).nodes ?? []
+): Promise<readonly SavedNode[]> => (await readNewestSavedNodes(store, project, signal)).nodes ?? []
 
 /**
  * Writes a new file if the nodes in `current` differ from the saved ones. A null value removes its node, and nodes that
@@ -66,10 +68,10 @@ export const writeSavedNodes = async (
   current: ReadonlyMap<string, SavedNode | null>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const newest = await readNewest(store, project, signal)
+  const newest = await readNewestSavedNodes(store, project, signal)
   const others = (newest.nodes ?? []).filter(({ name }) => !current.has(name))
   const nodes = compact([...others, ...current.values()]).sort((a, b) => a.name.localeCompare(b.name, 'en'))
   if (JSON.stringify(newest.nodes) === JSON.stringify(nodes)) return
-  const name = `${toPrefix(project)}${String(newest.sequence + 1).padStart(6, '0')}.json`
+  const name = `${toSavedNodesPrefix(project)}${String(newest.sequence + 1).padStart(6, '0')}.json`
   await putIfAbsent(store, name, `${JSON.stringify(withChecksum({ schema: SAVED_NODES_FORMAT, nodes }))}\n`, signal)
 }

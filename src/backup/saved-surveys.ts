@@ -80,7 +80,7 @@ const invalidSurveyError = (where: string, why: string, hint?: string): KdrError
 const parseOffsetColumn = (column: readonly (string | null)[]): readonly (bigint | null)[] =>
   column.map((text) => (text === null ? null : BigInt(text)))
 
-const toSavedGroup = ({
+const decodeSavedGroup = ({
   topics,
   ...group
 }: Omit<SavedGroupState, 'offsets'> & {
@@ -118,7 +118,7 @@ export const parseSavedSurvey = (text: string, where: string): SavedSurvey => {
       lastTimestamp: partitions.lastTimestamp,
       ...omitUndefined({ replicas: partitions.replicas, isr: partitions.isr }),
     },
-    groups: groups === null ? null : groups.map(toSavedGroup),
+    groups: groups === null ? null : groups.map(decodeSavedGroup),
   }
 }
 

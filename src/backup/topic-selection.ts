@@ -57,7 +57,7 @@ const createExclusionCheck = (globs: readonly string[]): ((name: string) => stri
 export const isSelectedForBackup = (topic: string, globs: readonly string[]): boolean =>
   createExclusionCheck(globs)(topic) === null
 
-const compareNames = (a: string, b: string): number => {
+const compareByCodeUnits = (a: string, b: string): number => {
   if (a === b) return 0
   return a < b ? -1 : 1
 }
@@ -110,9 +110,9 @@ export const selectTopicsToBackUp = (
 
   const rank = ({ name }: TopicMetadata): number => (name === schemasTopic ? 0 : 1)
   return {
-    kept: kept.sort((a, b) => rank(a) - rank(b) || compareNames(a.name, b.name)),
-    excluded: excluded.sort((a, b) => compareNames(a.name, b.name)),
-    leftOut: leftOut.sort((a, b) => compareNames(a.topic, b.topic)),
+    kept: kept.sort((a, b) => rank(a) - rank(b) || compareByCodeUnits(a.name, b.name)),
+    excluded: excluded.sort((a, b) => compareByCodeUnits(a.name, b.name)),
+    leftOut: leftOut.sort((a, b) => compareByCodeUnits(a.topic, b.topic)),
   }
 }
 

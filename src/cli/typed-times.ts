@@ -1,8 +1,8 @@
 // Reads the times that the operator types, such as that of --to-time, and says which moment kdr has understood.
 //
 // A time needs a zone, except in two spellings that scripts rely on: `2026-11-23T03:15:00` is local time, and a date
-// alone is midnight in UTC. Kafka's logs and kdr's tables write `2026-11-23 03:15:00` in different zones, so kdr refuses
-// that spelling and prints its readings.
+// alone is midnight in UTC. Kafka's logs and kdr's tables write `2026-11-23 03:15:00` in different zones, so kdr
+// refuses that spelling and prints its readings.
 import { InvalidArgumentError } from 'commander'
 import { unique } from '../collections.ts'
 import { days, formatExactUtcTime, formatInstant, type Instant, type Millis, minutes, parseInstant } from '../units.ts'
@@ -40,16 +40,16 @@ Write a moment as 2026-11-23T03:15:00Z, 2026-11-23 03:15:00 UTC,
 /** Formats a moment as it can be typed. */
 const formatAsArgument = (at: Instant): string => formatInstant(at).replace('.000', '')
 
-const formatOffset = (offset: Millis): string =>
+const formatUtcOffset = (offset: Millis): string =>
   `${offset < 0 ? '-' : '+'}${formatInstant(Math.abs(offset)).slice(11, 16)}`
 
 /** Writes the reading of a clock with an offset. Such a reading, `wall`, is stored as if it were in UTC. */
 const formatWithOffset = (wall: Instant, offset: Millis): string =>
-  formatAsArgument(wall).replace('Z', formatOffset(offset))
+  formatAsArgument(wall).replace('Z', formatUtcOffset(offset))
 
 /**
- * Returns the offsets that this machine's zone has around that day, and those at which its clocks have really shown `wall`, the
- * earlier moment first. At a change of daylight saving time, they skip an hour or show it twice.
+ * Returns the offsets that this machine's zone has around that day, and those at which its clocks have really shown
+ * `wall`, the earlier moment first. At a change of daylight saving time, they skip an hour or show it twice.
  */
 const findOffsets = (wall: Instant) => {
   const nearby = unique([wall - days(1), wall + days(1)].map(getZoneOffset))
@@ -62,16 +62,16 @@ const readLocalTime = (wall: Instant): TypedTime => {
   if (offset === undefined)
     throw new InvalidArgumentError(
       `That time does not exist in ${getZoneName()}, where the clocks skip it. If it is UTC, write ` +
-        `${formatAsArgument(wall)}. Otherwise add its offset: ${nearby.map(formatOffset).join(' or ')}.`,
+        `${formatAsArgument(wall)}. Otherwise add its offset: ${nearby.map(formatUtcOffset).join(' or ')}.`,
     )
   const local = `You gave no zone, so kdr took this machine's: ${getZoneName()}`
   if (offset === 0 && second === undefined) return { at: wall, assumption: `${local}.` }
   const twice =
     second === undefined
       ? ''
-      : ` Its clocks show that time twice, and kdr took the first. For the second, add ${formatOffset(second)}.`
+      : ` Its clocks show that time twice, and kdr took the first. For the second, add ${formatUtcOffset(second)}.`
   const forUtc = offset === 0 ? '' : ' For UTC, add Z.'
-  return { at: wall - offset, assumption: `${local} (UTC${formatOffset(offset)}).${twice}${forUtc}` }
+  return { at: wall - offset, assumption: `${local} (UTC${formatUtcOffset(offset)}).${twice}${forUtc}` }
 }
 
 const describeReadings = (wall: Instant): string => {
@@ -150,8 +150,8 @@ export const describeTimeFlag = (flag: string, at: Instant, assumption: string |
 
 /**
  * Reads the time flags of a command that was parsed into `options`. `notes` says what kdr has understood, by flag.
- * `words` is the command with its times in UTC, so that it means the same when kdr suggests it or writes it to a journal,
- * and someone in another zone repeats it.
+ * `words` is the command with its times in UTC, so that it means the same when kdr suggests it or writes it to a
+ * journal, and someone in another zone repeats it.
  */
 export const resolveTimeFlags = (typed: readonly string[], options: object) => {
   const given = Object.entries(TIME_FLAGS).flatMap(([option, flag]): string[] => (option in options ? [flag] : []))

@@ -36,7 +36,7 @@ const readStorePassword = ({ get, registerSecrets }: ClientPropertiesReader, set
 }
 
 /** Reads the first of these settings that the file has. One that ends in `.location` is a path; others are PEM text. */
-const findStore = (
+const findKeyStoreFile = (
   properties: ClientPropertiesReader,
   settings: readonly string[],
   password: string,
@@ -57,7 +57,7 @@ const findLibrdkafkaTrustStore = (properties: ClientPropertiesReader): StoreFile
   const location = properties.get(setting)
   if (location === undefined || location === 'probe') return null
   const files = properties.listFolder(location)
-  if (files.length === 0) return findStore(properties, [setting], 'ssl.truststore.password')
+  if (files.length === 0) return findKeyStoreFile(properties, [setting], 'ssl.truststore.password')
   const bytes = Buffer.concat(files.map((file) => properties.readFile(file, setting)))
   return { setting, bytes, password: { setting, value: undefined } }
 }
@@ -77,8 +77,8 @@ const KEY_SETTINGS = ['ssl.keystore.key', 'ssl.keystore.location', 'ssl.key.loca
 const CERTIFICATE_SETTINGS = ['ssl.keystore.certificate.chain', 'ssl.certificate.location', 'ssl.certificate.pem']
 
 const readClientCertificate = (properties: ClientPropertiesReader): Record<'cert' | 'key', string | null> => {
-  const key = findStore(properties, KEY_SETTINGS, 'ssl.keystore.password')
-  const cert = findStore(properties, CERTIFICATE_SETTINGS, 'ssl.keystore.password')
+  const key = findKeyStoreFile(properties, KEY_SETTINGS, 'ssl.keystore.password')
+  const cert = findKeyStoreFile(properties, CERTIFICATE_SETTINGS, 'ssl.keystore.password')
   if (key === null && cert !== null)
     throw properties.invalid(`${cert.setting} has no private key beside it`, `set one of ${KEY_SETTINGS.join(', ')}`)
   if (key === null) return { cert: null, key: null }
@@ -95,7 +95,7 @@ const HOST_CHECK_SETTING = 'ssl.endpoint.identification.algorithm'
 const readTlsSettings = (properties: ClientPropertiesReader): NonNullable<ClusterSettings['tls']> => {
   const { get, has, invalid } = properties
   const trusted =
-    findStore(properties, TRUSTSTORE_SETTINGS, 'ssl.truststore.password') ??
+    findKeyStoreFile(properties, TRUSTSTORE_SETTINGS, 'ssl.truststore.password') ??
     findLibrdkafkaTrustStore(properties) ??
     findJavaTrustStore(properties)
   // As in Kafka, an empty value turns off the check of the host name. So does librdkafka's `none`.
@@ -167,7 +167,7 @@ export interface ClientProperties extends Required<Pick<ClusterSettings, 'tls' |
   readonly bootstrap: string | null
 }
 
-const readPropertiesText = (path: string): string => {
+const readClientPropertiesText = (path: string): string => {
   try {
     return decodeJavaProperties(readConfigFile(path))
   } catch (error) {
@@ -184,7 +184,7 @@ const parseClientProperties = (
 ): ClientProperties => {
   const { cwd, registerSecrets } = request
   const path = resolve(cwd, file)
-  const all = parsePropertiesFile(escapeLibrdkafkaSecrets(readPropertiesText(path)), path)
+  const all = parsePropertiesFile(escapeLibrdkafkaSecrets(readClientPropertiesText(path)), path)
   const sources = openClientSources(path, request, moved)
   const get = withConfigProviders(all, sources)
   const properties: ClientPropertiesReader = { ...sources, path, cwd, registerSecrets, get, has: (key) => all.has(key) }

@@ -3,7 +3,7 @@
 // environment variable that it reads, so that it can pass them on to the pods and scheduled jobs that it sets up.
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { compact } from '../collections.ts'
+import { compact, splitList } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import { decodeJavaProperties, parseJavaProperties } from '../model/formats/java-properties.ts'
 import type { ConfigRequest, MovedFile } from './load.ts'
@@ -145,8 +145,6 @@ const CONFIG_PROVIDERS: Readonly<Record<string, ConfigProvider>> = {
     return value
   },
 }
-
-const splitList = (text = ''): readonly string[] => text.split(',').flatMap((item) => item.trim() || [])
 
 /** Returns the parameter of the provider that forbids this lookup, or null if none does. */
 const findProviderLimit = (

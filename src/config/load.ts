@@ -26,7 +26,7 @@ interface ConfigFileText {
  * Detects whether the file is UTF-8 or UTF-16, as editors and PowerShell save it. kdr guesses no other encoding. UTF-16
  * has a byte-order mark, or else one of its first two bytes is zero if the text begins with a plain character.
  */
-const detectEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
+const detectConfigEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
   const [first, second] = bytes
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
   if ((first === 0xfe && second === 0xff) || (first === 0 && second !== 0 && second !== undefined)) return 'utf-16be'
@@ -39,7 +39,7 @@ const detectEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' =>
  */
 const decodeConfigText = (bytes: Uint8Array): string => {
   try {
-    const text = new TextDecoder(detectEncoding(bytes), { fatal: true }).decode(bytes)
+    const text = new TextDecoder(detectConfigEncoding(bytes), { fatal: true }).decode(bytes)
     return text.replace(/\r\n?/g, '\n').replaceAll('\u00a0', ' ')
   } catch (cause) {
     // Find the first bad line for the message. Decoding as Latin-1 cannot fail, so it can split the file into lines.

@@ -112,7 +112,7 @@ const findDuplicateKeys = (document: Document, counter: LineCounter): readonly C
   return problems
 }
 
-const isEmpty = (value: unknown): boolean => value === null || value === undefined || value === ''
+const isEmptyValue = (value: unknown): boolean => value === null || value === undefined || value === ''
 
 /**
  * Whether this key holds the command, headers or body of a step in `steps`. These must not be normalised, because an
@@ -127,16 +127,16 @@ const isVerbatim = (path: readonly string[], key: string): boolean =>
  */
 const normalizeObject = (value: object, path: readonly string[]): unknown => {
   if (Array.isArray(value))
-    return value.filter((item) => !isEmpty(item)).map((item) => normalizeValue(item, [...path, '']))
+    return value.filter((item) => !isEmptyValue(item)).map((item) => normalizeValue(item, [...path, '']))
   const keysAreClusterNames = path.length === 1 && path[0] === 'clusters'
   const entries = Object.entries(value).map(([key, item]): [string, unknown] => [
     key,
-    !keysAreClusterNames && key === 'tls' && isEmpty(item) ? {} : item,
+    !keysAreClusterNames && key === 'tls' && isEmptyValue(item) ? {} : item,
   ])
   // An unknown key at the top stays even without a value, so that a misspelt section is reported.
   const isUnknownSection = (key: string) => path.length === 0 && !KNOWN_CONFIG_KEYS['']?.includes(key)
   const kept = entries.filter(
-    ([key, item]) => (keysAreClusterNames || !key.startsWith('x-')) && (isUnknownSection(key) || !isEmpty(item)),
+    ([key, item]) => (keysAreClusterNames || !key.startsWith('x-')) && (isUnknownSection(key) || !isEmptyValue(item)),
   )
   return Object.fromEntries(
     kept.map(([key, item]) => [key, isVerbatim(path, key) ? item : normalizeValue(item, [...path, key])]),
@@ -314,7 +314,7 @@ const describeIssue = (issue: v.BaseIssue<unknown>, path: readonly string[]): st
   return isMissing ? `is missing: ${expected}` : expected
 }
 
-const toProblem = (issue: v.BaseIssue<unknown>, { lineOf }: ParsedYaml): ConfigProblem => {
+const toConfigProblem = (issue: v.BaseIssue<unknown>, { lineOf }: ParsedYaml): ConfigProblem => {
   const keys = (issue.path ?? []).map((item) => item.key)
   const path = keys.map(String)
   return { path: path.join('.'), line: lineOf(keys), message: describeIssue(issue, path) }
@@ -335,7 +335,7 @@ export const parseConfig = (
 
   const result = v.safeParse(configFileSchema, parsed.value)
   if (!result.success) {
-    const issues = result.issues.slice(0, MAX_PROBLEMS).map((issue) => toProblem(issue, parsed))
+    const issues = result.issues.slice(0, MAX_PROBLEMS).map((issue) => toConfigProblem(issue, parsed))
     throw new ConfigError(origin, issues, result.issues.length - issues.length)
   }
 

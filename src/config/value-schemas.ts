@@ -1,6 +1,7 @@
 // The valibot schemas for single values of the configuration file, such as lists, durations and URLs. They accept
 // common spellings: `a:1,b:2` for a list, SCRAM-SHA-512 as in Kafka, a number in quotes. They reject ambiguous values.
 import * as v from 'valibot'
+import { isNumeric } from '../collections.ts'
 import { type Millis, parseDuration } from '../units.ts'
 
 /** Like valibot's strictObject, but reports every unknown key, not only the first. */
@@ -30,13 +31,11 @@ const preprocessText = (change: (text: string) => unknown) =>
     v.transform((value) => (typeof value === 'string' ? change(value) : value)),
   )
 
-const isNumber = (value: unknown): boolean => typeof value === 'number' || typeof value === 'bigint'
-
 /** A non-empty text, which is trimmed. `what` describes it in error messages. */
 export const textSchema = (what: string) =>
   v.pipe(
     v.string((issue) =>
-      isNumber(issue.input) ? `expected ${what}, in quotes: without quotes, YAML reads a number` : `expected ${what}`,
+      isNumeric(issue.input) ? `expected ${what}, in quotes: without quotes, YAML reads a number` : `expected ${what}`,
     ),
     v.transform((text) => text.trim()),
     v.nonEmpty(`expected ${what}`),

@@ -181,7 +181,7 @@ export interface DrillLedger {
 
 const PARTITIONS_PER_BROKER = 2
 /** The pause between two records of a partition. A much shorter pause would cost the brokers a lot of CPU. */
-const WRITE_INTERVAL_MS: Millis = 100
+const LEDGER_WRITE_INTERVAL_MS: Millis = 100
 const ERROR_BACKOFF_MS: Millis = 250
 /** The time limit for one record: a partition may have no leader during a session timeout and an election. */
 const PRODUCE_TIMEOUT_MS: Millis = seconds(5)
@@ -195,7 +195,7 @@ export const openLedger = async (
   ports: LedgerPorts,
   brokers: readonly number[],
   signal: AbortSignal,
-  writeInterval: Millis = WRITE_INTERVAL_MS,
+  writeInterval: Millis = LEDGER_WRITE_INTERVAL_MS,
 ): Promise<DrillLedger> => {
   const { clock, probe } = ports
   const topic = `${LEDGER_TOPIC_PREFIX}${clock.randomHex(6)}`

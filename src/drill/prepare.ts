@@ -302,7 +302,7 @@ export const DRILL_BACKUP_OPTIONS = {
  * Returns what a rebuild is told. It chooses its backup itself, as in an incident. It starts the drill's application,
  * and sends it a test event.
  */
-export const planRebuild = (
+export const planDrillRebuild = (
   { stores: [store], application: app, deployment }: DrillBackups,
   topics: readonly string[],
 ): Omit<PreparedDrill, 'clear'> => ({
@@ -378,5 +378,5 @@ export const createDrillBackups =
 
     const before = await takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal)
     for (const each of stores) await writeSavedSurvey(each, before, signal)
-    return { ...planRebuild(backups, topics), before, clear: () => backups.remove() }
+    return { ...planDrillRebuild(backups, topics), before, clear: () => backups.remove() }
   }

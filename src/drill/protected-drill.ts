@@ -21,7 +21,7 @@ import {
   DRILL_BACKUP_OPTIONS,
   DRILL_SURVEY_TIMEOUT_MS,
   type DrillBackups,
-  planRebuild,
+  planDrillRebuild,
 } from './prepare.ts'
 import type { DrillDeps } from './report.ts'
 
@@ -96,7 +96,7 @@ export const createProtectedDrill = (deps: DrillDeps, backups: DrillBackups, log
       ledger.markBackupStart(parseInstant(date))
     }
 
-    return { ...planRebuild(backups, topics), before, afterFault, clear: () => stop().then(backups.remove) }
+    return { ...planDrillRebuild(backups, topics), before, afterFault, clear: () => stop().then(backups.remove) }
   }
 
   return { save, stop }

@@ -136,7 +136,8 @@ const adviseOnFailedStarts = async (context: RunContext, end: JudgedRun): Promis
   const { deps, world, failure, failedStarts } = context
   const { adviseOnFailedNodes } = deps.scenario
   if (failure === null || failedStarts.size === 0 || !adviseOnFailedNodes || !canAskDiagnosis(deps)) return null
-  // Guards know nothing of this run. Other steps with a repair of their own check for missing brokers, or have an error.
+  // Guards know nothing of this run. Other steps with a repair of their own check for missing brokers, or have an
+  // error.
   const hasOwnRepair = namesRepair(end.hint) && getReferral(end.hint) !== 'doctor'
   if (hasOwnRepair && failure.kind !== 'refused') return null
   const now = await world.survey(DIAGNOSIS_ASPECTS).catch(() => null)
@@ -250,7 +251,7 @@ const MAX_GROUP_NOTES = 3
  * Journals the text of the unanswered questions about a loss. Without a terminal the operator has not seen them, and
  * the advised command would accept that loss.
  */
-const noteLosses = ({ journal }: RunContext, { gates }: ApprovalMissingError): void => {
+const journalLossQuestions = ({ journal }: RunContext, { gates }: ApprovalMissingError): void => {
   const losses = gates.filter(({ effect }) => effect === 'lose-data')
   // The last line of a question is about the consumer groups, if any is affected. It must not be cut off.
   const groupWarnings = unique(losses.flatMap(({ groups, text }) => (groups === undefined ? [] : text.slice(-1))))
@@ -275,7 +276,7 @@ const adviseApproval = (context: RunContext, error: ApprovalMissingError): Final
   const { deps, changed, past } = context
   const words = changed ? ['runs', 'resume', past.run] : deps.typed?.words
   if (words === undefined) return null
-  noteLosses(context, error)
+  journalLossQuestions(context, error)
 
   const flags = splitShellWords(joinGrantFlags([...(deps.typed?.grants ?? []), ...error.flags]))
   const command: AdvisedCommand = { words: [...words, '--non-interactive', ...flags], hasCluster: true }

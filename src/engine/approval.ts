@@ -175,7 +175,7 @@ interface GateRequest {
 }
 
 /** Returns the sentence that begins the question about a loss. */
-const describeLoss = (stepLosses: PossibleLosses | undefined, refusals: readonly GuardRefusal[]): string => {
+const describeLossToAccept = (stepLosses: PossibleLosses | undefined, refusals: readonly GuardRefusal[]): string => {
   const atRisk = listForces(refusals).some(risksAnyPartition) ? ['any partition'] : listForcedPartitions(refusals)
   const forced = atRisk.length > 0 && `With --force, records of ${joinTruncated(atRisk)} may be lost.`
   return compact([stepLosses?.headline, forced]).join(' ') || 'This step may lose records.'
@@ -212,7 +212,7 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
     ...(effect === 'lose-data' && { acceptLoss: losesAll ? [ALL_PARTITIONS, ...forcedPartitions] : losses }),
   }
 
-  const loss = effect === 'lose-data' ? describeLoss(stepLosses, forced) : undefined
+  const loss = effect === 'lose-data' ? describeLossToAccept(stepLosses, forced) : undefined
   const text = [`${preview.sentence} (${effect}, on ${cluster})`, ...compact([loss]), ...preview.changes]
   for (const line of stepLosses?.statement ?? []) text.push(line)
   for (const refusal of forced)

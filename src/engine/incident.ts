@@ -156,12 +156,12 @@ export interface IncidentEnd {
 const MAX_LATER_RUNS = 50
 
 /** Whether a recovery of the Schema Registry has found lost schemas. An empty registry can look healthy. */
-const restoresSchemas = ({ lines }: IncidentRun): boolean =>
+const hasFoundLostSchemas = ({ lines }: IncidentRun): boolean =>
   lines.some((line) => line.type === 'choice.made' && line.choose === 'restore' && line.branch !== 'none')
 
 /**
- * Finds what has ended the incident of an unfinished repair, which then needs no resume. Returns null for any other run:
- * a healthy cluster does not show that a restore, a rebuild, an undoing or a team's closing step is done.
+ * Finds what has ended the incident of an unfinished repair, which then needs no resume. Returns null for any other
+ * run: a healthy cluster does not show that a restore, a rebuild, an undoing or a team's closing step is done.
  */
 export const findIncidentEnd = ({ runs, healthyAt }: IncidentSources, repair: IncidentRun): IncidentEnd | null => {
   const [started] = repair.lines
@@ -172,12 +172,12 @@ export const findIncidentEnd = ({ runs, healthyAt }: IncidentSources, repair: In
   // A crashed run still has the lock, and only a recovery can count a loss that was accepted.
   const needsRecovery =
     !finished ||
-    restoresSchemas(repair) ||
+    hasFoundLostSchemas(repair) ||
     repair.lines.some((line) => line.type === 'step.intent' && line.effect === 'lose-data')
   const lastActiveAt = getLastActivity(repair)
   const endsIncident = (other: IncidentRun): boolean =>
     hasEndedIncident(other) &&
-    (restoresSchemas(other) || !restoresSchemas(repair)) &&
+    (hasFoundLostSchemas(other) || !hasFoundLostSchemas(repair)) &&
     getLastActivity(other) >= lastActiveAt &&
     (other.lines.some((line) => line.type === 'step.settled' && line.proves === 'recovery') ||
       listJoinedRuns(other).includes(repair.run))

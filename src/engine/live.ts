@@ -266,7 +266,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       const choice = answer.choice
       nextAttempt = async () => {
         if (context.open.has(key) && isWriteStep(step)) return resumeOpenIntent(context, step, key, choice === 'retry')
-        await readAgain(context)
+        await repeatStepReads(context)
         return attemptStep(context, step, key, false)
       }
     }
@@ -297,8 +297,9 @@ const registerUndo = (context: RunContext, { undo }: WriteStep<unknown>): void =
 
 /**
  * Makes the first attempt at a step in this process, according to what the journal says about it. A journalled decision
- * is restored, and taken again if it is provisional. An open intent is checked. A finished change is repeated only in two
- * cases: it is a probe (a test that writes only to kdr's own topics), or it has `recheckOnResume` and its effect is gone.
+ * is restored, and taken again if it is provisional. An open intent is checked. A finished change is repeated only in
+ * two cases: it is a probe (a test that writes only to kdr's own topics), or it has `recheckOnResume` and its effect is
+ * gone.
  */
 const startOrResumeStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
   if (!isWriteStep(step)) {
@@ -396,7 +397,7 @@ const continueWithRest = async (context: RunContext, step: WriteStep<unknown> & 
   await attemptStep(context, step, key)
 }
 
-const readAgain = (context: RunContext): Promise<boolean> =>
+const repeatStepReads = (context: RunContext): Promise<boolean> =>
   repeatFailedReads(context, (step, key) => attemptStep(context, step, key, false))
 
 /**
@@ -425,7 +426,7 @@ const attemptStep = async (context: RunContext, step: Step, key: string, mayRead
     const isRefusal = error instanceof StepFailure && error.kind === 'refused'
     if (!isRefusal || !mayReadAgain) throw error
     const hasOtherPart = async () => step.inParts && !isSameTarget((await resolveAgain())?.value, target.value)
-    if ((await readAgain(context)) || (await hasOtherPart())) return attemptStep(context, step, key, false)
+    if ((await repeatStepReads(context)) || (await hasOtherPart())) return attemptStep(context, step, key, false)
     throw error
   }
   if (approved === undefined) return

@@ -1,8 +1,8 @@
 // Ends a restore that cannot go on because a node is down for good. The restore has the cluster's lock, so it must end
 // before a recovery can start that node.
 //
-// watch.ts judges only the surveys of a task's wait. A restore also waits inside `resolve` and `act`, for hours, so this
-// file takes surveys of its own. It takes none while the task makes progress, or while kdr waits for the operator.
+// watch.ts judges only the surveys of a task's wait. A restore also waits inside `resolve` and `act`, for hours, so
+// this file takes surveys of its own. It takes none while the task makes progress, or while kdr waits for the operator.
 import { spellCommands } from '../model/advice.ts'
 import { isAnyNodeDown } from '../model/missed-answers.ts'
 import { createSharedSignal, raceAbort } from '../ports/async.ts'
@@ -13,9 +13,9 @@ import { SecondFailure } from './outcome.ts'
 import { getOwnStep, isDestructiveEffect, isWriteStep, type Step, type WatchedFailure } from './step.ts'
 import type { StepInterpreter } from './walk.ts'
 
-const CHECK_INTERVAL_MS = seconds(10)
+const OUTAGE_CHECK_INTERVAL_MS = seconds(10)
 /** A node in a crash loop runs now and then. */
-const FORGET_AFTER_MS = seconds(25)
+const FORGET_OUTAGE_AFTER_MS = seconds(25)
 
 const findOutage = async (
   { deps, world }: RunContext,
@@ -55,11 +55,11 @@ const watchTask = (context: RunContext, step: Step, ended: AbortSignal): Step =>
       seen = { first: seen?.first ?? now, last: now }
       if (now - seen.first >= failure.grace && !hasAdvanced)
         return outage.abort(new SecondFailure(spellCommands(failure.fatalReason, context.deps.selection)))
-    } else if (seen !== null && now - seen.last > FORGET_AFTER_MS) seen = null
+    } else if (seen !== null && now - seen.last > FORGET_OUTAGE_AFTER_MS) seen = null
     schedule()
   }
   const schedule = (): void =>
-    clock.deadline(CHECK_INTERVAL_MS, ended).addEventListener('abort', () => void check(), { once: true })
+    clock.deadline(OUTAGE_CHECK_INTERVAL_MS, ended).addEventListener('abort', () => void check(), { once: true })
   schedule()
 
   const work = async <World extends ReadWorld, T>(world: World, run: (watched: World) => Promise<T>): Promise<T> => {

@@ -15,14 +15,14 @@ import type { IncidentRun } from './incident.ts'
 import { readRunEnd } from './old-journals.ts'
 import { listOpenedAlerts } from './run-state.ts'
 
-const ATTEMPT_TIMEOUT_MS: Millis = seconds(10)
+const PAGING_ATTEMPT_TIMEOUT_MS: Millis = seconds(10)
 /** The pause doubles after each attempt. */
 const BACKOFF_MS = { first: seconds(1), longest: seconds(30) } as const
 /**
  * How long kdr retries one message. Without this limit, a service that accepts messages but always answers too late
  * would get the same message for hours.
  */
-const RETRY_TIMEOUT_MS: Millis = minutes(15)
+const PAGING_RETRY_TIMEOUT_MS: Millis = minutes(15)
 
 /**
  * Sends messages with retries, until `endWithin` sets a deadline for all of them. PagerDuty, Opsgenie and Slack all ask
@@ -48,7 +48,7 @@ export class RetryingPageSender {
     onRetry: (error: string) => void,
   ): Promise<string | null> {
     const clock = this.#clock
-    const giveUpAt = clock.monotonic() + RETRY_TIMEOUT_MS
+    const giveUpAt = clock.monotonic() + PAGING_RETRY_TIMEOUT_MS
     let backoff = BACKOFF_MS.first
     for (let attempts = 1; ; attempts += 1) {
       const error = await this.#attempt(send)
@@ -83,14 +83,14 @@ export class RetryingPageSender {
   async #attempt(send: (signal: AbortSignal) => Promise<void>): Promise<Error | null> {
     const stop = this.#stop.signal
     if (stop.aborted) return new Error('kdr has ended before it could send the message')
-    const signal = this.#clock.deadline(ATTEMPT_TIMEOUT_MS, stop)
+    const signal = this.#clock.deadline(PAGING_ATTEMPT_TIMEOUT_MS, stop)
     try {
       await send(signal)
       return null
     } catch (error) {
       if (stop.aborted) return new Error('kdr has ended before an answer came')
       if (!signal.aborted) return error instanceof TransientError ? error : new Error(errorMessage(error))
-      const timeoutText = `no answer within ${formatDuration(ATTEMPT_TIMEOUT_MS)}`
+      const timeoutText = `no answer within ${formatDuration(PAGING_ATTEMPT_TIMEOUT_MS)}`
       return error instanceof TransientError
         ? new TransientError(timeoutText, { code: error.code })
         : new Error(timeoutText)
@@ -113,7 +113,7 @@ export class RetryingPageSender {
 }
 
 /** How long kdr waits for its last messages to be delivered, after the result of the run is on disk. */
-const CLOSE_TIMEOUT_MS: Millis = seconds(15)
+const LAST_DELIVERY_TIMEOUT_MS: Millis = seconds(15)
 /** After this time the operator learns why kdr has not ended yet. */
 const CLOSE_NOTICE_MS: Millis = seconds(2)
 
@@ -175,10 +175,12 @@ class RunPager {
     if (this.#pending.size === 0) return
     const { interrupt } = this.#context.deps
     // The Ctrl-C that stopped the run must not also stop the message about it.
-    this.#sender.endWithin(CLOSE_TIMEOUT_MS, interrupt.signal.aborted ? undefined : interrupt.signal)
+    this.#sender.endWithin(LAST_DELIVERY_TIMEOUT_MS, interrupt.signal.aborted ? undefined : interrupt.signal)
     const notice = this.#schedule(CLOSE_NOTICE_MS, () => {
       const messages = plural(this.#pending.size, 'message')
-      this.#note(`the run has ended; kdr waits up to ${formatDuration(CLOSE_TIMEOUT_MS)} to deliver ${messages}`)
+      this.#note(
+        `the run has ended; kdr waits up to ${formatDuration(LAST_DELIVERY_TIMEOUT_MS)} to deliver ${messages}`,
+      )
     })
     await Promise.allSettled(this.#pending.keys())
     notice.abort()

@@ -21,7 +21,7 @@ import { findJournalledDecision, findSettledStep } from './step-migration.ts'
 import { ItemPostponed, type StepInterpreter } from './walk.ts'
 
 /** The time limit of one rehearsal. Planning must not hold up the recovery. */
-const PLAN_TIMEOUT_MS: Millis = minutes(2)
+const REHEARSAL_TIMEOUT_MS: Millis = minutes(2)
 
 /** Gives the rehearsal's step the decision that the run has taken. Returns false if it has yet to be taken. */
 const repeatDecision = (context: RunContext, step: Step, key: string): boolean => {
@@ -101,7 +101,7 @@ type RemainingChanges = Pick<ChangePlan, 'changes' | 'endsAt' | 'needs'>
 const rehearseRest = async (context: RunContext): Promise<RemainingChanges & { readonly slowStep?: string }> => {
   const { deps } = context
   const ended = new AbortController()
-  const timeout = PLAN_TIMEOUT_MS + (deps.timeout ?? 0)
+  const timeout = REHEARSAL_TIMEOUT_MS + (deps.timeout ?? 0)
   const signal = deps.ports.clock.deadline(timeout, AbortSignal.any([deps.interrupt.signal, ended.signal]))
   let currentStep = { key: '', title: 'Look at the cluster' }
   const needs = new Map<string, FollowUp>()

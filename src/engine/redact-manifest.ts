@@ -2,9 +2,8 @@
 // variables and lose the names of its Secrets, without which a resume cannot create it.
 
 import { isPlainObject } from '../collections.ts'
+import { LAST_APPLIED_ANNOTATION } from '../model/rebuild.ts'
 import { REDACTED } from './redact.ts'
-
-const LAST_APPLIED_ANNOTATION = 'kubectl.kubernetes.io/last-applied-configuration'
 
 export const redactManifest = (json: string, redact: (text: string) => string, indent = 2): string => {
   const hide = (key: string, each: unknown): unknown => {

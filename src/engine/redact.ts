@@ -87,7 +87,7 @@ const VALUE_SOURCE = [
 const SECRET_WORD_PATTERN =
   /passw(?:or)?d|passphrase|secret|token|api[-_]?key|private[-_]?key|access[-_]?key|account[-_]?key|credentials?|auth[._]user[._]info|super[._]?digest/gi
 const NAME_CHAR_PATTERN = /[\w.-]/
-const ASSIGNMENT_PATTERN = new RegExp(String.raw`(\\?["']?\s*[=:]\s*)(${VALUE_SOURCE})`, 'iy')
+const ASSIGNED_VALUE_PATTERN = new RegExp(String.raw`(\\?["']?\s*[=:]\s*)(${VALUE_SOURCE})`, 'iy')
 /** Recognises an error message such as "invalid credentials: the server said", where no value follows the colon. */
 const PROSE_PATTERNS = {
   ends: /(?:(?:credential|secret|token)s?|passwords|passphrases)$/i,
@@ -155,7 +155,7 @@ const redactNamedValues = (text: string): string => {
     position = found.index + found[0].length
     while (position < text.length && NAME_CHAR_PATTERN.test(text[position] ?? ' ')) position += 1
     const isHarmless = [isProse, isAddress, isRequestType].some((test) => test(text, nameStart, position))
-    const assignment = isHarmless ? null : matchAt(ASSIGNMENT_PATTERN, text, position)
+    const assignment = isHarmless ? null : matchAt(ASSIGNED_VALUE_PATTERN, text, position)
     if (assignment === null) continue
     const [all, sign = '', value = ''] = assignment
     result += text.slice(copiedUpTo, position) + replaceValue(sign, value)
@@ -196,7 +196,9 @@ type RedactionRule = readonly [pattern: RegExp, replace: (...parts: string[]) =>
 
 const replaceKeyedValue: RedactionRule[1] = (_, key = '', value = '') => replaceValue(key, value)
 
-/** Flags whose next argument is a secret. After a plain `--secret` comes a name, and `--no-ask-password` takes nothing. */
+/**
+ * Flags whose next argument is a secret. After a plain `--secret` comes a name, and `--no-ask-password` takes nothing.
+ */
 const SECRET_FLAG_SOURCE =
   String.raw`(?<![\w-])(?:--(?!no-)[a-z.-]{0,40}(?:passw(?:or)?d|passphrase|token|client[.-]secret|(?:api|secret|access)-?key)` +
   '|-(?:password|(?:src|dest)?(?:store|key)pass))'

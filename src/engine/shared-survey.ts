@@ -1,8 +1,8 @@
 // Lets a series of quick steps judge one survey. About ten steps precede each start of a broker, and most have nothing
 // to do. With a survey for each, the starts of one group would be many seconds apart.
 //
-// A survey is shared only until something may have happened: a change, a question, a newer reading, or a short time. The
-// guards that run right before a change never use it.
+// A survey is shared only until something may have happened: a change, a question, a newer reading, or a short time.
+// The guards that run right before a change never use it.
 import { hasFacts } from '../model/facts.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -10,7 +10,7 @@ import type { ReadWorld } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
 import type { Step } from './step.ts'
 
-const MAX_AGE_MS = seconds(2)
+const MAX_SHARED_SURVEY_AGE_MS = seconds(2)
 
 export class SharedSurvey {
   readonly #clock: Clock
@@ -42,7 +42,7 @@ export class SharedSurvey {
       const last = this.#last
       const isUsable =
         last !== null &&
-        this.#clock.monotonic() - last.endedAt < MAX_AGE_MS &&
+        this.#clock.monotonic() - last.endedAt < MAX_SHARED_SURVEY_AGE_MS &&
         (selectWanted?.(last.survey) ?? []).every(({ known }) => known)
       return isUsable ? last.survey : take(undefined, selectWanted)
     }

@@ -48,7 +48,7 @@ const collectFindings = ({ findings, undoneWork }: RunContext) => {
   }
 }
 
-const formatPeriod = (context: RunContext, length: number): string =>
+const formatLossPeriod = (context: RunContext, length: number): string =>
   `${collectFindings(context).isLossUpperBound ? 'at most ' : ''}${formatDuration(length)}`
 
 /**
@@ -61,7 +61,7 @@ const listLossFindings = (context: RunContext): readonly LossFinding[] => {
   const period = getLossWindow(context)?.lost
   if (period === undefined) return [...unproven, ...losses.findings]
   const doubt = period.known
-    ? period.value > 0 && `the records of ${formatPeriod(context, period.value)} are lost`
+    ? period.value > 0 && `the records of ${formatLossPeriod(context, period.value)} are lost`
     : period.why
   return [...unproven, buildLossFinding('journal', period.by, { doubts: compact([doubt]) })]
 }
@@ -122,7 +122,7 @@ const describeLossWindow = (context: RunContext): string => {
   const window = getLossWindow(context)
   if (window?.lost.known !== true || window.lost.value === 0) return ''
   const acceptance = context.acceptedLosses.partitions.size === 0 ? '; no one accepted this loss' : ', as accepted'
-  return `; the records of ${formatPeriod(context, window.lost.value)} are lost${acceptance}`
+  return `; the records of ${formatLossPeriod(context, window.lost.value)} are lost${acceptance}`
 }
 
 const MAX_NAMED_SHORTFALLS = 3
@@ -282,7 +282,7 @@ const hasPassedChecks = ({ examined, verdict: { cause } }: JudgedRun): boolean =
  * have repaired the cluster by hand, so kdr diagnoses it again. It also does that if earlier runs have lost data,
  * because a repair of servers does not show whether that data is back.
  */
-const hasEndedIncident = async (
+const judgeIncidentEnded = async (
   { deps, surveyMemory }: RunContext,
   end: JudgedRun,
   earlier: readonly IncidentRun[],
@@ -311,7 +311,7 @@ export const judgeIncident = async (
   end: JudgedRun,
   earlier: readonly IncidentRun[],
 ): Promise<JudgedRun> => {
-  const over = await hasEndedIncident(context, end, earlier)
+  const over = await judgeIncidentEnded(context, end, earlier)
   const [startedAt] = earlier.flatMap(({ lines }) => lines[0]?.at ?? []).sort()
   const incident = { earlierRuns: earlier.map(({ run }) => run), over, ...omitUndefined({ startedAt }) }
   return { ...end, verdict: { ...end.verdict, incident } }

@@ -157,7 +157,7 @@ const createEtaEstimator = (start: Millis) => {
   }
 }
 
-const PROGRESS_INTERVAL_MS: Millis = 1000
+const WAIT_PROGRESS_INTERVAL_MS: Millis = 1000
 
 /** Shows the progress of one step. */
 const createProgressSink =
@@ -208,7 +208,7 @@ export const createProgressReporter = (
     const limit = onProgress(update)
     const remaining = estimate({ state: 'under-way', ...update, detail: '' }, now)
     // A message without a count is always shown.
-    if (update.measure !== undefined && now - lastShownAt < PROGRESS_INTERVAL_MS) return
+    if (update.measure !== undefined && now - lastShownAt < WAIT_PROGRESS_INTERVAL_MS) return
     lastShownAt = now
     showProgress(update, now - since, remaining, limit)
   }

@@ -18,15 +18,15 @@ import { type FailureWatch, isDestructiveEffect, type Step, type WatchedFailure 
  * How long a failure must be absent before it is forgotten. A quick survey may miss it, and a node in a crash loop runs
  * now and then.
  */
-const FORGET_AFTER_MS = seconds(20)
-const POLL_INTERVAL_MS = seconds(1)
+const FORGET_FAILURE_AFTER_MS = seconds(20)
+const FAILURE_POLL_INTERVAL_MS = seconds(1)
 
 /** Returns for how long the surveys of one step have shown a failure. */
 const createFailureTimer = () => {
   let seen: { readonly first: Instant; readonly last: Instant } | null = null
   return ({ takenAt }: Survey, isFailing: boolean): Millis => {
     if (isFailing) seen = { first: seen?.first ?? takenAt, last: takenAt }
-    else if (seen !== null && takenAt - seen.last > FORGET_AFTER_MS) seen = null
+    else if (seen !== null && takenAt - seen.last > FORGET_FAILURE_AFTER_MS) seen = null
     return seen === null ? 0 : takenAt - seen.first
   }
 }
@@ -49,7 +49,7 @@ export const applyWatch = (step: Step, watch: FailureWatch): Step => {
     if (findFailure(await world.survey([])) === null) return resolution
 
     const lastSurvey = await poll(world.clock, () => world.survey(), {
-      every: POLL_INTERVAL_MS,
+      every: FAILURE_POLL_INTERVAL_MS,
       // A dry run has only one survey.
       until: (now, previous) => findFailure(now) === null || hasLasted(now, findFailure(now)) || now === previous,
     })

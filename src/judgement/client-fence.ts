@@ -29,7 +29,7 @@ export interface FenceState {
 
 const CLIENT_OPERATIONS = ['READ', 'WRITE', 'CREATE']
 
-const listResources = ({ topics, groups }: FenceNames) => [
+const listFencedResources = ({ topics, groups }: FenceNames) => [
   ...topics.map((resourceName) => ({ resourceType: 'TOPIC', resourceName })),
   // Groups named `*` or with an empty name are skipped, because no ACL can name just such a group.
   ...groups
@@ -40,7 +40,9 @@ const listResources = ({ topics, groups }: FenceNames) => [
 /** Lists every principal that the restore's fence may have to deny. */
 export const listFenceCandidates = (names: FenceNames, acls: readonly AclBinding[]): readonly string[] => {
   const lookUp = indexAcls(acls)
-  const matching = listResources(names).flatMap(({ resourceType, resourceName }) => lookUp(resourceType, resourceName))
+  const matching = listFencedResources(names).flatMap(({ resourceType, resourceName }) =>
+    lookUp(resourceType, resourceName),
+  )
   return unique([ANY_USER, ...listPrincipals(matching, 'ALLOW', CLIENT_OPERATIONS)])
 }
 
@@ -87,7 +89,7 @@ const listDenials = (input: FenceInput): readonly AclBinding[] => {
     return mayBeBroker ? CLIENT_OPERATIONS : ['ALL']
   }
 
-  return listResources(input).flatMap((resource) => {
+  return listFencedResources(input).flatMap((resource) => {
     const { resourceType: type, resourceName: name } = resource
     // Use a PREFIXED ACL unless it would also match another topic. MirrorMaker copies LITERAL ACLs of topics to its
     // target cluster, and never removes them there.

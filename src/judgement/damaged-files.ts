@@ -136,7 +136,7 @@ export const listEntriesToMove = (findings: readonly DamageFinding[], ownFolders
   )
 
 /** Returns one line for each kind of damage. `describeSuffix` gives the text that follows the names of its files. */
-export const describeFindings = (
+export const describeDamagedFiles = (
   findings: readonly DamageFinding[],
   describeSuffix: (damage: FileDamage) => string = () => '',
 ): readonly string[] =>
@@ -171,14 +171,14 @@ const refuse = (because: string): MoveObstacle => ({ because, lacksData: false }
 const refuseForNow = (because: string): MoveObstacle => ({ because, lacksData: true })
 
 /** Checks that there is a quorum with the cluster's metadata. Otherwise this node may have the last copy of it. */
-const checkQuorum = (now: Survey): MoveObstacle | null => {
+const findQuorumObstacle = (now: Survey): MoveObstacle | null => {
   const [refusal] = hasQuorumGuard().check(now, undefined)
   return refusal === undefined ? null : { because: refusal.because, lacksData: refusal.lacksData === true }
 }
 
 /** Checks that a majority of the voters, without this node, has every record that the node may have acknowledged. */
 const checkOtherVoters = (now: Survey, { name, id, roles }: ClusterNode): MoveObstacle | null => {
-  const obstacle = checkQuorum(now)
+  const obstacle = findQuorumObstacle(now)
   const view = getKraftView(now)
   if (obstacle !== null || !roles.includes('controller')) return obstacle
   if (view?.voters.known !== true) return refuseForNow('the voters could not be read')
@@ -219,7 +219,7 @@ const isOnlyVoter = (now: Survey): boolean => {
  * ISR.
  */
 const createReplicaCheck = (now: Survey, { name, id }: ClusterNode): ((partition: string) => MoveObstacle | null) => {
-  const obstacle = checkQuorum(now)
+  const obstacle = findQuorumObstacle(now)
   if (obstacle !== null) return () => obstacle
   const { partitions } = now
   if (!partitions.known) return () => refuseForNow(`the partitions could not be read: ${partitions.why}`)
@@ -285,7 +285,7 @@ export const listUnmovableFindings = (
 /** Builds the refusal for these findings. It names the files, and what a person can do. */
 export const refuseUnmovableFindings = (member: string, blocked: readonly UnmovableFinding[]): GuardRefusal => {
   const reasons = Array.from(groupBy(blocked, ({ because }) => because)).flatMap(([because, withReason]) =>
-    describeFindings(
+    describeDamagedFiles(
       withReason.map(({ finding }) => finding),
       () => `, and ${because}`,
     ),

@@ -12,7 +12,7 @@ import { joinTruncated } from './findings.ts'
 import { startAfterRoomGuard } from './guards/partitions.ts'
 import { getQuorumStatus } from './quorum/status.ts'
 
-const MAX_NAMED_TOPICS = 3
+const MAX_NAMED_LARGE_TOPICS = 3
 const MAX_NAMED_BROKERS = 8
 
 /** The brokers whose disk was measured as full, or that died of a full disk which kdr cannot measure now. */
@@ -45,7 +45,7 @@ export const describeLargestTopics = ({
   readonly brokers: readonly number[]
   readonly topics: readonly TopicSize[]
 }): string => {
-  const largest = topics.slice(0, MAX_NAMED_TOPICS).map(({ topic, bytes }) => `${topic} (${formatBytes(bytes)})`)
+  const largest = topics.slice(0, MAX_NAMED_LARGE_TOPICS).map(({ topic, bytes }) => `${topic} (${formatBytes(bytes)})`)
   return largest.length === 0
     ? 'kdr could not read which topics use the space'
     : `largest topics${brokers.length > 1 ? ' in all' : ''}: ${largest.join(', ')}`

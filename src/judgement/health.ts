@@ -88,7 +88,7 @@ interface LogDirHealth {
 }
 
 /** Lists the log directories, and names the brokers that report none, except for the brokers in `excused`. */
-const listLogDirs = (
+const listLogDirHealth = (
   survey: Survey,
   excused: readonly number[] = [],
 ): { readonly logDirs: readonly LogDirHealth[]; readonly unreadable: readonly string[] } => {
@@ -112,7 +112,7 @@ const listLogDirs = (
 const LOG_DIRS_SOURCE = 'DescribeLogDirs'
 
 const checkDiskUsage = (survey: Survey, { thresholds }: HealthCriteria): SourcedOutcome => {
-  const { logDirs, unreadable } = listLogDirs(survey)
+  const { logDirs, unreadable } = listLogDirHealth(survey)
   const full = logDirs.filter((dir) => dir.used !== null && dir.used >= thresholds.diskUsed)
   if (full.length > 0)
     return withSource(
@@ -144,7 +144,7 @@ const pickWorstOutcome = (
 
 const checkOfflineLogDirs = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
   // A broker that was already down before the run cannot report its directories.
-  const { logDirs, unreadable } = listLogDirs(survey, before.brokers)
+  const { logDirs, unreadable } = listLogDirHealth(survey, before.brokers)
   const describe = (dirs: readonly LogDirHealth[]) => dirs.map((dir) => `${dir.name}: ${dir.error}`)
   const offline = logDirs.filter((dir) => dir.error !== null)
   const offlineBefore = offline.filter((dir) => before.directories.includes(dir.key))
@@ -365,14 +365,14 @@ const isUnderMinIsr = (row: PartitionRow, table: PartitionTable): boolean | null
 }
 
 const INTERNAL_TOPICS = new Set(['__consumer_offsets', '__transaction_state', '_schemas'])
-const isInternal = (row: PartitionRow, table: PartitionTable): boolean =>
+const isInternalPartition = (row: PartitionRow, table: PartitionTable): boolean =>
   INTERNAL_TOPICS.has(row.topic) || table.topic(row.topic)?.internal === true
 
 const NO_INTERNAL_TOPICS_OUTCOME = skipCheck('the cluster has no internal topics yet')
 const checkInternalTopics = buildPartitionCheck(
   'internal and under-replicated',
   isUnderReplicated,
-  isInternal,
+  isInternalPartition,
   NO_INTERNAL_TOPICS_OUTCOME,
 )
 

@@ -13,7 +13,7 @@ export const listMissingPermissions = (permissions: readonly PlatformPermission[
   permissions.filter(({ allowed }) => !isKnownTrue(allowed))
 
 /** `statefulsets.apps/scale` → API group `apps`, resource `statefulsets/scale`. */
-const parseResource = (text: string): { readonly group: string; readonly resource: string } => {
+const parseRbacResource = (text: string): { readonly group: string; readonly resource: string } => {
   const [nameAndGroup = '', subresource] = text.split('/')
   const [name = '', ...group] = nameAndGroup.split('.')
   return { group: group.join('.'), resource: subresource === undefined ? name : `${name}/${subresource}` }
@@ -27,7 +27,7 @@ type KubeGrant = Pick<PlatformPermission, 'verb' | 'resource' | 'name'>
 /** Builds the rules of a Role: one for each resource, and another for its objects that are granted by name. */
 export const buildRoleRules = (permissions: readonly KubeGrant[]) =>
   [...groupBy(permissions, ({ resource, name }) => `${resource} ${name === undefined}`).values()].map((needed) => {
-    const { group, resource } = parseResource(needed[0]?.resource ?? '')
+    const { group, resource } = parseRbacResource(needed[0]?.resource ?? '')
     const resourceNames = unique(needed.flatMap(({ name }) => name ?? []))
     return {
       apiGroups: [group],

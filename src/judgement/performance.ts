@@ -99,7 +99,7 @@ export const computeGroupLags = (samples: readonly LagSample[]): readonly GroupL
     .filter(({ partitions }) => partitions.length > 0)
     .map((last) => computeGroupLag(samples, last))
 
-const describeLag = ({ group, state, behind, trend, caughtUpIn }: GroupLag): string => {
+const describeGroupLag = ({ group, state, behind, trend, caughtUpIn }: GroupLag): string => {
   const has = `${group} is ${behind === null ? 'an unknown number of records' : plural(behind, 'record')} behind`
   if (trend === 'grows') return `${has}, and that grows${state === 'Empty' ? '; it has no members' : ''}`
   if (caughtUpIn !== null) return `${has}, caught up in about ${formatDuration(caughtUpIn)}`
@@ -182,7 +182,7 @@ const checkLagTrend = (samples: readonly LagSample[], watched: WatchedGroups): G
     const isStuck = ofGroup.some((each) => provesStuckGroup(samples, each))
     return ofGroup.slice(0, 1).map((first) => ({ isStuck, text: describeStall(first, ofGroup) }))
   })
-  const failures = [...stalls.flatMap(({ isStuck, text }) => (isStuck ? [text] : [])), ...growing.map(describeLag)]
+  const failures = [...stalls.flatMap(({ isStuck, text }) => (isStuck ? [text] : [])), ...growing.map(describeGroupLag)]
   const doubts = stalls.flatMap(({ isStuck, text }) => (isStuck ? [] : [text]))
   const hint = silent.length > excused.length ? adviseOnSilentGroups(watched) : ''
   if (failures.length > 0) return failCheck(`${joinTruncated([...failures, ...doubts], 3)}${hint}`)
@@ -203,9 +203,11 @@ const checkLagTrend = (samples: readonly LagSample[], watched: WatchedGroups): G
   const span = formatDuration(measureSpan(samples))
   const unseen = excused.map((group) => `${group} works without members, and has not committed in ${span}`)
   if (notCommitting.length + doubts.length + unseen.length > 0)
-    return inconclusiveCheck(joinTruncated([...doubts, ...unseen, ...notYetDescribed.map(describeLag)], 3))
+    return inconclusiveCheck(joinTruncated([...doubts, ...unseen, ...notYetDescribed.map(describeGroupLag)], 3))
   const text =
-    lagging.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : joinTruncated(lagging.map(describeLag), 3)
+    lagging.length === 0
+      ? `${plural(lags.length, 'group')}, all caught up`
+      : joinTruncated(lagging.map(describeGroupLag), 3)
   return passCheck(toEvidence(lags.length, 'consumer group'), text, NO_OFFSETS_OUTCOME)
 }
 

@@ -51,7 +51,7 @@ const checkInstancesAnswer = (now: Survey): CheckOutcome => {
   return passCheck(toEvidence(view.instances.length, 'instance'), describeServingInstances(view))
 }
 
-const checkRegistryDependencies = (now: Survey): CheckOutcome => {
+const judgeRegistryDependencies = (now: Survey): CheckOutcome => {
   const problem = findDependencyProblem(now)
   if (problem !== null) return problem.lacksData ? unknownCheck(problem.because) : failCheck(problem.because)
   const topic = getRegistryView(now)?.topic
@@ -184,7 +184,7 @@ export const checkRegistryHealth = (
     id: 'registry-dependencies',
     title: 'The topic and the group of the registry work',
     source: 'Metadata',
-    ...checkRegistryDependencies(now),
+    ...judgeRegistryDependencies(now),
   },
   {
     id: 'registry-schemas',

@@ -14,7 +14,9 @@ import { describeUndecodableTopics } from './schema-ids.ts'
 
 /** How many records only the backup has, and how many only the cluster. A number is null if kdr could not count it. */
 interface LossCounts {
-  /** The most records that only the backup has. With `isMinimum`, the size of the loss is unknown, and these are sure. */
+  /**
+   * The most records that only the backup has. With `isMinimum`, the size of the loss is unknown, and these are sure.
+   */
   readonly records: number | null
   readonly isMinimum?: true
   /** About how many records clients have written since that backup. */
@@ -215,8 +217,10 @@ const EMPTY_CLUSTER_DOUBT = 'kdr sees no record of an application, so the cluste
 
 export const adviseOnUnreadStore = (): Message => advise`check the backup store: ${kdr('backup', 'list')}`
 
-/** Makes the verdict `unknown`. A server that needs a repair keeps its verdict and advice, and so does another doubt. */
-const addDoubt = (diagnosis: Diagnosis, because: string, instead: Message): Diagnosis => {
+/**
+ * Makes the verdict `unknown`. A server that needs a repair keeps its verdict and advice, and so does another doubt.
+ */
+const markDiagnosisUnknown = (diagnosis: Diagnosis, because: string, instead: Message): Diagnosis => {
   const { mainLayer: _, ...rest } = diagnosis
   if (diagnosis.recovery !== null || isKafkaFailing(diagnosis) || diagnosis.verdict === 'unknown')
     return withDiagnosisReason(diagnosis, joinAdvice([diagnosis.because, because], '; '))
@@ -235,16 +239,19 @@ export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Di
   if (finding.kind === 'reset') {
     // A restore that has begun already explains the missing data, and its advice is to finish it.
     if (diagnosis.unfinishedRestore !== undefined) return { ...diagnosis, storedData: 'missing' }
-    return { ...addDoubt(diagnosis, describeReset(finding.reset), adviseOnReset(finding.reset)), storedData: 'missing' }
+    return {
+      ...markDiagnosisUnknown(diagnosis, describeReset(finding.reset), adviseOnReset(finding.reset)),
+      storedData: 'missing',
+    }
   }
   const unread: Diagnosis = { ...diagnosis, storedData: 'unread', notSeen: [finding.what, ...diagnosis.notSeen] }
   return finding.kind === 'unread-and-empty' && diagnosis.verdict === 'healthy'
-    ? addDoubt(unread, `${EMPTY_CLUSTER_DOUBT}; not known: ${finding.what}`, adviseOnUnreadStore())
+    ? markDiagnosisUnknown(unread, `${EMPTY_CLUSTER_DOUBT}; not known: ${finding.what}`, adviseOnUnreadStore())
     : unread
 }
 
 /** Adds the line `Lost:`, which stays beside a more serious finding. */
-export const addLostRecords = (diagnosis: Diagnosis, { topics }: StoreEvidence): Diagnosis =>
+export const addLostRecordsLine = (diagnosis: Diagnosis, { topics }: StoreEvidence): Diagnosis =>
   topics.known && topics.value.smallLoss !== undefined
     ? { ...diagnosis, lostRecords: describeSmallLoss(topics.value.smallLoss) }
     : diagnosis

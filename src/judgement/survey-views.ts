@@ -14,7 +14,7 @@ export const getKraftView = ({ coordination }: Survey): KraftView | null =>
 export const getZooKeeperView = ({ coordination }: Survey): ZooKeeperView | null =>
   coordination.known && coordination.value.kind === 'zookeeper' ? coordination.value : null
 
-export const listTopicNames = (rows: readonly PartitionRow[]): readonly string[] =>
+export const listDistinctTopics = (rows: readonly PartitionRow[]): readonly string[] =>
   unique(rows.map(({ topic }) => topic))
 
 export const listOutOfSync = ({ replicas, isr }: PartitionRow): readonly number[] =>

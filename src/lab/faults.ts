@@ -70,7 +70,7 @@ const thawNode = async (node: ProcessNode): Promise<void> => {
 }
 
 /** Returns whether a node is both broker and controller. */
-const isCombined = ({ roles }: ProcessNode): boolean => roles.length > 1
+const hasSeveralRoles = ({ roles }: ProcessNode): boolean => roles.length > 1
 
 /**
  * The faults that do not work on nodes that are both broker and controller. Their disks also hold records, and no ISR
@@ -174,7 +174,7 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
       const all = listRole(role)
       // If the controllers are also brokers, kill only a majority, so that the other brokers still serve.
       return applyToAll(
-        role === 'controller' && all.some(isCombined) ? all.slice(-Math.ceil((all.length + 1) / 2)) : all,
+        role === 'controller' && all.some(hasSeveralRoles) ? all.slice(-Math.ceil((all.length + 1) / 2)) : all,
         kill,
       )
     },
@@ -199,7 +199,7 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
 }
 
 const openProcessFaults = (state: ProcessState, pair: LabPair | null): FaultInjector => {
-  const impossible = state.nodes.some(isCombined) ? FAULTS_NOT_FOR_COMBINED : []
+  const impossible = state.nodes.some(hasSeveralRoles) ? FAULTS_NOT_FOR_COMBINED : []
   const supported = FAULTS_BY_PLATFORM.process.filter(
     (fault) => !impossible.includes(fault) && (fault !== 'fill-disk' || canMountTmpfs()),
   )

@@ -84,7 +84,7 @@ export const requireMaven = (): string => {
 /** The file that kdr writes last into a download. It lists the size of each jar. */
 const COMPLETE_MARKER_FILE = 'complete.json'
 const STALE_DOWNLOAD_MS = days(1)
-const PROGRESS_INTERVAL_MS = 3000
+const RUNTIME_PROGRESS_INTERVAL_MS = 3000
 
 export interface LabTask {
   readonly progress: (line: string) => void
@@ -163,7 +163,7 @@ const runMaven = async (folder: string, title: string, { progress, signal }: Lab
   const elapsed = () => `${Math.round((performance.now() - started) / 1000)} s`
   const reportProgress = () =>
     progress(`${title}: ${Math.max(fetched, listJars(folder).length)} jars so far, ${elapsed()}`)
-  const timer = setInterval(reportProgress, PROGRESS_INTERVAL_MS)
+  const timer = setInterval(reportProgress, RUNTIME_PROGRESS_INTERVAL_MS)
   createInterface({ input: child.stdout }).on('line', (line) => {
     if (/Downloaded from .*\.jar( |$)/.test(line)) fetched += 1
     if (line.includes('[ERROR]') && errors.length < 3) errors.push(line.replace(/^.*\[ERROR\]\s*/, ''))

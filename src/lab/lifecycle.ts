@@ -28,8 +28,8 @@ import { removeDockerLab } from './docker/project.ts'
 import { startDockerLab } from './docker/up.ts'
 import { ensureClassArchive, ensureKafkaJars, ensureMirrorJars, type LabTask, requireJava } from './kafka-runtime.ts'
 import { getLabStateFile, labNotFoundError, readLabStatus, resolveLabFolder } from './labs.ts'
-import { listBrokerAddresses, type ProcessLabInput, type ProcessLabPlan, planProcessLab } from './plan.ts'
-import { isApplicationServing, isRegistryServing, isZooKeeperServing, probeBrokerIds } from './probe.ts'
+import { formatLabBootstrap, type ProcessLabInput, type ProcessLabPlan, planProcessLab } from './plan.ts'
+import { isApplicationServing, isRegistryServing, probeBrokerIds, probeZooKeeperServing } from './probe.ts'
 import { getLabPorts, LAB_LOOPBACK, listLabPortOffsets } from './properties.ts'
 import { writeLabSampleData } from './sample-data.ts'
 import {
@@ -192,7 +192,7 @@ const startLabNodes = async (
   const kafkaNodes = nodes.filter(({ roles }) => hasKafkaRole(roles))
   const listsAllBrokers = async (address: string, node: ProcessNode) =>
     !brokers.includes(node) || (await probeBrokerIds(address))?.length === brokers.length
-  await start(zookeepers, isZooKeeperServing, (node) => (node === zookeepers.at(-1) ? 'ZooKeeper' : null))
+  await start(zookeepers, probeZooKeeperServing, (node) => (node === zookeepers.at(-1) ? 'ZooKeeper' : null))
   await start(kafkaNodes, listsAllBrokers, (node) => (brokers.includes(node) ? node.name : null))
   await start(registries, isRegistryServing, (node) => (node === registries.at(-1) ? 'Schema Registry' : null))
   await start(withRole('service'), isApplicationServing, ({ name }) => name)
@@ -311,7 +311,7 @@ const startProcessPair = async (options: LabUpOptions, standby: LabStandbyOption
   const { name, signal } = options
   const jars = await ensureMirrorJars(KAFKA_RELEASES[options.kafka], options.cache, options.kafkaHome, options)
   const [a, b] = [await prepareProcessLab(name, options), await prepareProcessLab(toStandbyName(name), options)]
-  const mirror = { ...standby, jars, servers: { a: listBrokerAddresses(a), b: listBrokerAddresses(b) } }
+  const mirror = { ...standby, jars, servers: { a: formatLabBootstrap(a), b: formatLabBootstrap(b) } }
 
   const listLogins = ({ base, profile }: ProcessLabInput) =>
     profile.ids.map((id) => `${LAB_LOOPBACK}:${getLabPorts(base).login(id)}`)

@@ -92,7 +92,7 @@ const planNode = (
 
 // What a lab runs in addition to Kafka itself: kdr's own replacements for Schema Registry and for an application.
 
-export const listBrokerAddresses = ({ base, profile }: LabTopology, scheme = ''): string =>
+export const formatLabBootstrap = ({ base, profile }: LabTopology, scheme = ''): string =>
   listLabBrokerNumbers(profile)
     .map((number) => `${scheme}${LAB_LOOPBACK}:${getLabPorts(base).broker(number)}`)
     .join(',')
@@ -112,7 +112,7 @@ const planRegistry = (input: ProcessLabInput, id: number): PlannedLabNode => {
   const properties = () => ({
     listeners: `http://${LAB_LOOPBACK}:${port}`,
     'host.name': LAB_LOOPBACK,
-    'kafkastore.bootstrap.servers': listBrokerAddresses(input, 'PLAINTEXT://'),
+    'kafkastore.bootstrap.servers': formatLabBootstrap(input, 'PLAINTEXT://'),
     'kafkastore.topic.replication.factor': Math.min(3, input.profile.ids.length),
     'kafkastore.topic.min.insync.replicas': Math.min(2, input.profile.ids.length),
     'kafkastore.timeout.ms': 5000,
@@ -133,7 +133,7 @@ const planApplication = (input: ProcessLabInput, name: string): PlannedLabNode =
   const port = getLabPorts(input.base).application
   const properties = () => ({
     listeners: `http://${LAB_LOOPBACK}:${port}`,
-    'bootstrap.servers': listBrokerAddresses(input),
+    'bootstrap.servers': formatLabBootstrap(input),
     topic: LAB_APPLICATION_TOPIC,
     'group.id': name,
     'replication.factor': Math.min(3, input.profile.ids.length),

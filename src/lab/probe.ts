@@ -6,7 +6,7 @@ import { connect as connectTls } from 'node:tls'
 import { KdrError } from '../errors.ts'
 import { LAB_LOOPBACK } from './properties.ts'
 
-const PROBE_TIMEOUT_MS = 3000
+const LAB_PROBE_TIMEOUT_MS = 3000
 
 /**
  * Encodes a Metadata v1 request without topics, which Kafka 3.5 to 4.x answers (KIP-896 kept it). All its fields are 0,
@@ -55,7 +55,7 @@ const exchange = async (
   if (host === undefined || port === undefined)
     throw new KdrError(`${address} is not host:port`, { code: 'bad-address', exit: 'usage' })
   const socket = connect({ host, port: Number(port) })
-  socket.setTimeout(PROBE_TIMEOUT_MS, () => socket.destroy(new Error('no answer')))
+  socket.setTimeout(LAB_PROBE_TIMEOUT_MS, () => socket.destroy(new Error('no answer')))
   try {
     socket.write(request)
     let response = Buffer.alloc(0)
@@ -90,7 +90,7 @@ export const probeCertificateExpiry = (address: string): Promise<number | null> 
       resolve(Date.parse(socket.getPeerCertificate().valid_to))
       socket.end()
     })
-    socket.setTimeout(PROBE_TIMEOUT_MS, () => socket.destroy())
+    socket.setTimeout(LAB_PROBE_TIMEOUT_MS, () => socket.destroy())
     socket.on('error', () => resolve(null)).once('close', () => resolve(null))
   })
 
@@ -98,7 +98,7 @@ export const probeCertificateExpiry = (address: string): Promise<number | null> 
  * Tells whether a ZooKeeper server is in a quorum. It asks `srvr`, because `ruok` proves only that the process runs.
  * The response has no length, so it is read until the server closes the connection.
  */
-export const isZooKeeperServing = async (address: string): Promise<boolean> =>
+export const probeZooKeeperServing = async (address: string): Promise<boolean> =>
   /^Mode: (leader|follower|standalone)$/m.test(String(await exchange(address, Buffer.from('srvr'), () => false)))
 
 /** Listens for a moment and returns the port; with 0, the system chooses a free one. Rejects if the port is in use. */
@@ -121,7 +121,7 @@ const isHttpOk = (url: string): Promise<boolean> =>
       answer.resume()
       resolve(answer.statusCode === 200)
     })
-    request.setTimeout(PROBE_TIMEOUT_MS, () => request.destroy(new Error('no answer')))
+    request.setTimeout(LAB_PROBE_TIMEOUT_MS, () => request.destroy(new Error('no answer')))
     request.once('error', () => resolve(false))
     request.once('close', () => resolve(false))
   })

@@ -52,7 +52,7 @@ export const LAB_REGISTRY_NUMBERS = [1, 2] as const
 export const listLabBrokerNumbers = ({ ids }: LabProfileSpec): readonly number[] => ids.map((_, at) => at + 1)
 
 /** Numbers of the nodes that are voters of a KRaft quorum, and their ids. */
-const listVoters = ({
+const listLabVoters = ({
   controllers,
   profile,
 }: Omit<LabTopology, 'base'>): readonly (readonly [number: number, id: number])[] =>
@@ -73,7 +73,7 @@ export const listLabPortOffsets = (
           offsets.peer(number),
           offsets.election(number),
         ])
-      : listVoters(topology).map(([number]) => offsets.controller(number))
+      : listLabVoters(topology).map(([number]) => offsets.controller(number))
   return compact([
     ...listLabBrokerNumbers(topology.profile).map(offsets.broker),
     ...(topology.profile.logins ? [...listLabBrokerNumbers(topology.profile).map(offsets.login), offsets.connect] : []),
@@ -109,7 +109,7 @@ export const buildZooKeeperProperties = (topology: LabTopology, number: number, 
 const buildQuorumProperties = (topology: LabTopology): LabProperties => ({
   'controller.listener.names': 'CONTROLLER',
   'listener.security.protocol.map': 'PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT',
-  'controller.quorum.voters': listVoters(topology)
+  'controller.quorum.voters': listLabVoters(topology)
     .map(([number, id]) => `${id}@${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(number)}`)
     .join(','),
 })

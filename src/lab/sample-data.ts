@@ -20,11 +20,11 @@ const TOPICS_BY_PROFILE: Readonly<Record<LabProfile, readonly SampleTopic[]>> = 
   messy: [{ ...ORDERS_TOPIC, partitions: 10 }, CLICKS_TOPIC],
 }
 const SAMPLE_GROUP = 'sample-billing'
-const RECORDS_PER_PARTITION = 100
+const SAMPLE_RECORDS_PER_PARTITION = 100
 const MIN_ISR = 2
 
 const buildRecords = (topic: string, partition: number) =>
-  Array.from({ length: RECORDS_PER_PARTITION }, (_, at) => ({
+  Array.from({ length: SAMPLE_RECORDS_PER_PARTITION }, (_, at) => ({
     key: Buffer.from(`${partition}-${at}`),
     value: Buffer.from(JSON.stringify({ topic, partition, number: at })),
   }))
@@ -55,7 +55,7 @@ export const writeLabSampleData = async (
     // The group has read half of each partition.
     const offsets = partitions.map((at) => ({
       ...at,
-      offset: BigInt(RECORDS_PER_PARTITION / 2),
+      offset: BigInt(SAMPLE_RECORDS_PER_PARTITION / 2),
       leaderEpoch: -1,
       metadata: '',
     }))
@@ -66,6 +66,8 @@ export const writeLabSampleData = async (
       if (bootstrap.length < MIN_ISR || (replicas < MIN_ISR && !capsMinIsrAtReplicas(release))) continue
       await kafka.alterConfigs({ type: 'topic', name }, { 'min.insync.replicas': String(MIN_ISR) }, signal)
     }
-    progress(`${partitions.length * RECORDS_PER_PARTITION} records in ${topics.map(({ name }) => name).join(', ')}`)
+    progress(
+      `${partitions.length * SAMPLE_RECORDS_PER_PARTITION} records in ${topics.map(({ name }) => name).join(', ')}`,
+    )
   })
 }

@@ -13,8 +13,8 @@ export interface ClientLimit {
 const BATCH_BYTES = 16_384
 /** The default of max.request.size in Java, and about that of message.max.bytes in librdkafka. */
 const REQUEST_BYTES = 1_000_000
-const SESSION_TIMEOUT_MS = 45_000
-const TRANSACTION_TIMEOUT_MS = 60_000
+const CONSUMER_SESSION_TIMEOUT_MS = 45_000
+const CLIENT_TRANSACTION_TIMEOUT_MS = 60_000
 /** A consumer in a group opens three connections, and a few clients may share a machine. */
 const MIN_CONNECTIONS = 10
 
@@ -25,11 +25,11 @@ export const CLIENT_LIMITS: readonly ClientLimit[] = [
   { key: 'socket.request.max.bytes', min: REQUEST_BYTES, effect: 'a larger request ends its connection' },
   {
     key: 'transaction.max.timeout.ms',
-    min: TRANSACTION_TIMEOUT_MS,
+    min: CLIENT_TRANSACTION_TIMEOUT_MS,
     effect: 'producers with the default transaction.timeout.ms cannot begin a transaction',
   },
-  { key: 'group.max.session.timeout.ms', min: SESSION_TIMEOUT_MS, effect: REFUSED_JOIN },
-  { key: 'group.min.session.timeout.ms', max: SESSION_TIMEOUT_MS, effect: REFUSED_JOIN },
+  { key: 'group.max.session.timeout.ms', min: CONSUMER_SESSION_TIMEOUT_MS, effect: REFUSED_JOIN },
+  { key: 'group.min.session.timeout.ms', max: CONSUMER_SESSION_TIMEOUT_MS, effect: REFUSED_JOIN },
   { key: 'group.max.size', min: 2, effect: 'no group can have a second member' },
   { key: 'default.replication.factor', max: 'brokers', effect: 'no topic can be created with the default replicas' },
   { key: 'max.connections', min: MIN_CONNECTIONS, effect: REFUSED_CONNECTION },

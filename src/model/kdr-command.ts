@@ -176,10 +176,10 @@ export const resolveCommand = (command: AdvisedCommand, selection?: CommandSelec
   )
 }
 
-const toShellLine = (words: readonly string[]): string => ['kdr', ...words].map(shellQuote).join(' ')
+const toKdrShellLine = (words: readonly string[]): string => ['kdr', ...words].map(shellQuote).join(' ')
 
 export const spellCommand = (command: AdvisedCommand, selection?: CommandSelection): string =>
-  toShellLine(resolveCommand(command, selection))
+  toKdrShellLine(resolveCommand(command, selection))
 
 const ARGUMENT_SOURCE = String.raw`(?:'[^']*'|\\'|[^\s'])+`
 const ARGUMENT_PATTERN = new RegExp(ARGUMENT_SOURCE, 'g')

@@ -35,7 +35,7 @@ const hasMissedQuorum = ({ coordination, members }: Survey): boolean => {
 }
 
 /** Lists the brokers from which an answer can be expected. */
-const listLiveBrokers = (survey: Survey) => {
+const listBrokersExpectedToAnswer = (survey: Survey) => {
   const { brokers, coordination } = survey
   // Without a quorum, brokers have no current answer to give.
   if (!brokers.known || (coordination.known && isKnownFalse(coordination.value.quorum))) return []
@@ -47,7 +47,7 @@ const listLiveBrokers = (survey: Survey) => {
 
 const hasMissedBroker = (survey: Survey): boolean =>
   mayStillCome(survey.brokers) ||
-  listLiveBrokers(survey).some(({ reachable, registered }) =>
+  listBrokersExpectedToAnswer(survey).some(({ reachable, registered }) =>
     isKnownTrue(reachable)
       ? mayStillCome(registered) || BROKER_FACTS.some((fact) => wasAsked(survey[fact]) && mayStillCome(survey[fact]))
       : mayStillCome(reachable),
@@ -85,7 +85,7 @@ export interface AnswerSource {
 const listKafkaSources = (survey: Survey): readonly AnswerSource[] => {
   const { brokers, coordination } = survey
   const quorum = coordination.known ? coordination.value.quorum : coordination
-  const live = listLiveBrokers(survey)
+  const live = listBrokersExpectedToAnswer(survey)
   // A platform that times out uses up the time that the survey has for Kafka.
   const canAnswer = !isUnknownBecause(survey.members, 'timeout') && live.some(({ reachable }) => isKnownTrue(reachable))
   // Every live broker knows the partitions. The other facts may be on a broker that is down.
@@ -159,7 +159,7 @@ export const listAnswerSources = (survey: Survey): readonly AnswerSource[] => [
 
 /** Whether a request to Kafka can only have gone to a live broker: Kafka has dropped all brokers that are down. */
 export const asksOnlyLiveBrokers = (survey: Survey): boolean => {
-  const live = listLiveBrokers(survey)
+  const live = listBrokersExpectedToAnswer(survey)
   return (
     live.length > 0 &&
     !hasMissedQuorum(survey) &&

@@ -666,8 +666,8 @@ export const extendOrdinalRange = (
   return { first: lowestOrdinal, replicas: Math.max(first + replicas, ordinal + 1) - lowestOrdinal }
 }
 
-const getNodeStatefulSet = ({ workload }: ClusterNode): NodeWorkload | null =>
-  workload.known && workload.value?.kind === 'StatefulSet' ? workload.value : null
+export const getNodeStatefulSet = (node: ClusterNode | undefined): NodeWorkload | null =>
+  node?.workload.known === true && node.workload.value?.kind === 'StatefulSet' ? node.workload.value : null
 
 const isSameStatefulSet = (a: ClusterNode, b: ClusterNode): boolean =>
   getNodeStatefulSet(a) !== null && getNodeStatefulSet(a)?.name === getNodeStatefulSet(b)?.name
@@ -709,3 +709,6 @@ export const listBlockingPods = (node: ClusterNode, all: readonly ClusterNode[])
 
 /** Exit codes of a program that was stopped on purpose: a normal exit, or SIGTERM. */
 export const CLEAN_EXIT_CODES: readonly (number | null)[] = [0, 143]
+
+/** The fewest restarts that count as a crash loop. A single restart may be a kill or a reboot. */
+export const MIN_LOOP_RESTARTS = 2

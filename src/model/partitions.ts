@@ -61,7 +61,9 @@ export interface TopicInfo {
   readonly minIsrByBroker?: Readonly<Record<number, number>>
   /** In a survey, this is the value of the nodes that elect leaders. See src/survey/node-defaults.ts. */
   readonly uncleanElection: Known<boolean>
-  /** The keys of those two settings that neither the topic nor a dynamic default sets, so that each node has its own. */
+  /**
+   * The keys of those two settings that neither the topic nor a dynamic default sets, so that each node has its own.
+   */
   readonly leftToNodes?: readonly string[]
   /** cleanup.policy: `delete`, `compact` or both, separated by a comma. */
   readonly cleanupPolicy: Known<string>
@@ -114,7 +116,7 @@ const allocateColumns = (size: number) => ({
 })
 
 /** The rows of each topic. The last entry has those of missing topics. */
-const groupRowsByTopic = (
+const groupRowsByTopicNumber = (
   topics: readonly TopicInfo[],
   rows: readonly PartitionRow[],
 ): readonly (readonly PartitionRow[])[] => {
@@ -168,7 +170,7 @@ export class PartitionTable {
 
   /** Rows are sorted by topic and partition. `topics` must have the topic of every row. */
   static of(topics: readonly TopicInfo[], rows: readonly PartitionRow[]): PartitionTable {
-    const groups = groupRowsByTopic(topics, rows)
+    const groups = groupRowsByTopicNumber(topics, rows)
     return new PartitionTable(topics, rows.length, (topic) => groups[topic] ?? [])
   }
 
@@ -388,3 +390,9 @@ export class PartitionMap<V> implements ReadonlyPartitionMap<V> {
       for (const [partition, value] of values) yield [{ topic, partition }, value]
   }
 }
+
+/** Coordinators create this topic for the first transaction. */
+export const TRANSACTION_STATE_TOPIC = '__transaction_state'
+
+/** The prefix of the topics that kdr creates to test writes. */
+export const CANARY_TOPIC_PREFIX = '__kdr_canary_'

@@ -41,8 +41,8 @@ export interface KafkaApplication {
   /** Why it counts as a user of Kafka, for the person who is asked. */
   readonly because: string
   /**
-   * The pattern of the configuration that selects it, such as `shop/*`, and the Deployments that the pattern leaves out,
-   * each with the reason. Omitted if no pattern selects it.
+   * The pattern of the configuration that selects it, such as `shop/*`, and the Deployments that the pattern leaves
+   * out, each with the reason. Omitted if no pattern selects it.
    */
   readonly selectedBy?: { readonly pattern: string; readonly leftOut: readonly string[] }
   /** The tool that would scale it up again. */
@@ -225,3 +225,5 @@ export interface OperatorSupport {
 
 /** The tasks that build a cluster. Once one has passed, a resume of the rebuild starts no node. */
 export const DEPLOYING_TASKS: readonly string[] = ['apply-deployment', 'start-on-kept-volumes']
+
+export const LAST_APPLIED_ANNOTATION = 'kubectl.kubernetes.io/last-applied-configuration'

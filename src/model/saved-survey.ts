@@ -117,7 +117,7 @@ export const isLogRecreated = (before: SavedPartition, now: SavedPartition): boo
 export const isSavedSurveyComplete = ({ complete, columns }: Pick<SavedSurvey, 'complete' | 'columns'>): boolean =>
   complete && !columns.highWatermark.includes(null)
 
-const formatOffset = (offset: bigint | null): string | null => (offset === null ? null : offset.toString())
+const formatNullableOffset = (offset: bigint | null): string | null => (offset === null ? null : offset.toString())
 
 /** The offsets of a group by topic, one for each partition, so that names are written only once. */
 const toGroupJson = ({ group, hasMembers, offsets }: SavedGroupState): unknown => {
@@ -143,9 +143,9 @@ export const serializeSavedSurvey = (survey: SavedSurvey): string => {
     transactions,
     topics,
     partitions: {
-      logStart: columns.logStart.map(formatOffset),
-      highWatermark: columns.highWatermark.map(formatOffset),
-      lastStable: columns.lastStable.map(formatOffset),
+      logStart: columns.logStart.map(formatNullableOffset),
+      highWatermark: columns.highWatermark.map(formatNullableOffset),
+      lastStable: columns.lastStable.map(formatNullableOffset),
       leaderEpoch: columns.leaderEpoch,
       lastTimestamp: columns.lastTimestamp,
       ...omitUndefined({ replicas: columns.replicas, isr: columns.isr }),

@@ -273,3 +273,6 @@ export interface RegistryProbeResult extends RecordSchemaCheck {
   /** Failed tests of writes, as text. */
   readonly problems: readonly string[]
 }
+
+/** Confluent's wire format: a zero byte, then the schema id, big-endian. */
+export const SCHEMA_HEADER_BYTES = 5

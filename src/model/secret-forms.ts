@@ -79,7 +79,7 @@ export const listPossibleSecretParts = (secret: string): readonly string[] => {
 
 // Encodings of a secret.
 
-const escapeJson = (text: string): string => JSON.stringify(text).slice(1, -1)
+export const escapeJson = (text: string): string => JSON.stringify(text).slice(1, -1)
 
 /** The secret within single quotes, as a word of an advised command has it. */
 const escapeForShell = (text: string): string => text.replaceAll("'", `'\\''`)
@@ -180,8 +180,8 @@ export const findSecretRanges = (text: string, forms: readonly string[], layers 
 const MAX_EXCERPT_CHARS = 300
 
 /**
- * The beginning of an answer, for an error message. It ends before a blank, a quote or a tag, because the redactor would
- * not recognise half a secret.
+ * The beginning of an answer, for an error message. It ends before a blank, a quote or a tag, because the redactor
+ * would not recognise half a secret.
  */
 export const toAnswerExcerpt = (answer: string): string => {
   const text = answer.trim().slice(0, MAX_EXCERPT_CHARS + 1)

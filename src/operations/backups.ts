@@ -16,7 +16,7 @@ import { shareRestoreRecord } from './restore/records.ts'
 import type { PreparedRun, RunScope } from './run.ts'
 import { formatStoreLockHolder } from './world.ts'
 
-const STORE_TIMEOUT_MS = seconds(15)
+const BACKUP_LOOKUP_TIMEOUT_MS = seconds(15)
 
 /** Chooses the store, or returns null if none is named or configured. */
 export const findStore = (stores: BackupStores): StoreAccess | null => {
@@ -115,7 +115,9 @@ export const releaseLeasesOfEndedRun = async (
   const closed = abandoning?.isFinished ? [abandoning.options.run, ...abandoning.options.earlierRuns] : []
   const release = (store: BackupStore) =>
     Promise.all(
-      [run, ...closed].map((each) => releaseLeasesOf(store, each, clock.now(), clock.deadline(STORE_TIMEOUT_MS))),
+      [run, ...closed].map((each) =>
+        releaseLeasesOf(store, each, clock.now(), clock.deadline(BACKUP_LOOKUP_TIMEOUT_MS)),
+      ),
     )
   await stores
     .at(where)

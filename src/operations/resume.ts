@@ -78,7 +78,7 @@ const requireTeamLock = ({ past: { run, started }, history }: FoundRun, takeOver
 }
 
 /** Reads from a journal what the request of its run had planned. */
-const readPlan = ({ scenario: id, cluster, options }: RunState, extras: Partial<RecoveryPlan>) => {
+const readRequestPlan = ({ scenario: id, cluster, options }: RunState, extras: Partial<RecoveryPlan>) => {
   const decoded = decodeJournalValue(options)
   if (id === RESTORE_RUNBOOK_ID) return { kind: 'restore', options: decoded as RestoreOptions } as const
   if (id === RETENTION_RUNBOOK_ID) return { kind: 'retention', options: decoded as RestoreOptions } as const
@@ -111,5 +111,5 @@ export const resume = async (request: ResumeRequest, ports: OperationPorts): Pro
   const { ports: portsOfRun, store } = found.openCluster(past, past)
   if (past.started !== null) request.requireSameChoices?.(past.started)
   requireTeamLock(found, takeOver)
-  return runPlan(portsOfRun, readPlan(state, { store, connectStopped: confirms.connectStopped }), basis)
+  return runPlan(portsOfRun, readRequestPlan(state, { store, connectStopped: confirms.connectStopped }), basis)
 }

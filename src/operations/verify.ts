@@ -63,7 +63,7 @@ const createMemberlessFinder =
   }
 
 /** Runs one verification. The returned `parts` are fewer than requested if it ended early. */
-export const verify = async ({ metrics, ...choices }: VerifyRequest, ports: OperationPorts) => {
+export const runVerification = async ({ metrics, ...choices }: VerifyRequest, ports: OperationPorts) => {
   const parts: VerifyPartReport[] = []
   const ids = choices.parts.map(getVerifyStepId)
   const onEvent: EventSink = (event) => {

@@ -34,7 +34,7 @@ interface RetryOptions extends RetrySchedule<unknown> {
 }
 
 /** Measures the time from now on, without the time in which requests with this signal wait for a Kafka quota. */
-const startStopwatch = (clock: RetryClock, signal: AbortSignal | undefined) => {
+const startUnthrottledStopwatch = (clock: RetryClock, signal: AbortSignal | undefined) => {
   let start = clock.monotonic()
   let waitedUntil = start
   const stop =
@@ -65,7 +65,7 @@ export const poll = async <T>(
     signal,
     onWait,
   } = options
-  const stopwatch = startStopwatch(clock, signal)
+  const stopwatch = startUnthrottledStopwatch(clock, signal)
   let previous: T | undefined
   try {
     for (let attempt = 1; ; attempt += 1) {
@@ -95,7 +95,7 @@ export const retry = async <T>(
     signal,
     onWait,
   } = options
-  const stopwatch = startStopwatch(clock, signal)
+  const stopwatch = startUnthrottledStopwatch(clock, signal)
   try {
     for (let attempt = 1; ; attempt += 1) {
       try {

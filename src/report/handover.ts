@@ -90,7 +90,9 @@ export interface Handover {
   readonly startedAt: string | null
   readonly elapsedSeconds: number | null
   readonly rtoTargetSeconds: number | null
-  /** The numbered step that the run is at, or stopped at; null: it has reached its end, or its journal has no numbers. */
+  /**
+   * The numbered step that the run is at, or stopped at; null: it has reached its end, or its journal has no numbers.
+   */
   readonly step: StepPosition | null
   readonly happened: readonly string[]
   readonly now: readonly string[]
@@ -107,7 +109,7 @@ export interface Handover {
 const isWorking = ({ run, lock }: HandoverRequest): boolean =>
   lock !== null && typeof lock !== 'string' && lock.run === run && lock.alive === true
 
-const isClosed = ({ isAbandoned, closed }: HandoverRequest): boolean => isAbandoned === true || closed !== undefined
+const isRunClosed = ({ isAbandoned, closed }: HandoverRequest): boolean => isAbandoned === true || closed !== undefined
 
 const hasReachedEnd = (finished: JournalLineOf<'run.finished'>): boolean =>
   hasRunSucceeded(finished) || (hasVerifiedRecovery(finished) && isRunFinal(finished))
@@ -183,7 +185,7 @@ const listDoNots = (request: HandoverRequest): readonly string[] => {
   const open = request.finished === null || request.resumable !== null ? findOpenIntent(request.lines) : undefined
   return compact([
     isWorking(request) && 'do not start another recovery of this cluster',
-    open !== undefined && !isWorking(request) && !isClosed(request) && describeOpenIntent(request.lines, open),
+    open !== undefined && !isWorking(request) && !isRunClosed(request) && describeOpenIntent(request.lines, open),
     ...(typeof request.now === 'string' ? request.doNot : request.now.doNot),
   ])
 }
@@ -191,7 +193,7 @@ const listDoNots = (request: HandoverRequest): readonly string[] => {
 const getHandoverState = (request: HandoverRequest): Handover['state'] => {
   if (request.unreadable !== null) return 'unreadable'
   if (isWorking(request)) return 'working'
-  if (isClosed(request)) return 'finished'
+  if (isRunClosed(request)) return 'finished'
   return request.finished !== null && hasReachedEnd(request.finished) ? 'finished' : 'unfinished'
 }
 
@@ -236,7 +238,7 @@ export const buildHandover = (request: HandoverRequest): Handover => {
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
     now: compact([current, lastSampleText]),
     left: request.left ?? [],
-    underWay: isClosed(request) ? null : describeCurrentWork(request),
+    underWay: isRunClosed(request) ? null : describeCurrentWork(request),
     next: findNextAction(request),
     doNot: listDoNots(request),
     lock: typeof lock === 'string' ? null : lock,

@@ -63,7 +63,7 @@ const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<
 const withHint = <End>(end: End, hint: Message) => ({ ...end, hint: spellCommands(hint), advice: toAdviceRecord(hint) })
 
 /** Returns the end of the run since it was last resumed, or null. An earlier end does not count. */
-const findRunEnd = (
+const findEndSinceResume = (
   lines: readonly JournalLine[],
   started: JournalLineOf<'run.started'> | null,
   insteadOfResume: Message | null,
@@ -109,7 +109,7 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
   const { lines, torn, broken } = tryReadJournal(folder)
   const started = isRunStartedLine(lines[0]) ? lines[0] : null
   // Only a run that could be resumed needs the search through the other runs.
-  const end = findRunEnd(lines, started, null)
+  const end = findEndSinceResume(lines, started, null)
   const mayBeOpen = started !== null && getRunKind(started) !== 'verification' && (end === null || !isRunFinal(end))
   const abandoned = mayBeOpen ? findAbandonment(store, run) : null
   const hasChanged = lines.some((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))
@@ -119,7 +119,7 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
     mayBeOpen && instead === null && broken === null
       ? findIncidentEnd({ runs: store, healthyAt: readHealthyAt(store, started) }, { run, lines })
       : null
-  const advised = instead === null ? end : findRunEnd(lines, started, instead)
+  const advised = instead === null ? end : findEndSinceResume(lines, started, instead)
   const finished = closed && end ? closeRunEnd(end) : addMissingIncidentTime(store, { run, lines }, advised)
   const copyOf = started === null || started.run === run ? null : started.run
   const isUnreadable = broken !== null || started === null || copyOf !== null

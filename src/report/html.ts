@@ -331,7 +331,7 @@ const TABLE_CLASSES: Readonly<Record<string, string>> = {
 const renderTableHead = (names: readonly string[]): HtmlMarkup =>
   html`<thead><tr>${names.map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>`
 
-const renderTable = ({ title, head, rows }: ReportTable): HtmlMarkup => {
+const renderHtmlTable = ({ title, head, rows }: ReportTable): HtmlMarkup => {
   const renderRow = (row: readonly string[]): HtmlMarkup =>
     head === null
       ? html`<tr><th scope="row">${row[0] ?? ''}</th><td>${row[1] || renderEditableField(row[0] ?? '')}</td></tr>`
@@ -356,12 +356,12 @@ const renderPicture = (
   report: IncidentReport,
 ): HtmlMarkup => {
   if (picture === 'phases') return renderPhasesChart(report)
-  if (picture === 'budget') return html`${renderRtoChart(report)}${renderTable(table)}`
-  const numbers = html`<details><summary>The numbers as a table</summary>${renderTable(table)}</details>`
+  if (picture === 'budget') return html`${renderRtoChart(report)}${renderHtmlTable(table)}`
+  const numbers = html`<details><summary>The numbers as a table</summary>${renderHtmlTable(table)}</details>`
   return html`${renderPartitionsChart(report)}${numbers}`
 }
 
-const renderBlock = (block: ReportBlock, report: IncidentReport): HtmlMarkup => {
+const renderHtmlBlock = (block: ReportBlock, report: IncidentReport): HtmlMarkup => {
   switch (block.kind) {
     case 'heading':
       return block.level === 2 ? html`<h2>${block.text}</h2>` : html`<h3>${block.text}</h3>`
@@ -372,7 +372,7 @@ const renderBlock = (block: ReportBlock, report: IncidentReport): HtmlMarkup => 
     case 'list':
       return html`<ul>${block.items.map((item) => html`<li>${item}</li>`)}</ul>`
     case 'table':
-      return renderTable(block)
+      return renderHtmlTable(block)
     case 'actions':
       return renderActions(block)
     case 'blank':
@@ -404,7 +404,7 @@ export const renderHtmlReport = (report: IncidentReport): string => {
 <style>${{ markup: STYLESHEET }}</style></head><body><main>
 <h1>${title}</h1><p class="quiet">${subtitle}</p>
 <p class="outcome ${getOutcomeClass(report)}">${summary?.kind === 'text' ? summary.text : ''}</p>
-${blocks.map((block) => renderBlock(block, report))}
+${blocks.map((block) => renderHtmlBlock(block, report))}
 <p class="quiet screen">You can write into the empty fields, then print the page.</p>
 </main></body></html>`
   return `<!doctype html>\n${page.markup}\n`

@@ -270,7 +270,7 @@ const buildListWithBlank = (items: ReportCells, question: string): readonly Repo
   compact([items.length > 0 && ({ kind: 'list', items } as const), { kind: 'blank', question }])
 
 /** Returns the sentence about the cause. A run may have found none, for example if it was refused. */
-const describeCause = ({ cause, why }: IncidentReport): string => {
+const describeReportedCause = ({ cause, why }: IncidentReport): string => {
   const text = cause.text ?? `The journal does not name a cause${why === null ? '' : `. The run ended: ${why}`}`
   return `${text.replace(/\.$/, '')}.`
 }
@@ -280,7 +280,7 @@ const buildAnalysisSection = (report: IncidentReport): readonly ReportBlock[] =>
   return compact([
     buildHeading(2, 'Root cause analysis'),
     buildHeading(3, 'Primary cause'),
-    { kind: 'text', text: describeCause(report) },
+    { kind: 'text', text: describeReportedCause(report) },
     cause.evidence.length > 0 && ({ kind: 'list', items: cause.evidence } as const),
     cause.files.length > 0 &&
       ({ kind: 'text', text: `Evidence in the folder of the run: ${cause.files.join(', ')}.` } as const),
@@ -321,14 +321,14 @@ export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[
 
 // The page as Markdown. Every text from the journal is escaped here, so that a topic named `**x**` stays a name.
 
-const renderTable = (head: ReportTable['head'], rows: ReportTable['rows']): readonly string[] => {
+const renderMarkdownTable = (head: ReportTable['head'], rows: ReportTable['rows']): readonly string[] => {
   const names = head ?? ['', '']
   return [names, names.map(() => '---'), ...rows.map((cells) => cells.map(escapeMarkdown))].map(
     (cells) => `| ${cells.join(' | ')} |`,
   )
 }
 
-const renderBlock = (block: ReportBlock): readonly string[] => {
+const renderMarkdownBlock = (block: ReportBlock): readonly string[] => {
   switch (block.kind) {
     case 'heading':
       return [`${'#'.repeat(block.level)} ${escapeMarkdown(block.text)}`]
@@ -339,14 +339,17 @@ const renderBlock = (block: ReportBlock): readonly string[] => {
     case 'list':
       return block.items.map((item) => `- ${escapeMarkdown(item)}`)
     case 'table':
-      return renderTable(block.head, block.rows)
+      return renderMarkdownTable(block.head, block.rows)
     case 'picture':
-      return renderTable(block.table.head, block.table.rows)
+      return renderMarkdownTable(block.table.head, block.table.rows)
     case 'actions':
       return [
         `### ${block.title}`,
         '',
-        ...renderTable(['Action', 'Owner', 'Due'], [...block.items.map((item) => [item, '', '']), ['', '', '']]),
+        ...renderMarkdownTable(
+          ['Action', 'Owner', 'Due'],
+          [...block.items.map((item) => [item, '', '']), ['', '', '']],
+        ),
       ]
     case 'blank':
       return [`**${block.question}** ____________`]
@@ -356,5 +359,5 @@ const renderBlock = (block: ReportBlock): readonly string[] => {
 /** Renders the page as Markdown, in lines without line ends. */
 export const renderMarkdownReport = (report: IncidentReport): readonly string[] => [
   `# ${escapeMarkdown(formatReportTitle(report))}`,
-  ...buildReportBlocks(report).flatMap((block) => ['', ...renderBlock(block)]),
+  ...buildReportBlocks(report).flatMap((block) => ['', ...renderMarkdownBlock(block)]),
 ]

@@ -265,7 +265,7 @@ const formatSummary = (
 }
 
 /** Returns the sentence about the loss, or null for a declined or refused run that has found none. */
-const describeLoss = (
+const describeReportedLoss = (
   { records, seconds, atLeast, isUpperBound, onlyAcksAll }: ReportLoss,
   finished: ReportRequest['finished'],
 ): string | null => {
@@ -334,7 +334,7 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     outcome: finished?.outcome ?? null,
     summary: compact([
       formatSummary(request, budget, kind),
-      kind === 'recovery' && loss !== null && request.unreadable === null && describeLoss(loss, finished),
+      kind === 'recovery' && loss !== null && request.unreadable === null && describeReportedLoss(loss, finished),
     ]).join(' '),
     caveats,
     verdict: finished?.verdict ?? null,

@@ -52,7 +52,7 @@ const recordSchema = v.object({
 export type RestoreRecord = v.InferOutput<typeof recordSchema>
 
 /** Lists the journalled results of every step with this id. */
-const listTargets = <T>(lines: readonly JournalLine[], id: string): readonly T[] =>
+const listSettledTargets = <T>(lines: readonly JournalLine[], id: string): readonly T[] =>
   lines
     .filter(isLineType('step.settled'))
     .flatMap(({ step, target }) => (step === id && target !== null ? [decodeJournalValue(target) as T] : []))
@@ -108,16 +108,18 @@ const measureLoad = ({ run, lines }: RunSummary, options: RestoreOptions, plan: 
 }
 
 /** Finds the topics on which the restore has left retention suspended. Returns null if there are none. */
-const findSuspendedRetention = (
+const findJournalledSuspension = (
   { lines }: RunSummary,
   { name, toTime }: RestoreOptions,
 ): RestoreRecord['heldRetention'] => {
   // The step `expire-old` lets the old records expire, so no retention stays suspended after it.
-  if (listTargets(lines, 'expire-old').length > 0) return null
+  if (listSettledTargets(lines, 'expire-old').length > 0) return null
   // The step `check-target` makes the restore's plan, whose field `beyond` lists the topics with suspended retention.
-  const plans = listTargets<Partial<RestorePlan>>(lines, 'check-target')
+  const plans = listSettledTargets<Partial<RestorePlan>>(lines, 'check-target')
   const suspended = new Set(plans.flatMap(({ beyond = [] }) => beyond.map(({ topic }) => topic)))
-  const restored = listTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).flatMap(({ partitions }) => partitions)
+  const restored = listSettledTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).flatMap(
+    ({ partitions }) => partitions,
+  )
   const topicIds = unique(compact(restored.map(({ topic, topicId }) => suspended.has(topic) && topicId)))
   return topicIds.length === 0 ? null : { backup: name, toTime, topicIds }
 }
@@ -136,13 +138,13 @@ const readRestoreOptions = ({ replayed }: RunSummary): RestoreOptions | null => 
  */
 export const toRestoreRecord = (summary: RunSummary, where: string | null): RestoreRecord | null => {
   const options = readRestoreOptions(summary)
-  const [plan] = listTargets<RestorePlan>(summary.lines, 'check-target')
+  const [plan] = listSettledTargets<RestorePlan>(summary.lines, 'check-target')
   if (options === null || plan === undefined) return null
   return {
     schema: 'kdr/restore-record/1',
     run: summary.run,
     load: options.store === where ? measureLoad(summary, options, plan) : null,
-    heldRetention: findSuspendedRetention(summary, options),
+    heldRetention: findJournalledSuspension(summary, options),
   }
 }
 
@@ -168,7 +170,7 @@ export const listWholeRestores = (runs: RunStore) =>
     const [{ started, finished, lines }, options] = [summary, readRestoreOptions(summary)]
     if (started === null || finished === null || !isRunFinal(finished) || options === null) return []
     if (options.what === 'metadata' || options.topics.length > 0 || options.topicPrefix !== null) return []
-    return listTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).map((report) => ({
+    return listSettledTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).map((report) => ({
       cluster: started.cluster,
       finishedAt: parseInstant(finished.at),
       options,
@@ -177,7 +179,7 @@ export const listWholeRestores = (runs: RunStore) =>
   })
 
 const RECORD_FOLDER = 'restored/'
-const PARALLEL_READS = 8
+const PARALLEL_RESTORE_RECORD_READS = 8
 
 /** Reads the recent records from the store, except damaged ones and those of a later kdr. Throws the store's errors. */
 export const listStoredRestoreRecords = async (
@@ -188,7 +190,7 @@ export const listStoredRestoreRecords = async (
   const recent = selectRecent(objects.map(({ name }) => name).toReversed())
   const files = await mapConcurrently(
     objects.filter(({ name }) => recent.includes(name)),
-    PARALLEL_READS,
+    PARALLEL_RESTORE_RECORD_READS,
     (object) => readWholeObject(store, object, signal),
   )
   return files.flatMap((file) => {

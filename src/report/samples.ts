@@ -111,7 +111,7 @@ const formatPeriods = (periods: readonly SamplePeriod[]): string | null => {
 }
 
 /** Describes the time in which the cluster served nothing or only some topics, or may have. */
-const describeOutage = (samples: readonly ReportSample[]): readonly string[] => {
+const describeSampledOutage = (samples: readonly ReportSample[]): readonly string[] => {
   const outage = formatPeriods(listSamplePeriods(samples, isOutageSample))
   const blind = formatPeriods(listSamplePeriods(samples, isBlindSample))
   const partlyClosed = formatPeriods(listSamplePeriods(samples, isPartlyClosedSample))
@@ -144,16 +144,16 @@ const describeUnderReplication = (samples: readonly ReportSample[], peak: Report
 
 const describePartitionHealth = (samples: readonly ReportSample[]): string => {
   const peak = findPeakSample(samples, 'underReplicated')
-  if (peak === null) return describeOutage(samples).join(' ')
+  if (peak === null) return describeSampledOutage(samples).join(' ')
   const leaderless = findPeakSample(samples, 'leaderless')?.leaderless ?? 0
   return compact([
-    ...describeOutage(samples),
+    ...describeSampledOutage(samples),
     describeUnderReplication(samples, peak),
     leaderless !== 0 && `Up to ${plural(leaderless, 'partition')} had no leader.`,
   ]).join(' ')
 }
 
-const describeLag = (samples: readonly ReportSample[]): string => {
+const describePeakLag = (samples: readonly ReportSample[]): string => {
   const peak = findPeakSample(samples, 'consumerLag')
   return peak === null
     ? 'This run did not look at consumer lag.'
@@ -164,7 +164,7 @@ const describeLag = (samples: readonly ReportSample[]): string => {
 export const summarizeSamples = (samples: readonly ReportSample[]): string =>
   samples.length === 0
     ? 'This journal has no numbers about partitions and consumer lag.'
-    : `${describePartitionHealth(samples)} ${describeLag(samples)}`
+    : `${describePartitionHealth(samples)} ${describePeakLag(samples)}`
 
 const MAX_SAMPLE_ROWS = 12
 

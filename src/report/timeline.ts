@@ -130,8 +130,10 @@ const describeSettled = (lines: readonly JournalLine[], line: JournalLineOf<'ste
 }
 
 /** Returns why the run ended, or only its outcome if a failed step has already given that reason. */
-const describeEnd = (lines: readonly JournalLine[], { seq, why, outcome }: JournalLineOf<'run.finished'>): string =>
-  lines.slice(0, seq).some((line) => line.type === 'step.failed' && line.why === why) ? outcome : why
+const describeTimelineEnd = (
+  lines: readonly JournalLine[],
+  { seq, why, outcome }: JournalLineOf<'run.finished'>,
+): string => (lines.slice(0, seq).some((line) => line.type === 'step.failed' && line.why === why) ? outcome : why)
 
 /** Returns the timeline's text for a line of the journal, or null if it needs none. */
 const describeLine = (lines: readonly JournalLine[], line: JournalLine): string | null => {
@@ -170,7 +172,7 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
       // that it could not be saved, which the report lists among the detection gaps.
       return readNoteKind(line) === undefined ? capitalizeSentence(line.text) : null
     case 'run.finished':
-      return `The run ended: ${describeEnd(lines, readRunEnd(line, lines))}`
+      return `The run ended: ${describeTimelineEnd(lines, readRunEnd(line, lines))}`
     default:
       return null
   }

@@ -19,11 +19,11 @@ import { isKnownFalse, known, valueForDisplay } from '../model/known.ts'
 import { warnOfAutoscaler } from '../model/local-volumes.ts'
 import {
   type ClusterNode,
+  getNodeStatefulSet,
   hasOldRevision,
   listLostClaims,
   listNodesStartedWith,
   type NodeVolume,
-  type NodeWorkload,
 } from '../model/node.ts'
 import { findNodeByName, type Survey } from '../model/survey.ts'
 import type { OperatorWriter, PlatformWriter } from '../ports/platform.ts'
@@ -62,9 +62,6 @@ export const isAutoRestarting = (node: ClusterNode): boolean => {
   const isStartPostponed = waiting.value !== null && ['CrashLoopBackOff', 'ScaledDown'].includes(waiting.value.reason)
   return state.value === 'pending' || (restartPolicy === 'always' && state.value === 'stopped' && !isStartPostponed)
 }
-
-export const getNodeStatefulSet = (node: ClusterNode | undefined): NodeWorkload | null =>
-  node?.workload.known === true && node.workload.value?.kind === 'StatefulSet' ? node.workload.value : null
 
 /** Whether kdr can keep the node stopped, by scaling down its StatefulSet or by pausing its operator. */
 export const canHoldDown = (node: ClusterNode): boolean =>

@@ -7,7 +7,7 @@ import { mapConcurrently } from '../ports/async.ts'
 import type { KafkaBackupReader } from '../ports/kafka-backup.ts'
 import { KIB, MIB } from '../units.ts'
 
-const PARALLEL_FETCHES = 8
+const PARALLEL_TAIL_FETCHES = 8
 
 const isAtAbortedTail = async (
   backup: Pick<KafkaBackupReader, 'fetchRaw'>,
@@ -38,7 +38,7 @@ export const findAbortedTails = async <Position extends CommittedPosition>(
   positions: readonly Position[],
   signal: AbortSignal,
 ): Promise<readonly Position[]> => {
-  const proofs = await mapConcurrently(positions, PARALLEL_FETCHES, (each) =>
+  const proofs = await mapConcurrently(positions, PARALLEL_TAIL_FETCHES, (each) =>
     isAtAbortedTail(backup, each, signal).catch(() => false),
   )
   return positions.filter((_, at) => proofs[at])

@@ -17,7 +17,7 @@ import { readPartitionState } from './partitions.ts'
 import { noteIfUnread, readKnown, type SurveyContext } from './requests.ts'
 
 /** In a larger cluster, kdr compares only the first topics. With ZooKeeper, it also compares the names of all. */
-const MAX_COMPARED_PARTITIONS = 3000
+const MAX_AGREEMENT_PARTITIONS = 3000
 /** How long the controller may take to tell the brokers of a new topic or of new partitions. */
 const CREATION_MS = seconds(30)
 
@@ -90,8 +90,8 @@ const readZooKeeperMetadata = async (
 
 /** Returns the topics to compare, or null for all. */
 const selectTopics = ({ partitions }: MetadataView): readonly string[] | null => {
-  if (partitions.size <= MAX_COMPARED_PARTITIONS) return null
-  return unique(Array.from({ length: MAX_COMPARED_PARTITIONS }, (_, at) => partitions.row(at).topic))
+  if (partitions.size <= MAX_AGREEMENT_PARTITIONS) return null
+  return unique(Array.from({ length: MAX_AGREEMENT_PARTITIONS }, (_, at) => partitions.row(at).topic))
 }
 
 const countUncomparedPartitions = (metadata: MetadataView): number => {
@@ -107,9 +107,9 @@ interface Comparison {
   readonly signal: AbortSignal
 }
 
-const listTopicsOf = (suspects: readonly Difference[]) => unique(compact(suspects.map(({ topic }) => topic)))
+const listSuspectTopics = (suspects: readonly Difference[]) => unique(compact(suspects.map(({ topic }) => topic)))
 
-const compareWithZooKeeper = async (
+const compareTopicsWithZooKeeper = async (
   { context: { clock }, metadata, readBrokers, signal }: Comparison,
   zk: ZooKeeperReader,
 ) => {
@@ -127,7 +127,7 @@ const compareWithZooKeeper = async (
   }
   const selected = selectTopics(metadata)
   const found = await look(selected && unique([...oneSided, ...selected]))
-  return keepLasting(clock, found, (suspects) => look(listTopicsOf(suspects)), signal)
+  return keepLasting(clock, found, (suspects) => look(listSuspectTopics(suspects)), signal)
 }
 
 const compareWithControllers = async ({ context, metadata, readBrokers, signal }: Comparison, view: KraftView) => {
@@ -169,7 +169,7 @@ const compareWithControllers = async ({ context, metadata, readBrokers, signal }
   return keepLasting(
     context.clock,
     found,
-    async (suspects) => look(listTopicsOf(suspects), await readOffsets()),
+    async (suspects) => look(listSuspectTopics(suspects), await readOffsets()),
     signal,
   )
 }
@@ -203,7 +203,7 @@ export const readDisagreements = async (
         }))
       const comparison = { context, metadata: metadata.value, readBrokers, signal }
       if (view.kind === 'kraft') return compareWithControllers(comparison, view)
-      return zk === null ? [] : compareWithZooKeeper(comparison, zk)
+      return zk === null ? [] : compareTopicsWithZooKeeper(comparison, zk)
     },
   )
   noteIfUnread(context, 'whether all servers have the same metadata', found)

@@ -15,7 +15,7 @@ import type { ReadPorts } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
 import { type RequestScope, readKnown } from './requests.ts'
 
-const ROUND_PAUSE_MS: Millis = 200
+const LATENCY_ROUND_PAUSE_MS: Millis = 200
 const PING_TIMEOUT_MS = seconds(1)
 /** The shortest ping that can be late. This is more than the round trip to another region. */
 const MIN_LATE_MS: Millis = 250
@@ -92,7 +92,7 @@ export const findSlowBrokers = async (
     if (slow.length > 0) return slow
 
     const pauseSignal = suspects.size > 0 ? surveySignal : untilSurveyEnds
-    await clock.sleep(ROUND_PAUSE_MS, pauseSignal).catch(unlessAborted(surveySignal, () => undefined))
+    await clock.sleep(LATENCY_ROUND_PAUSE_MS, pauseSignal).catch(unlessAborted(surveySignal, () => undefined))
     if (suspects.size === 0 && surveyEnded.aborted) break
   }
   return []

@@ -84,7 +84,7 @@ const listAdvertisedAddresses = (id: number, sources: BrokerSources): readonly s
     ]),
   )
 
-const joinTruncatedNames = (nodes: readonly ClusterNode[], separator: string): string =>
+const joinNodeNames = (nodes: readonly ClusterNode[], separator: string): string =>
   nodes.map(({ name }) => name).join(separator)
 
 /** Finds the node of a broker by its id and its addresses. The result is unknown if these are ambiguous or disagree. */
@@ -107,19 +107,19 @@ const matchBrokerToNode = (
     const hasOtherAddress = byAddress.some((node) => node !== serving)
     return serving !== undefined && others.length === 0 && endpoints.length > 0 && !hasOtherAddress
       ? known(serving.name, `advertised ${advertised}`)
-      : unknown(`${joinTruncatedNames(byId, ' and ')} both have broker id ${id}`, nodes.by)
+      : unknown(`${joinNodeNames(byId, ' and ')} both have broker id ${id}`, nodes.by)
   }
   if (owner !== undefined) {
     if (byAddress.length === 0 || byAddress.includes(owner)) return known(owner.name, owner.id.by)
     return unknown(
       `its disk belongs to ${owner.name}, but it advertises ${advertised}, ` +
-        `the address of ${joinTruncatedNames(byAddress, ', ')}`,
+        `the address of ${joinNodeNames(byAddress, ', ')}`,
       nodes.by,
     )
   }
   if (listener === undefined) return unknown('no node has its id or listens at its advertised address', nodes.by)
   if (byAddress.length > 1)
-    return unknown(`${joinTruncatedNames(byAddress, ' and ')} both listen at its advertised address`, nodes.by)
+    return unknown(`${joinNodeNames(byAddress, ' and ')} both listen at its advertised address`, nodes.by)
   if (listener.id.known)
     return unknown(
       `the broker advertises ${advertised}, but ${listener.name} has broker id ${listener.id.value}`,
@@ -270,7 +270,7 @@ const checkReachable = (own: readonly BrokerPing[], other: BrokerPing | undefine
 /**
  * Whether clients reach the broker at its advertised address. An answer at its node's own address does not help them.
  */
-const checkAdvertised = (id: number, sources: BrokerSources): Known<boolean> | null => {
+const readAdvertisedReachability = (id: number, sources: BrokerSources): Known<boolean> | null => {
   const endpoint = findListedBroker(id, sources)?.endpoint
   const ping = sources.pings.find((one) => one.endpoint === endpoint)
   if (endpoint === undefined || ping === undefined) return null
@@ -322,7 +322,7 @@ const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): 
   // If it answers at another address, the certificate may be that of a proxy.
   const expired = readyPings.length === 0 ? ownPings.find((ping) => ping.certificateExpiredAt !== undefined) : undefined
   // If the broker does not answer anywhere, a silent advertised address tells nothing more.
-  const advertised = isKnownTrue(reachable) ? checkAdvertised(id, sources) : null
+  const advertised = isKnownTrue(reachable) ? readAdvertisedReachability(id, sources) : null
 
   return {
     id,

@@ -144,7 +144,7 @@ const sampleBesideSurvey = async (
 }
 
 /** Samples the consumer groups, and confirms with a second sample the offsets that are outside their log. */
-const readGroups = async (
+const readSampledGroups = async (
   scope: ClientViewScope,
   surveying: Promise<Survey>,
   { timeout, diagnosing, mayWait, previous }: ClientViewOptions,
@@ -181,7 +181,10 @@ export const readClientView = async (
   const surveyed = surveying.finally(() => surveyEnded.abort())
 
   const reading = suppressUnhandledRejection(
-    Promise.all([readGroups(scope, surveyed, options), findSlowBrokers(scope, options.timeout, surveyEnded.signal)]),
+    Promise.all([
+      readSampledGroups(scope, surveyed, options),
+      findSlowBrokers(scope, options.timeout, surveyEnded.signal),
+    ]),
   )
   const limits = suppressUnhandledRejection(surveyed.then((survey) => readBrokerLimits(scope, survey)))
   const earlierWatchedSince = options.previous?.watchedSince ?? null

@@ -113,7 +113,10 @@ const toGroupContents = ({ state, offsets }: Pick<GroupOffsets, 'state' | 'offse
 })
 
 /** Reads the offsets of all groups. A share group commits none, so its start offsets need a request of their own. */
-const readGroups = async (backup: ReadPorts['backup'], signal: AbortSignal): Promise<AccessAndGroups['groups']> => {
+const readAllGroupOffsets = async (
+  backup: ReadPorts['backup'],
+  signal: AbortSignal,
+): Promise<AccessAndGroups['groups']> => {
   const listed = await backup.groupOffsets(null, signal)
   const groups = new Map(listed.map((each) => [each.group, toGroupContents(each)]))
   const shareGroups = listed.filter(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL)
@@ -150,7 +153,7 @@ export const readAccessAndGroups = async (
     backup.quotas(signal),
     orUnknown(backup.scramUsers(signal), 'DescribeUserScramCredentials'),
     orUnknown(backup.brokerSettings(signal), 'DescribeConfigs'),
-    orUnknown(readGroups(backup, signal), 'OffsetFetch'),
+    orUnknown(readAllGroupOffsets(backup, signal), 'OffsetFetch'),
   ])
 
   return {

@@ -3,7 +3,8 @@
 //
 // A broker also gets no metadata if the controller is still connected to its old address, which another broker has
 // taken. A restart heals that, but not a broken network. Only the controller's log tells the two cases apart: with a
-// broken network, it shows connection timeouts. With a wrong advertised address, it shows connections that fail at once.
+// broken network, it shows connection timeouts. With a wrong advertised address, it shows connections that fail at
+// once.
 import { isKnownAs, known } from '../model/known.ts'
 import type { ClusterNode } from '../model/node.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
@@ -13,7 +14,7 @@ import { listLogTimes } from './log-signals.ts'
 import { RETRY_WINDOW_MS } from './logged-errors.ts'
 import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
 
-const TAIL_LINES = 5000
+const CUT_OFF_TAIL_LINES = 5000
 /**
  * How many timeouts prove the case. The controller tries every 30 s, and a single timeout may date from before the
  * broker's restart.
@@ -68,7 +69,7 @@ export const findCutOffBrokers = async (
   if (name === undefined) return brokers
 
   const log = await readInWave(context, 'last', `log of ${name}`, (signal) =>
-    context.ports.platform.logs(name, { tail: TAIL_LINES, previous: false }, signal),
+    context.ports.platform.logs(name, { tail: CUT_OFF_TAIL_LINES, previous: false }, signal),
   )
   noteIfUnread(context, 'whether the controller reaches every broker', log)
   if (!log.known) return brokers

@@ -423,7 +423,7 @@ const readBrokers = async (
 }
 
 /** Reads the partition table from Metadata, or from the quorum's own records if no broker can answer. */
-const readPartitions = async (
+const readPartitionTable = async (
   context: SurveyContext,
   discovered: DiscoveryResult,
   controllerLog: Promise<Known<ControllerMetadata> | null>,
@@ -461,7 +461,7 @@ export const readBrokersAndPartitions = (
   discovered: DiscoveryResult,
 ): Promise<[Survey['brokers'], Survey['partitions']]> => {
   const controllerLog = suppressUnhandledRejection(readControllerFallback(context, discovered))
-  const pendingPartitions = readPartitions(context, discovered, controllerLog)
+  const pendingPartitions = readPartitionTable(context, discovered, controllerLog)
   const withNodeDefaults = pendingPartitions.then(async (table) =>
     table.known && context.wants('partitions')
       ? known(await applyNodeDefaults(context, discovered, table.value), table.by)

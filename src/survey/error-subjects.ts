@@ -1,12 +1,12 @@
-// Finds what the error of an exit is about: a port, a file or a setting. The innermost exception, which kdr quotes, often
-// has only the words of the system, such as "Address already in use". The exceptions around it name the thing. If
+// Finds what the error of an exit is about: a port, a file or a setting. The innermost exception, which kdr quotes,
+// often has only the words of the system, such as "Address already in use". The exceptions around it name the thing. If
 // they name nothing, the stack trace shows which part of Kafka has failed, and so which settings to look at.
 import { unique } from '../collections.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
 import { HEADER_PATTERN } from './stalls.ts'
 
 const MAX_SUBJECTS = 3
-const MAX_TRACE_LINES = 500
+const MAX_SUBJECT_TRACE_LINES = 500
 
 const PORT_PATTERN = /\bport\b[^\d/]{0,25}(\d{2,5})\b|\bbind\w* .{0,80}?:(\d{2,5})\b/gi
 const FILE_PATTERN = /(?<=^|[\s'"=([])(?:\/[\w@+.-]+)+(?<!\.)/g
@@ -44,8 +44,8 @@ const listSubjectsOfLine = (line: string): readonly string[] => [
 
 /** Lists the subjects of the error that has the line at `index`, from its log entry to the end of its stack trace. */
 export const listErrorSubjects = (lines: readonly string[], index: number): readonly string[] => {
-  const above = lines.slice(Math.max(0, index - MAX_TRACE_LINES), index + 1)
-  const below = lines.slice(index + 1, index + MAX_TRACE_LINES)
+  const above = lines.slice(Math.max(0, index - MAX_SUBJECT_TRACE_LINES), index + 1)
+  const below = lines.slice(index + 1, index + MAX_SUBJECT_TRACE_LINES)
   const isEntry = (line: string) => HEADER_PATTERN.test(line)
   const [start, end] = [above.findLastIndex(isEntry), below.findIndex(isEntry)]
   // The JVM and start scripts write without a log entry, so the entry above their lines may be an unrelated one.

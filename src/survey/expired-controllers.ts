@@ -13,7 +13,7 @@ import { listSeenNodes } from './seen-nodes.ts'
 
 const REFUSED_CONTROLLER_PATTERN = /\[(?:Node|Broker)ToControllerChannelManager .{0,200} failed authentication due to/
 /** Enough for a few failed requests with their stack traces. */
-const TAIL_LINES = 1000
+const EXPIRY_TAIL_LINES = 1000
 const MAX_READ_BROKERS = 3
 
 /** Returns the exception with which a broker has refused the controller's certificate in these lines, if it has. */
@@ -28,7 +28,7 @@ const findExpiredControllerError = (lines: readonly string[]): string | undefine
 
 const readError = async (context: SurveyContext, node: ClusterNode): Promise<string | undefined> => {
   const log = await readInWave(context, 'last', `log of ${node.name}`, (signal) =>
-    context.ports.platform.logs(node.name, { tail: TAIL_LINES, previous: false }, signal),
+    context.ports.platform.logs(node.name, { tail: EXPIRY_TAIL_LINES, previous: false }, signal),
   )
   const recent = listRecentLines(valueOrSafeChoice(log, []), node, context.clock.now(), RETRY_WINDOW_MS)
   const error = findExpiredControllerError(recent)

@@ -14,7 +14,7 @@ import { listSeenNodes } from './seen-nodes.ts'
 const MIN_FLAPS = 3
 export const FLAP_WINDOW_MS: Millis = minutes(10)
 const CALM_MS: Millis = minutes(3)
-const TAIL_LINES = 5000
+const FLAPPING_TAIL_LINES = 5000
 
 /**
  * These patterns match the end of a broker's session. With ZooKeeper, the line is in the broker's own log. With KRaft,
@@ -31,7 +31,8 @@ const sinceRegistration = (log: readonly string[], id: number): readonly string[
   log.slice(log.findLastIndex((line) => line.includes(`RegisterBrokerRecord(brokerId=${id},`)) + 1)
 
 const readLog = async (context: SurveyContext, { name }: ClusterNode, previous: boolean) => {
-  const read = (signal: AbortSignal) => context.ports.platform.logs(name, { tail: TAIL_LINES, previous }, signal)
+  const read = (signal: AbortSignal) =>
+    context.ports.platform.logs(name, { tail: FLAPPING_TAIL_LINES, previous }, signal)
   const log = await readInWave(context, 'last', `log of ${name}`, read)
   return valueOrSafeChoice(noteIfUnread(context, 'whether a broker flaps', log), [])
 }

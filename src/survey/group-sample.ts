@@ -12,7 +12,7 @@ import { type RequestScope, readKnown } from './requests.ts'
 
 const MAX_IDLE_GROUPS = 1000
 const MAX_OFFSETS = 100_000
-const GROUPS_PER_REQUEST = 50
+const SAMPLED_GROUPS_PER_REQUEST = 50
 
 const IDLE_LIMIT_REASON = `kdr reads at most ${plural(MAX_IDLE_GROUPS, 'group')} without members`
 const OFFSET_LIMIT_REASON = `kdr reads at most ${plural(MAX_OFFSETS, 'offset')}`
@@ -51,7 +51,7 @@ const fetchCommits = async (scope: GroupSampleScope, groups: readonly LocatedGro
   let offsetCount = 0
 
   const fetchFromCoordinator = async (endpoint: string, coordinatedGroups: readonly LocatedGroup[]): Promise<void> => {
-    for (const some of inChunks(coordinatedGroups, GROUPS_PER_REQUEST)) {
+    for (const some of inChunks(coordinatedGroups, SAMPLED_GROUPS_PER_REQUEST)) {
       if (offsetCount >= MAX_OFFSETS) return
       const ids = some.map(({ id }) => id)
       const answers = await readKnown(scope, deadline - scope.clock.monotonic(), 'OffsetFetch', (signal) =>

@@ -109,10 +109,10 @@ export const buildKraftView = (state: Known<QuorumState>, nodes: Known<readonly 
 }
 
 /** A voter that has not fetched for this long starts an election (controller.quorum.fetch.timeout.ms). */
-const FETCH_TIMEOUT_MS = seconds(2)
+const QUORUM_FETCH_TIMEOUT_MS = seconds(2)
 /** If a majority of the controllers does not run, an answer would have arrived within this time. */
 const LOST_QUORUM_TIMEOUT_MS = seconds(0.5)
-const POLL_INTERVAL_MS = seconds(0.25)
+const KRAFT_POLL_INTERVAL_MS = seconds(0.25)
 
 /** Whether a voter that may be running has not fetched from the leader yet. */
 const isVoterFetchPending = (state: QuorumState, nodes: Known<readonly ClusterNode[]>): boolean => {
@@ -177,15 +177,15 @@ const waitForVoterFetches = async (
     if (next.value.leaderEpoch !== state.value.leaderEpoch) leaderSince = clock.monotonic()
     state = { ...next, value: next.value }
     if (state.value.leaderId < 0) return state
-    if (!isVoterFetchPending(state.value, nodes) || clock.monotonic() - leaderSince >= FETCH_TIMEOUT_MS)
+    if (!isVoterFetchPending(state.value, nodes) || clock.monotonic() - leaderSince >= QUORUM_FETCH_TIMEOUT_MS)
       return known(markNeverFetched(state.value), state.by)
-    return context.timeLeft('first') <= POLL_INTERVAL_MS ? state : null
+    return context.timeLeft('first') <= KRAFT_POLL_INTERVAL_MS ? state : null
   }
 
   return (
     (await poll(clock, check, {
       until: (result) => result !== null,
-      every: POLL_INTERVAL_MS,
+      every: KRAFT_POLL_INTERVAL_MS,
       signal: context.surveySignal,
     })) ?? state
   )

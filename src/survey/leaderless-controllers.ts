@@ -17,16 +17,16 @@ import { listSeenNodes } from './seen-nodes.ts'
 const NO_LEADER_PATTERN =
   /Completed transition to (?:Prospective|Candidate|Unattached|Voted)|still don't know the high water mark yet/
 
-/** An election takes a few seconds, and a failed one is repeated within `MAX_PAUSE_MS`. */
+/** An election takes a few seconds, and a failed one is repeated within `MAX_CONTROLLER_LOG_PAUSE_MS`. */
 const MAX_ELECTION_MS = seconds(20)
-const MAX_PAUSE_MS = seconds(10)
+const MAX_CONTROLLER_LOG_PAUSE_MS = seconds(10)
 /** Enough for that time, also with a stack trace for each failed connection. */
-const TAIL_LINES = 5000
+const LEADERLESS_TAIL_LINES = 5000
 
 /** Whether the log shows, without a pause and up to now, for longer than an election, that the node knows no leader. */
 export const staysLeaderless = (lines: readonly string[], now: Instant): boolean => {
   const since = listLogTimes(lines, NO_LEADER_PATTERN, now).reduceRight(
-    (earliest, at) => (earliest - at <= MAX_PAUSE_MS ? Math.min(at, earliest) : earliest),
+    (earliest, at) => (earliest - at <= MAX_CONTROLLER_LOG_PAUSE_MS ? Math.min(at, earliest) : earliest),
     now,
   )
   return now - since >= MAX_ELECTION_MS
@@ -35,7 +35,7 @@ export const staysLeaderless = (lines: readonly string[], now: Instant): boolean
 const readLeaderlessNode = async (context: SurveyContext, node: ClusterNode) => {
   const readAt = context.clock.now()
   const log = await readInWave(context, 'last', `log of ${node.name}`, (signal) =>
-    context.ports.platform.logs(node.name, { tail: TAIL_LINES, previous: false }, signal),
+    context.ports.platform.logs(node.name, { tail: LEADERLESS_TAIL_LINES, previous: false }, signal),
   )
   const now = context.clock.now()
   const lines = listRecentLines(valueOrSafeChoice(log, []), node, now)

@@ -168,7 +168,7 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
 }
 
 export const TIMESTAMP_PATTERN = /(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)/
-const MAX_CLOCK_SKEW_MS = minutes(1)
+const MAX_LOG_LINE_SKEW_MS = minutes(1)
 
 /** Parses the time of a log line, or returns null. `zone` is Z for UTC, or empty for the zone of this machine. */
 export const parseLogTime = (line: string, zone: 'Z' | '' = 'Z'): Instant | null => {
@@ -184,7 +184,7 @@ const findLogZone = (lines: readonly string[], now: Instant): 'Z' | '' | undefin
   const last = lines.findLast((line) => TIMESTAMP_PATTERN.test(line)) ?? ''
   const getEnd = (zone: 'Z' | '') => parseLogTime(last, zone) ?? Number.POSITIVE_INFINITY
   return (['Z', ''] as const)
-    .filter((each) => getEnd(each) < now + MAX_CLOCK_SKEW_MS)
+    .filter((each) => getEnd(each) < now + MAX_LOG_LINE_SKEW_MS)
     .sort((a, b) => getEnd(b) - getEnd(a))[0]
 }
 
@@ -204,7 +204,7 @@ export const listLogTimes = (lines: readonly string[], pattern: RegExp, now: Ins
  * because Kafka logs the error continuously while a connection waits, and kdr's ping has just opened one.
  */
 const isOutOfFiles = (lines: readonly string[], node: ClusterNode, now: Instant): boolean =>
-  listLogTimes(lines, OPEN_FILES_PATTERN, now).some((at) => at >= limitToProcess(now - MAX_CLOCK_SKEW_MS, node))
+  listLogTimes(lines, OPEN_FILES_PATTERN, now).some((at) => at >= limitToProcess(now - MAX_LOG_LINE_SKEW_MS, node))
 
 /** Moves a time forward to the start of the process. Lines are read in whole seconds, so they may seem 1 s older. */
 const limitToProcess = (since: Instant, { startedAt }: ClusterNode): Instant =>
@@ -306,7 +306,9 @@ export const findStartErrors = (all: readonly string[]): ClusterNode['startError
   }))
 }
 
-/** Finds the error at the end of a stopped node's log, and the subjects of the first fatal error or else of that one. */
+/**
+ * Finds the error at the end of a stopped node's log, and the subjects of the first fatal error or else of that one.
+ */
 export const findExitErrors = (lines: readonly string[]): Pick<ClusterNode, 'finalError' | 'errorSubjects'> => {
   const finalError = findFinalError(lines)
   const since = lines.findLastIndex((line) => PROCESS_START_PATTERN.test(line) || STARTED_PATTERN.test(line))

@@ -24,7 +24,7 @@ import { readKnown, type SurveyContext } from './requests.ts'
 import { listSeenNodes } from './seen-nodes.ts'
 
 /** A firewall may drop kdr's requests to the controllers, which must not cost a survey all its time. */
-const ANSWER_TIMEOUT_MS = seconds(2)
+const CONTROLLER_ANSWER_TIMEOUT_MS = seconds(2)
 /** A default hardly ever changes while its node runs, so a step that polls need not ask in every survey. */
 const ANSWER_LIFETIME_MS = seconds(10)
 
@@ -66,7 +66,7 @@ const addUnlisted = (listed: readonly ActingNode[], shown: readonly ActingNode[]
     ? listed
     : [...listed, ...shown.filter(({ id }) => !listed.some((each) => each.id === id))]
 
-const listBrokers = (sources: DefaultSources): readonly ActingNode[] =>
+const listActingBrokers = (sources: DefaultSources): readonly ActingNode[] =>
   addUnlisted(
     listSeenNodes(sources.members, 'broker').map((node) => toActingNode(sources, node)),
     listRegistered(sources).map(({ id, endpoint }) => ({ name: `broker ${id}`, id, endpoint })),
@@ -90,7 +90,7 @@ const askNode = async (context: SurveyContext, { endpoint, node }: ActingNode, t
   const earlier = nodeAnswers?.get(question)
   if (earlier !== undefined && clock.monotonic() - earlier.at < ANSWER_LIFETIME_MS) return earlier.value
 
-  const timeout = Math.min(ANSWER_TIMEOUT_MS, context.timeLeft('last'))
+  const timeout = Math.min(CONTROLLER_ANSWER_TIMEOUT_MS, context.timeLeft('last'))
   const answer = await readKnown(context, timeout, 'DescribeConfigs', (signal) =>
     ports.kafka.topicConfigsOnNode(endpoint, topic, [key], signal),
   )
@@ -151,7 +151,7 @@ export const applyNodeDefaults = async (
 ): Promise<PartitionTable> => {
   if (!sources.coordination.known) return table
   const coordination = sources.coordination.value
-  const brokers = listBrokers(sources)
+  const brokers = listActingBrokers(sources)
   const electing = coordination.kind === 'kraft' ? listControllers(sources, coordination) : brokers
   const listHeirs = (key: string) => table.topics.filter(({ leftToNodes }) => leftToNodes?.includes(key))
   const [unclean, minIsrByBroker] = await Promise.all([

@@ -146,7 +146,7 @@ export const readLeaderlessStates = async (
   const states = new Map<string, PartitionStateZnode>()
   const leaderless = Array.from(table.rows()).filter((row) => row.leader < 0)
   await readKnown(context, timeout, 'znodes', (signal) =>
-    mapConcurrently(leaderless, ZNODE_CONCURRENCY, async (row) => {
+    mapConcurrently(leaderless, PARTITION_ZNODE_CONCURRENCY, async (row) => {
       const state = signal.aborted ? null : await readPartitionState(zk, row.topic, row.partition, signal)
       if (state !== null) states.set(formatPartition(row), state)
     }),
@@ -228,7 +228,7 @@ export const buildPartitionTable = (sources: PartitionSources): Known<PartitionT
 // assignments, the stored leader and ISR, and the stored settings. Paths and JSON are as in kafka.zk.ZkData.
 
 const ZNODE_SOURCE = 'znodes; no broker answers'
-const ZNODE_CONCURRENCY = 32
+const PARTITION_ZNODE_CONCURRENCY = 32
 
 type ZnodeConfig = Readonly<Record<string, unknown>>
 
@@ -312,7 +312,7 @@ const readZnodeTopic = async (
   const assignments = Object.entries((partitions ?? {}) as Record<string, readonly number[]>)
   const rows = await mapConcurrently(
     assignments,
-    ZNODE_CONCURRENCY,
+    PARTITION_ZNODE_CONCURRENCY,
     async ([index, replicas]): Promise<PartitionRow> => {
       const state = await readPartitionState(zk, name, index, signal)
       const row = { topic: name, partition: Number(index), replicas }
@@ -344,7 +344,7 @@ const DEFAULT_BROKER_ZNODE = '<default>'
  * Reads the brokers' dynamic settings. With zookeeper.set.acl only brokers may read these znodes, while the others are
  * readable for everyone (ZkData.SensitiveRootPaths).
  */
-const readDynamicBrokerConfigs = async (
+const readBrokerConfigZnodes = async (
   zk: ZooKeeperReader,
   signal: AbortSignal,
 ): Promise<Known<DynamicBrokerConfigs>> => {
@@ -373,8 +373,8 @@ export const readZnodePartitionTable = (
     if (!responses.topics.known) throw new Error(responses.topics.why)
     if (!responses.registrations.known) throw new Error(responses.registrations.why)
     const live = new Set(responses.registrations.value.map(({ id }) => id))
-    const defaults = { dynamic: await readDynamicBrokerConfigs(zk, signal), members: nodes }
-    const topics = await mapConcurrently(responses.topics.value, ZNODE_CONCURRENCY, (name) =>
+    const defaults = { dynamic: await readBrokerConfigZnodes(zk, signal), members: nodes }
+    const topics = await mapConcurrently(responses.topics.value, PARTITION_ZNODE_CONCURRENCY, (name) =>
       readZnodeTopic(zk, name, defaults, live, signal),
     )
     return PartitionTable.of(

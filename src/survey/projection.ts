@@ -244,7 +244,7 @@ const projectSelectedRows = <T extends TopicPartition>(
 }
 
 /** Puts a broker back into the ISR. It also becomes leader if there is none and it is in the last known ISR. */
-const rejoinIsr = (row: PartitionRow, id: number): PartitionRow => {
+const projectIsrRejoin = (row: PartitionRow, id: number): PartitionRow => {
   if (!row.replicas.includes(id)) return row
   const lastKnownIsr = [...row.isr, ...(row.elr ?? [])]
   // Kafka turns to the last leader only if no other replica is eligible.
@@ -266,12 +266,12 @@ const rejoinIsr = (row: PartitionRow, id: number): PartitionRow => {
  */
 export const projectBrokerBack = (survey: Survey, id: number): Survey =>
   projectRows(projectBroker(survey, id, { registered: asProjected(true), reachable: asProjected(true) }), (row) =>
-    rejoinIsr(row, id),
+    projectIsrRejoin(row, id),
   )
 
 /** Projects that the broker leads the partitions without a leader that have it in their last known ISR. */
 export const projectBrokerLeading = (id: number, survey: Survey): Survey =>
-  projectRows(survey, (row) => (row.leader < 0 ? rejoinIsr(row, id) : row))
+  projectRows(survey, (row) => (row.leader < 0 ? projectIsrRejoin(row, id) : row))
 
 /**
  * Projects that the broker has left the eligible leader replicas (ELR) of these partitions. If it was the last one, a
@@ -282,7 +282,9 @@ export const projectElrLeft = (survey: Survey, partitions: readonly TopicPartiti
     const without = { ...row, elr: row.elr?.filter((each) => each !== id) ?? null }
     const lastLeader = findCrashedLastLeader(without)
     const registered = lastLeader === null ? undefined : findBrokerById(survey, lastLeader)?.registered
-    return lastLeader !== null && registered && isKnownAs(registered, true) ? rejoinIsr(without, lastLeader) : without
+    return lastLeader !== null && registered && isKnownAs(registered, true)
+      ? projectIsrRejoin(without, lastLeader)
+      : without
   })
 
 const leaveIsr = (row: PartitionRow, id: number): PartitionRow => {

@@ -23,7 +23,7 @@ import { listSeenNodes } from './seen-nodes.ts'
  */
 const FOLLOW_TIMEOUT_MS = seconds(3)
 const OFFSET_TIMEOUT_MS = seconds(1)
-const POLL_INTERVAL_MS = seconds(0.25)
+const CONSISTENCY_POLL_INTERVAL_MS = seconds(0.25)
 
 const listServedTopics = ({ partitions }: Pick<MetadataView, 'partitions'>): readonly string[] =>
   partitions.topics.map(({ name }) => name).filter((name) => !isProbeTopic(name))
@@ -172,12 +172,15 @@ export const checkKraftConsistency = async (
     const forgot = describeBrokerAhead(next, answering)
     view = forgot === null ? next : { ...next, forgot }
     return (
-      forgot !== null || allFollow() || clock.monotonic() >= deadline || context.timeLeft('first') <= POLL_INTERVAL_MS
+      forgot !== null ||
+      allFollow() ||
+      clock.monotonic() >= deadline ||
+      context.timeLeft('first') <= CONSISTENCY_POLL_INTERVAL_MS
     )
   }
 
   if (!allFollow())
-    await poll(clock, isDecided, { until: Boolean, every: POLL_INTERVAL_MS, signal: context.surveySignal })
+    await poll(clock, isDecided, { until: Boolean, every: CONSISTENCY_POLL_INTERVAL_MS, signal: context.surveySignal })
   if (view.forgot !== undefined || answering.length === 0 || listed.some(({ id }) => isFollowingLeader(view, id)))
     return view
   const detached = answering.map(({ id }) => id)

@@ -86,7 +86,7 @@ const listForeignSchemas = ({ view: { stored, instances }, heldByOtherLeader: of
   ].map(describeSchemaVersion)
 }
 
-const listDifferences = (reading: RegistryReading): readonly Difference[] => [
+const listRegistryDifferences = (reading: RegistryReading): readonly Difference[] => [
   ...reading.view.instances.flatMap((instance) =>
     listMissedChanges(reading.view, instance).map((what): Difference => ({ kind: 'missed', url: instance.url, what })),
   ),
@@ -108,9 +108,9 @@ export const readComparedRegistry = async (
   let reading = await read()
   const lookAgain = async () => {
     reading = await read()
-    return listDifferences(reading)
+    return listRegistryDifferences(reading)
   }
-  const lasting = await keepLasting(clock, listDifferences(reading), lookAgain, surveySignal)
+  const lasting = await keepLasting(clock, listRegistryDifferences(reading), lookAgain, surveySignal)
   const list = (kind: Difference['kind'], url = '') =>
     lasting.filter((each) => each.kind === kind && each.url === url).map(({ what }) => what)
 

@@ -305,7 +305,7 @@ export const LIST_OFFSETS_CHUNK_SIZE = 5000
 /** Matches an error code of Kafka, which means that the broker has answered. */
 const KAFKA_ERROR_PATTERN = /^[A-Z][A-Z_\d]+$/
 
-const isUnanswered = (offset: Known<bigint>): boolean =>
+const isOffsetUnanswered = (offset: Known<bigint>): boolean =>
   !offset.known && offset.code !== 'not-asked' && !KAFKA_ERROR_PATTERN.test(offset.why)
 
 /** Finds the leaders that were silent for all their partitions, each with the reason. */
@@ -318,7 +318,7 @@ const findSilentLeaders = (
   const notSilent = new Set([-1])
   for (const [index, { leader }] of rows.entries()) {
     const offset = answers[index]?.offset
-    if (offset !== undefined && isUnanswered(offset)) silent.set(leader, offset)
+    if (offset !== undefined && isOffsetUnanswered(offset)) silent.set(leader, offset)
     else notSilent.add(leader)
   }
   for (const leader of notSilent) silent.delete(leader)

@@ -62,7 +62,7 @@ export const readOrThrow = async <T>(
 }
 
 /** Builds the error for a timeout, with what the port was still waiting for. */
-const explainTimeout = (message: string, signal: AbortSignal): Error => {
+const buildSurveyTimeoutError = (message: string, signal: AbortSignal): Error => {
   const pending = getRequestTimeoutReason(signal)
   return pending === null
     ? new KdrError(message, { code: 'timeout' })
@@ -82,7 +82,7 @@ export const readKnown = async <T>(
 ): Promise<Known<T>> => {
   scope.surveySignal.throwIfAborted()
   try {
-    return known(await readOrThrow(scope, Math.max(1, timeout), read, extend, explainTimeout), by)
+    return known(await readOrThrow(scope, Math.max(1, timeout), read, extend, buildSurveyTimeoutError), by)
   } catch (error) {
     scope.surveySignal.throwIfAborted()
     return unknownAfter(error, by, errorHint(error))
@@ -117,7 +117,7 @@ const WAVE_DEADLINE_SHARES = { first: 0.55, second: 0.8, last: 0.97 } as const
 export type RequestWave = keyof typeof WAVE_DEADLINE_SHARES
 
 /** The time that each partition adds to the deadline. Brokers and kdr need time for every one of them. */
-const EXTRA_MS_PER_PARTITION: Millis = 0.5
+const DEADLINE_MS_PER_PARTITION: Millis = 0.5
 
 export interface SurveyTimeBudget {
   /** Returns the time until a wave of requests must end. */
@@ -141,7 +141,7 @@ export const createTimeBudget = (
   partitions: number,
 ): SurveyTimeBudget => {
   const start = clock.monotonic()
-  let total = deadline + (fixed ? 0 : partitions * EXTRA_MS_PER_PARTITION)
+  let total = deadline + (fixed ? 0 : partitions * DEADLINE_MS_PER_PARTITION)
   let postponedBy = 0
   const timeLeft = (wave: RequestWave) => total * WAVE_DEADLINE_SHARES[wave] + postponedBy - (clock.monotonic() - start)
 
@@ -151,7 +151,7 @@ export const createTimeBudget = (
     setPartitionCount: (partitionCount) => {
       if (fixed) return
       postponedBy += Math.max(0, -timeLeft('first'))
-      total = Math.max(total, deadline + partitionCount * EXTRA_MS_PER_PARTITION)
+      total = Math.max(total, deadline + partitionCount * DEADLINE_MS_PER_PARTITION)
     },
   }
 }

@@ -5,7 +5,7 @@ import { compact, sumBy } from '../collections.ts'
 import { unlessAborted } from '../errors.ts'
 import { isGroupRunning } from '../model/contents.ts'
 import { type Known, valueOrSafeChoice } from '../model/known.ts'
-import { formatPartition, PartitionMap } from '../model/partitions.ts'
+import { formatPartition, PartitionMap, TRANSACTION_STATE_TOPIC } from '../model/partitions.ts'
 import {
   isLogRecreated,
   iterateSavedPartitions,
@@ -22,8 +22,6 @@ import { type Instant, type Millis, minutes, plural, seconds } from '../units.ts
 import { createTimeBudget, readKnown, readOrThrow, type SurveyTimeBudget } from './requests.ts'
 
 const CLEANUP_POLICY_KEY = 'cleanup.policy'
-/** Coordinators create this topic for the first transaction. */
-const TRANSACTION_STATE_TOPIC = '__transaction_state'
 
 type SavedSurveyPorts = Pick<ReadPorts, 'clock' | 'kafka' | 'backup'>
 
@@ -45,7 +43,7 @@ const toSavedGroup = ({ group, state, offsets }: GroupOffsets): SavedGroupState 
   offsets: offsets.map(({ topic, partition, offset }) => ({ topic, partition, offset })),
 })
 
-const describeGaps = (
+const describeSavedSurveyGaps = (
   unanswered: readonly TopicPartition[],
   complete: Known<true>,
   groups: Known<unknown>,
@@ -132,7 +130,7 @@ const collectSavedSurvey = async (
       isr: topics.flatMap(({ partitions }) => partitions.map(({ isr = [] }) => isr)),
     },
     groups: valueOrSafeChoice(groups, null)?.map(toSavedGroup) ?? null,
-    missing: describeGaps(unanswered, listing.complete, groups),
+    missing: describeSavedSurveyGaps(unanswered, listing.complete, groups),
   }
 }
 
@@ -167,7 +165,7 @@ export interface DivergencePoint {
 
 /** The number of partitions whose last earlier record is read. Each one costs a request. */
 const MAX_TIMESTAMP_FETCHES = 2000
-const FETCH_CONCURRENCY = 16
+const SAVED_SURVEY_CONCURRENCY = 16
 
 interface PartitionThenAndNow extends TopicPartition {
   readonly was: SavedPartition
@@ -302,7 +300,7 @@ export const readDivergencePoints = async (
     ({ pair, end }) => end !== null && (end < (pair.was.highWatermark ?? 0n) || isLogRecreated(pair.was, pair.now)),
   )
   const lastKeptTimes = new Map<PartitionThenAndNow, Instant | null>()
-  await mapConcurrently(withPossibleLoss.slice(0, MAX_TIMESTAMP_FETCHES), FETCH_CONCURRENCY, async (each) =>
+  await mapConcurrently(withPossibleLoss.slice(0, MAX_TIMESTAMP_FETCHES), SAVED_SURVEY_CONCURRENCY, async (each) =>
     lastKeptTimes.set(each.pair, await readLastKeptTimestamp(kafka, each, signal)),
   )
   return new Map(

@@ -169,7 +169,7 @@ const readInstance = async (
   return { url, member: node?.name ?? null, ...answered, mode, held }
 }
 
-const parseIdentity = ({
+const parseRegistryIdentity = ({
   scheme,
   host,
   port,
@@ -197,13 +197,13 @@ const parseRegistryGroup = ({
   readonly identities: readonly RegistryIdentity[]
   readonly leader: RegistryIdentity | null
 } => {
-  const identities = members.map(({ metadata }) => parseIdentity(parseProtocolJson(metadata)))
+  const identities = members.map(({ metadata }) => parseRegistryIdentity(parseProtocolJson(metadata)))
   if (state === 'Empty' || state === 'Dead') return { identities: [], leader: null }
   if (state !== 'Stable') throw new Error(`the group is rebalancing (${state})`)
   for (const { assignment } of members) {
     const { error, master_identity: master } = parseProtocolJson(assignment)
     if (error === 0 && isPlainObject(master) && master['master_eligibility'] !== false)
-      return { identities, leader: parseIdentity(master) }
+      return { identities, leader: parseRegistryIdentity(master) }
   }
   return { identities, leader: null }
 }

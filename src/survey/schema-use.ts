@@ -5,7 +5,7 @@ import { groupBy } from '../collections.ts'
 import { errorMessage, unlessAborted } from '../errors.ts'
 import { isMirrorStateTopic } from '../model/pair/mirror.ts'
 import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
-import { type SchemaKey, type SchemaUse, toPlainSubject } from '../model/schema-registry.ts'
+import { SCHEMA_HEADER_BYTES, type SchemaKey, type SchemaUse, toPlainSubject } from '../model/schema-registry.ts'
 import { RESERVED_IDS } from '../model/schemas/given-ids.ts'
 import { findHighestId } from '../model/schemas/records.ts'
 import { isToolTopic } from '../model/tool-topics.ts'
@@ -15,7 +15,6 @@ import type { ReadWorld } from '../ports/world.ts'
 import { KIB } from '../units.ts'
 import { readPartitionExtents } from './read-schemas.ts'
 
-const HEADER_BYTES = 5
 const FETCH_LIMITS = { maxBytes: 64 * KIB, maxWait: 100 } as const
 /** How far before the end of a partition the fetches begin. The last offsets may be transaction markers. */
 const TAIL_OFFSETS = [100n, 10n, 2n, 1n]
@@ -54,7 +53,8 @@ const sampleTopic = async (
  * is an Avro string of two letters, whose length is encoded as 4, does not count as a number.
  */
 const looksLikeLong = (bytes: Buffer): boolean =>
-  bytes.length === 8 && !(bytes[HEADER_BYTES] === 4 && /^\w\w$/.test(bytes.toString('latin1', HEADER_BYTES + 1)))
+  bytes.length === 8 &&
+  !(bytes[SCHEMA_HEADER_BYTES] === 4 && /^\w\w$/.test(bytes.toString('latin1', SCHEMA_HEADER_BYTES + 1)))
 
 const hasSchemaHeader = ({ headers = [] }: KafkaRecord, of: SchemaUse['of']): boolean =>
   headers.some(({ key, value }) => value !== null && String(key) === `__${of}_schema_id`)
@@ -67,7 +67,7 @@ const hasSchemaHeader = ({ headers = [] }: KafkaRecord, of: SchemaUse['of']): bo
 const findUses = (records: readonly KafkaRecord[], of: SchemaUse['of'], hasSubject: boolean, highestId: number) => {
   const withoutHeader = records.filter((record) => !hasSchemaHeader(record, of))
   const candidates = withoutHeader.flatMap(({ [of]: bytes, timestamp }) =>
-    bytes?.[0] === 0 ? [{ bytes, timestamp, id: bytes.length < HEADER_BYTES ? 0 : bytes.readInt32BE(1) }] : [],
+    bytes?.[0] === 0 ? [{ bytes, timestamp, id: bytes.length < SCHEMA_HEADER_BYTES ? 0 : bytes.readInt32BE(1) }] : [],
   )
   // An id is plausible if it is not far above the highest known one. The ids of lost schemas may be higher, also
   // because kdr skips `RESERVED_IDS` after each loss. A subject for the topic allows a much wider margin.
@@ -86,7 +86,13 @@ const findUses = (records: readonly KafkaRecord[], of: SchemaUse['of'], hasSubje
 
   return [...byId].map(([id, all]) => {
     const oldest = all.reduce((a, b) => (b.timestamp < a.timestamp ? b : a))
-    return { of, id, hasSubject, since: oldest.timestamp, data: Buffer.from(oldest.bytes.subarray(HEADER_BYTES)) }
+    return {
+      of,
+      id,
+      hasSubject,
+      since: oldest.timestamp,
+      data: Buffer.from(oldest.bytes.subarray(SCHEMA_HEADER_BYTES)),
+    }
   })
 }
 

@@ -23,7 +23,7 @@ const REACTION_MS_PER_PARTITION: Millis = 1
  * How long kdr watches for the controller to react to a lost broker. It has to watch, because ZooKeeper does not record
  * when a session ended. Only in a small cluster is this time enough.
  */
-const WATCH_MS: Millis = seconds(3)
+const CONTROLLER_WATCH_MS: Millis = seconds(3)
 const MAX_WATCHED_PARTITIONS = 2000
 /** How long a new controller may take to read the whole cluster, before it acts. */
 const TAKEOVER_MS: Millis = seconds(10)
@@ -141,7 +141,7 @@ const checkLostBrokers: StallCheck = async (facts) => {
       const state = await readPartitionState(facts.zk, row.topic, row.partition, signal)
       return state !== null && isInService(facts, { ...row, ...state }, id)
     }
-    const schedule = { every: seconds(0.25), timeout: WATCH_MS, signal }
+    const schedule = { every: seconds(0.25), timeout: CONTROLLER_WATCH_MS, signal }
     const isStillInService = await poll(context.clock, isIgnored, { until: (still) => !still, ...schedule })
     return isStillInService && (await facts.zk.get(`/brokers/ids/${id}`, signal)) === null
       ? `broker ${id} has left the cluster, and is still in the ISR of ${formatPartition(row)}`

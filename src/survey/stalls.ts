@@ -74,13 +74,13 @@ const matchEvent = (line: string): ReplicaLogEvent | null => {
   return null
 }
 
-const TIMESTAMP_PATTERN = /^\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3})\]/
+const LOG4J_TIME_PATTERN = /^\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3})\]/
 
 /** Pairs each line with its time. A line without a time belongs to the entry before it. */
 const attachTimes = (lines: readonly string[]) => {
   let time = ''
   return lines.map((line) => {
-    time = TIMESTAMP_PATTERN.exec(line)?.[1] ?? time
+    time = LOG4J_TIME_PATTERN.exec(line)?.[1] ?? time
     return { time, line }
   })
 }
@@ -156,7 +156,7 @@ export const parseReplicaEvents = (lines: readonly string[]): readonly ReplicaLo
 }
 
 /** The default of replica.fetch.max.bytes. A follower refuses the whole answer if one batch in it is damaged. */
-const FETCH_BYTES = MIB
+const REPLICA_FETCH_BYTES = MIB
 
 /** Checks the checksums and offsets of the batches, and returns the offset after them. Throws `corrupt-batch`. */
 const verifyBatches = (batches: Buffer, from: bigint): bigint => {
@@ -181,7 +181,7 @@ export const checkLeaderRecords = async (
   signal: AbortSignal,
 ): Promise<{ readonly damage: string } | { readonly next: bigint }> => {
   const read = async () => {
-    const options = { maxBytes: FETCH_BYTES, rack: null, uncommitted: true, once: true }
+    const options = { maxBytes: REPLICA_FETCH_BYTES, rack: null, uncommitted: true, once: true }
     const answer = await reader.fetchRaw(at, offset, options, signal)
     try {
       if (answer.error === 'CORRUPT_MESSAGE')
@@ -212,7 +212,7 @@ export const checkLeaderRecords = async (
  */
 const MAX_CHECKED_REPLICAS = 16
 
-const toReplicaKey = ({ partition, broker }: LaggingReplica): string => `${partition} ${broker}`
+const toStallKey = ({ partition, broker }: LaggingReplica): string => `${partition} ${broker}`
 
 /**
  * Lists the replicas that lag now and also lagged in the previous survey. A shorter lag is not worth investigating.
@@ -224,8 +224,8 @@ export const listStillLagging = (
 ): readonly LaggingReplica[] => {
   if (!wants('stalls') || !lagging.known) return []
   if (base === null) return lagging.value
-  const laggedBefore = new Set(valueOrSafeChoice(base.lagging, []).map(toReplicaKey))
-  return lagging.value.filter((each) => laggedBefore.has(toReplicaKey(each)))
+  const laggedBefore = new Set(valueOrSafeChoice(base.lagging, []).map(toStallKey))
+  return lagging.value.filter((each) => laggedBefore.has(toStallKey(each)))
 }
 
 /** Returns a lookup of the lowest rate that throttles a follower (KIP-73). It gives null if none does. */
@@ -257,14 +257,12 @@ export const explainLag = async (
 
   const view = metadata.value
   const previousEnds = new Map(
-    (base === null ? [] : valueOrSafeChoice(base.lagging, [])).map((each) => [toReplicaKey(each), each.end]),
+    (base === null ? [] : valueOrSafeChoice(base.lagging, [])).map((each) => [toStallKey(each), each.end]),
   )
   // Damage in the leader's records stops a replica completely, so only replicas that have not moved are checked.
   const unmoved = stalled.filter(
     (each) =>
-      each.end !== null &&
-      (each.behind ?? 0) > 0 &&
-      (base === null || previousEnds.get(toReplicaKey(each)) === each.end),
+      each.end !== null && (each.behind ?? 0) > 0 && (base === null || previousEnds.get(toStallKey(each)) === each.end),
   )
   const topics = unique(stalled.map(({ partition }) => parsePartition(partition).topic))
   const [throttles, leaderChecks] = await Promise.all([

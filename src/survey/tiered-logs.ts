@@ -14,7 +14,7 @@ import { readInWave, type SurveyContext } from './requests.ts'
  * segment.
  */
 const MAX_FIRST_RECORDS = 16
-const RETENTION_KEYS = ['retention.ms', 'retention.bytes']
+const TOTAL_RETENTION_KEYS = ['retention.ms', 'retention.bytes']
 
 /**
  * Reads where a broker's replicas begin, and whether they lack epochs. A replica names the leader epoch of its log
@@ -42,7 +42,7 @@ const readReplicaStarts = async (
 }
 
 /** Reads where each partition of these topics begins, and which of its in-sync replicas lack the epochs to there. */
-const readLogStarts = async (kafka: KafkaReader, view: MetadataView, topics: string[], signal: AbortSignal) => {
+const readTieredLogStarts = async (kafka: KafkaReader, view: MetadataView, topics: string[], signal: AbortSignal) => {
   const rows = topics.flatMap((name) => [...view.partitions.rowsOf(name)]).filter(({ leader }) => leader >= 0)
   const readBroker = async ({ id }: MetadataView['brokers'][number]) => {
     const inSync = rows.filter(({ isr }) => isr.includes(id))
@@ -50,7 +50,7 @@ const readLogStarts = async (kafka: KafkaReader, view: MetadataView, topics: str
   }
 
   const startsByBroker = new Map(await Promise.all(view.brokers.map(readBroker)))
-  const configs = await kafka.configs('topic', topics, RETENTION_KEYS, signal)
+  const configs = await kafka.configs('topic', topics, TOTAL_RETENTION_KEYS, signal)
   return rows.map((row): TieredLog => {
     const { topic, partition, leader, isr } = row
     const [leaderStart, retention] = [startsByBroker.get(leader)?.get(row), configs.get(topic)]
@@ -61,7 +61,7 @@ const readLogStarts = async (kafka: KafkaReader, view: MetadataView, topics: str
       partition,
       start: leaderStart.start,
       isEmpty: leaderStart.isEmpty,
-      keepsForever: RETENTION_KEYS.every((key) => Number(retention.value.get(key)) < 0),
+      keepsForever: TOTAL_RETENTION_KEYS.every((key) => Number(retention.value.get(key)) < 0),
       withoutEpochs: isr.filter((id) => startsByBroker.get(id)?.get(row)?.lacksEpochs),
     }
   })
@@ -107,7 +107,7 @@ export const readTieredLogs = async (
   const topics = metadata.value.partitions.topics.flatMap(({ name, isTiered }) => (isTiered ? [name] : []))
   if (topics.length === 0) return undefined
   const logs = await readInWave(context, 'last', 'ListOffsets', (signal) =>
-    readLogStarts(ports.kafka, metadata.value, topics, signal),
+    readTieredLogStarts(ports.kafka, metadata.value, topics, signal),
   )
   return logs.known && wants('first-records') ? known(await addFirstRecords(context, logs.value), logs.by) : logs
 }

@@ -10,7 +10,7 @@ import type { DiscoveryResult } from './discovery.ts'
 import { listUnhealthyTopics } from './partitions.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
 
-const ZNODE_CONCURRENCY = 32
+const REASSIGNMENT_ZNODE_CONCURRENCY = 32
 
 type ReplicasByPartition = Readonly<Record<string, readonly number[]>>
 
@@ -51,6 +51,10 @@ export const completeReassignments = async (
   // A reassignment ends once its new replicas are in sync, so a topic with complete ISRs has none.
   const topics = listUnhealthyTopics(partitions.value)
   return readInWave(context, 'last', 'znodes; the controller does not answer', async (signal) =>
-    (await mapConcurrently(topics, ZNODE_CONCURRENCY, (topic) => readTopicReassignments(zk, topic, signal))).flat(),
+    (
+      await mapConcurrently(topics, REASSIGNMENT_ZNODE_CONCURRENCY, (topic) =>
+        readTopicReassignments(zk, topic, signal),
+      )
+    ).flat(),
   )
 }

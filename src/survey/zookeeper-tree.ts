@@ -227,7 +227,7 @@ const readRegistrations = async (zk: ZooKeeperReader, signal: AbortSignal): Prom
   return compact(found)
 }
 
-const readClusterId = async (zk: ZooKeeperReader, signal: AbortSignal): Promise<string | null> => {
+const readClusterIdZnode = async (zk: ZooKeeperReader, signal: AbortSignal): Promise<string | null> => {
   const node = await zk.get(CLUSTER_ID_ZNODE, signal)
   if (node === null) return null
   const { id } = parseZnodeJson(node)
@@ -244,8 +244,9 @@ const parseControllerId = (node: ZNode | null): number | null => {
 type MigrationState = 'none' | 'running' | 'leftover'
 
 /**
- * Reads whether a migration to KRaft is running (KIP-866): /controller has the epoch of a KRaft controller, or /migration
- * names one (ZkMigrationLeadershipState; NONE has controller id -1). Any other unexpected value there also counts.
+ * Reads whether a migration to KRaft is running (KIP-866): /controller has the epoch of a KRaft controller, or
+ * /migration names one (ZkMigrationLeadershipState; NONE has controller id -1). Any other unexpected value there also
+ * counts.
  */
 const readMigration = async (
   zk: ZooKeeperReader,
@@ -267,7 +268,7 @@ export const ZOOKEEPER_SOURCE = 'ZooKeeper'
 const readClusterZnodes = async (request: ZooKeeperRequester, zk: ZooKeeperReader): Promise<ClusterZnodes> => {
   const [registrations, clusterId, controller, migration, topics] = await Promise.all([
     request('/brokers/ids', (signal) => readRegistrations(zk, signal)),
-    request(CLUSTER_ID_ZNODE, (signal) => readClusterId(zk, signal)),
+    request(CLUSTER_ID_ZNODE, (signal) => readClusterIdZnode(zk, signal)),
     request('/controller', async (signal) => parseControllerId(await zk.get('/controller', signal))),
     request('/controller, /migration', async (signal) =>
       readMigration(zk, await zk.get('/controller', signal), signal),

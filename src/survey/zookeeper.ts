@@ -109,7 +109,7 @@ const buildZooKeeperServer = (
 }
 
 /** Lists the voting servers, from the ensemble's configuration, or else all that do not report to be observers. */
-const listVoters = (
+const listVotingServers = (
   servers: readonly ZooKeeperServer[],
   votes: EnsembleVoterConfig | null,
 ): readonly ZooKeeperServer[] =>
@@ -141,7 +141,7 @@ const computeEnsembleMajority = (
 ): Known<number> => {
   const count = countEnsembleVotes(votes, configured)
   if (!count.known && votes !== null) return count
-  const { value, by } = count.known ? count : { value: listVoters(servers, votes).length, by: 'srvr' }
+  const { value, by } = count.known ? count : { value: listVotingServers(servers, votes).length, by: 'srvr' }
   return known(countMajority(value), by)
 }
 
@@ -157,7 +157,7 @@ const checkZooKeeperQuorum = (
   configuredVoters: number | null,
 ): Known<boolean> => {
   const by = `srvr of ${servers.length} servers`
-  const voters = listVoters(servers, votes)
+  const voters = listVotingServers(servers, votes)
   const withMode = (...modes: readonly string[]) => voters.filter((server) => hasServerMode(server, ...modes))
   const [leader, second] = withMode('leader', 'standalone')
   const majority = computeEnsembleMajority(servers, votes, configuredVoters)
@@ -257,7 +257,8 @@ export const buildZooKeeperView = (
   }
 }
 
-const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOrSafeChoice(workload, null)?.name ?? null
+export const getWorkloadName = ({ workload }: ClusterNode): string | null =>
+  valueOrSafeChoice(workload, null)?.name ?? null
 
 /**
  * Lists the addresses of the other servers in the same StatefulSet, on the configured port. A user may configure only

@@ -8,7 +8,7 @@ import { listBackupRemovals } from '../../src/backup/prune/remove.ts'
 import { createCatalogCache, scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { compact, joinTruncated } from '../../src/collections.ts'
 import {
-  addLostRecords,
+  addLostRecordsLine,
   addStoreFinding,
   judgeStoreEvidence,
   type StoreEvidence,
@@ -307,7 +307,7 @@ class LossStory implements RecoveryStage {
   #judge(evidence: StoreEvidence): void {
     const finding = judgeStoreEvidence(evidence)
     if ('what' in finding) this.problems.push(`kdr does not know ${finding.what}`)
-    const { lostRecords, instead } = spellCommands(addLostRecords(addStoreFinding(HEALTHY, finding), evidence))
+    const { lostRecords, instead } = spellCommands(addLostRecordsLine(addStoreFinding(HEALTHY, finding), evidence))
     const text = compact([lostRecords, instead]).join(' ').replaceAll(/\s+/g, ' ')
     this.problems.push(...this.ledger.judgeReport(text === '' ? null : { text, isReset: finding.kind === 'reset' }))
   }

@@ -7,7 +7,7 @@ import { systemClock } from '../../src/adapters/system/clock.ts'
 import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
 import { openLabFaults } from '../../src/lab/faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
-import { isZooKeeperServing } from '../../src/lab/probe.ts'
+import { probeZooKeeperServing } from '../../src/lab/probe.ts'
 import { poll } from '../../src/ports/retry.ts'
 import type { ZooKeeperReader } from '../../src/ports/services.ts'
 import { type RealLab, startRealLab } from '../lab/real-lab.ts'
@@ -122,7 +122,7 @@ describe('ZooKeeper without a quorum', () => {
     const ask = async () => (await zk.fourLetterWord('srvr', [address], never)).get(address)
     const answer = await poll(systemClock, ask, { until: (each) => each?.known === true, every: 100, timeout: 30_000 })
     expect(answer).toMatchObject({ known: true, value: expect.stringContaining('not currently serving requests') })
-    expect(await isZooKeeperServing(address)).toBe(false)
+    expect(await probeZooKeeperServing(address)).toBe(false)
     await expect(zk.get('/cluster/id', never)).rejects.toMatchObject({ code: 'zookeeper-unreachable' })
   })
 })

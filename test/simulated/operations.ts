@@ -22,7 +22,7 @@ import { recover } from '../../src/operations/recover/recover.ts'
 import type { KnownRuns, RecoveryChoices } from '../../src/operations/requests.ts'
 import { restore } from '../../src/operations/restore/restore.ts'
 import { resume } from '../../src/operations/resume.ts'
-import { verify } from '../../src/operations/verify.ts'
+import { runVerification } from '../../src/operations/verify.ts'
 import type { PairWorld, World } from '../../src/operations/world.ts'
 import type { BackupStore } from '../../src/ports/backup-store.ts'
 import type { ReadPorts } from '../../src/ports/world.ts'
@@ -168,7 +168,7 @@ export const operate = async <Options>(
   }
   if (id === VERIFY_RUNBOOK_ID) {
     const request = pick(options as VerifyOptions, ['parts', 'schemas', 'baseline', 'load'])
-    return (await verify({ ...request, metrics: null }, ports)).result
+    return (await runVerification({ ...request, metrics: null }, ports)).result
   }
   return recover({ scenario: resolveScenario(id), choices: toChoices(options as RecoveryOptions), takeOver }, ports)
 }

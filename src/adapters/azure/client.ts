@@ -75,21 +75,21 @@ const classifyLoginError = (error: unknown): RequestFailure => {
  * Explains why Azure has denied access. Azure refuses an expired SAS token in the same words as a wrong one, so kdr
  * reads the token's expiry from the URL parameter `se`.
  */
-const explainDenial = (url: string): Pick<RequestFailure, 'detail' | 'hint'> => {
+const explainAzureDenial = (url: string): Pick<RequestFailure, 'detail' | 'hint'> => {
   const end = Date.parse(new URL(url).searchParams.get('se') ?? '')
   return end < Date.now()
     ? { detail: `the SAS token expired at ${formatInstant(end)}`, hint: 'create a new SAS token' }
     : { hint: 'check the key, token or login, and the network rules of the account' }
 }
 
-const classify = (error: unknown, action: string, url: string): RequestFailure => {
+const classifyAzureFailure = (error: unknown, action: string, url: string): RequestFailure => {
   const { name = '', statusCode: status = 0, code, response } = error as Partial<RestError>
   if (/Credential|Authentication/.test(name)) return classifyLoginError(error)
   const knownFailure = FAILURES[response?.headers.get('x-ms-error-code') ?? code ?? '']
   // If a blob already exists in an immutable container, Azure reports the immutability instead of "already exists".
   if (knownFailure === LOCKED && action.startsWith('write')) return { status, code: 'object-exists' }
   if (knownFailure !== undefined || (status !== 401 && status !== 403)) return { status, ...knownFailure }
-  return { status, code: 'store-denied', ...explainDenial(url) }
+  return { status, code: 'store-denied', ...explainAzureDenial(url) }
 }
 
 /** Removes a URL's query, which may be a SAS token, and its last slash. */
@@ -172,7 +172,7 @@ export const connectToAzure = (options: AzureStoreOptions) => {
   }
   const location = { where, server: `Azure Blob Storage at ${toBareUrl(url)}` }
   const sender = createRequestSender<{ readonly date?: Date | undefined }>(location, options, {
-    classify: (error, action) => classify(error, action, url),
+    classify: (error, action) => classifyAzureFailure(error, action, url),
     getDateHeader: ({ date }) => date?.toUTCString(),
     // Only the default credentials are worth loading again. A key or SAS token comes from an environment variable,
     // which cannot change.

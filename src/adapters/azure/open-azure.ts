@@ -32,7 +32,7 @@ interface BlobFacts {
   readonly archiveStatus?: string
 }
 
-const toStoredObject = (name: string, facts: BlobFacts): StoredObject => ({
+const toAzureStoredObject = (name: string, facts: BlobFacts): StoredObject => ({
   name,
   bytes: facts.contentLength ?? 0,
   modified: toModifiedTime(facts.lastModified),
@@ -96,7 +96,7 @@ const openBlockUpload = (azure: AzureConnection, name: string, mark: string): Pa
   }
 }
 
-const openSoftDelete = (azure: AzureConnection): StoreSoftDelete => ({
+const openAzureSoftDelete = (azure: AzureConnection): StoreSoftDelete => ({
   async *list(prefix, signal) {
     for await (const item of listBlobs(azure, prefix, { includeDeleted: true, includeVersions: true }, signal)) {
       if (!item.deleted) continue
@@ -105,7 +105,7 @@ const openSoftDelete = (azure: AzureConnection): StoreSoftDelete => ({
       // `deletedOn`.
       const deleted = version === '' ? toModifiedTime(properties.deletedOn) : 'unknown'
       const expires = azure.now() + days(properties.remainingRetentionDays ?? 0)
-      yield { ...toStoredObject(name, properties), version, deleted, expires }
+      yield { ...toAzureStoredObject(name, properties), version, deleted, expires }
     }
   },
   formatUndeleteCommand: (since) => {
@@ -118,26 +118,26 @@ const openSoftDelete = (azure: AzureConnection): StoreSoftDelete => ({
   },
 })
 
-const toBucket = (azure: AzureConnection): Bucket => {
+const toAzureBucket = (azure: AzureConnection): Bucket => {
   const { location, now, close, blob, send } = azure
   return {
     ...{ location, now, close },
-    softDelete: openSoftDelete(azure),
+    softDelete: openAzureSoftDelete(azure),
     lacksDeletionTimes: true,
     listExpiryRules: () => Promise.reject(unreadableRulesError()),
     async *list(prefix, signal, maxPageSize) {
       for await (const { name, properties } of listBlobs(azure, prefix, { maxPageSize }, signal))
-        yield toStoredObject(name, properties)
+        yield toAzureStoredObject(name, properties)
     },
     async *listVersions(prefix, signal) {
       for await (const item of listBlobs(azure, prefix, { includeVersions: true }, signal)) {
         const { name, properties, versionId: version = '', isCurrentVersion = version === '' } = item
-        yield { ...toStoredObject(name, properties), version, deleted: isCurrentVersion ? null : 'unknown' }
+        yield { ...toAzureStoredObject(name, properties), version, deleted: isCurrentVersion ? null : 'unknown' }
       }
     },
     head: (name, abortSignal) =>
       send(`look for ${name}`, abortSignal, () => blob(name).getProperties({ abortSignal })).then(
-        (found) => ({ ...toStoredObject(name, found), mark: found.metadata?.[MARK_KEY] }),
+        (found) => ({ ...toAzureStoredObject(name, found), mark: found.metadata?.[MARK_KEY] }),
         onCode(null, 'no-such-object'),
       ),
     download: ({ name, version = '' }, { start, end }, abortSignal) => {
@@ -168,4 +168,4 @@ const toBucket = (azure: AzureConnection): Bucket => {
 
 /** Opens a container as a backup store. Throws `bad-store` (exit 2) for wrong settings. */
 export const openAzureStore = (options: AzureStoreOptions): BackupStore =>
-  openBucketStore(toBucket(connectToAzure(options)), options)
+  openBucketStore(toAzureBucket(connectToAzure(options)), options)

@@ -266,7 +266,7 @@ const writeSource = async (
 // Writes one object to a temporary name and links it when every byte is on the disk. So the name appears
 // with the whole content or not at all, and never replaces another object.
 
-const buildTemporaryPath = (path: string, id: Buffer = randomBytes(6)): string =>
+const buildHiddenPartialPath = (path: string, id: Buffer = randomBytes(6)): string =>
   join(dirname(path), `.${basename(path)}.partial-${id.toString('hex')}`)
 /** Returns the final name that a temporary file will get, or null if `name` is not that of a temporary file. */
 export const parseTemporaryName = (name: string): string | null =>
@@ -280,10 +280,10 @@ export const fsyncDirectory = async (path: string): Promise<void> => {
   await syncing.finally(() => handle.close())
 }
 
-const fileExistsError = (path: string): KdrError => objectExistsError(`${path} already exists`)
+const storedFileExistsError = (path: string): KdrError => objectExistsError(`${path} already exists`)
 
 const requireNoFile = async (path: string): Promise<void> => {
-  if ((await lstat(path).catch(() => null)) !== null) throw fileExistsError(path)
+  if ((await lstat(path).catch(() => null)) !== null) throw storedFileExistsError(path)
 }
 
 const isSameFile = async (one: string, other: string): Promise<boolean> => {
@@ -301,7 +301,7 @@ const CLAIM_TIMEOUT_MS = seconds(10)
  */
 const renameIfAbsent = async (temporary: string, path: string): Promise<void> => {
   // The id is all zeros, so that every kdr uses the same claim file for this name.
-  const claim = buildTemporaryPath(path, Buffer.alloc(6))
+  const claim = buildHiddenPartialPath(path, Buffer.alloc(6))
   const schedule = { when: (error: unknown) => hasCode(error, 'EEXIST'), every: 20, timeout: CLAIM_TIMEOUT_MS }
   // After the timeout, go on despite the claim file, because its owner was killed.
   await retry(systemClock, () => writeFile(claim, '', { flag: 'wx' }), schedule).catch(onCode(null, 'EEXIST'))
@@ -323,7 +323,7 @@ const linkToFinalName = async (temporary: string, path: string): Promise<void> =
   } catch (error) {
     if (hasCode(error, 'EEXIST')) {
       if (await isSameFile(temporary, path)) return
-      throw fileExistsError(path)
+      throw storedFileExistsError(path)
     }
     if (!hasCode(error, ...NO_HARD_LINK_CODES)) throw error
     await renameIfAbsent(temporary, path)
@@ -343,7 +343,7 @@ export const writeObjectAtomically = async (
   const folder = dirname(path)
   await requireNoFile(path)
 
-  const temporary = buildTemporaryPath(path)
+  const temporary = buildHiddenPartialPath(path)
   const handle = await open(temporary, 'wx', 0o600).catch(onFileError(folder, 'write to'))
   try {
     // Ignore a failure, because some network file systems have no file permissions.

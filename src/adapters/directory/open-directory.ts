@@ -43,7 +43,7 @@ interface DirectoryStoreOptions {
 }
 
 /** The size limit of one file of a backup. File systems allow 2 TiB (ext3), 16 TiB (ext4) or more. */
-const MAX_PART_BYTES = 1024 * GIB
+const MAX_DIRECTORY_PART_BYTES = 1024 * GIB
 /** The size of one write. With direct I/O, larger writes are hardly faster. */
 const WRITE_CHUNK_BYTES = 8 * MIB
 
@@ -196,7 +196,7 @@ export const openDirectoryStore = ({ path, create = false, forGroup = false }: D
   }
   return {
     location: path,
-    partLimit: MAX_PART_BYTES,
+    partLimit: MAX_DIRECTORY_PART_BYTES,
     chunkBytes: WRITE_CHUNK_BYTES,
     list: ({ prefix = '' }, signal) => listObjects(folder, prefix, signal),
     head: async (name, signal) => {

@@ -57,7 +57,7 @@ const listUnownedVolumes = async ({ engine: { docker, call }, containers }: Comp
 }
 
 /** Searches the unowned volumes for the data of nodes, in the usual places and in these `folders`. */
-const searchVolumes = async (
+const searchUnownedVolumes = async (
   snapshot: ComposeSnapshot,
   folders: readonly string[],
   signal: AbortSignal,
@@ -282,7 +282,7 @@ export const matchAnonymousVolumes = async (
 ): Promise<readonly ClusterNode[]> => {
   const folders = unique(nodes.flatMap(({ volumes }) => volumes.filter(mayBeDetached).flatMap(listPossibleFolders)))
   if (folders.length === 0) return nodes
-  const search = await searchVolumes(snapshot, folders, signal).catch(unlessAborted(signal, () => FAILED_SEARCH))
+  const search = await searchUnownedVolumes(snapshot, folders, signal).catch(unlessAborted(signal, () => FAILED_SEARCH))
   const all = await matchDisks(snapshot, nodes, search.found)
 
   const amend = async (node: ClusterNode): Promise<ClusterNode> => {

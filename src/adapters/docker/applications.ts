@@ -224,13 +224,13 @@ const DEFAULT_GRACE_SECONDS = 30
  * Returns whether a container is meant to be running. That includes one that exited with an error, because many
  * programs exit when Kafka is down.
  */
-const shouldRun = (container: DockerContainer): boolean =>
+const shouldContainerRun = (container: DockerContainer): boolean =>
   isContainerUp(container) ||
   container.finishedAt === null ||
   !CLEAN_EXIT_CODES.includes(container.inspected.State.ExitCode)
 
 /** Without a health check, a running container counts as ready. */
-const isReady = ({ status, inspected }: DockerContainer): boolean =>
+const isContainerReady = ({ status, inspected }: DockerContainer): boolean =>
   status === 'running' && ['healthy', undefined].includes(inspected.State.Health?.Status)
 
 /**
@@ -242,9 +242,9 @@ export const hasFinished = ({ status, inspected: { State, HostConfig } }: Docker
   !['always', 'unless-stopped'].includes(HostConfig.RestartPolicy?.Name ?? '')
 
 const countDesiredReplicas = ({ containers, desiredReplicas }: ClientService): number =>
-  containers.length === 0 ? desiredReplicas : containers.filter(shouldRun).length
+  containers.length === 0 ? desiredReplicas : containers.filter(shouldContainerRun).length
 
-const toApplication = (client: ClientService, marker: HeldAppMarker | undefined): KafkaApplication => {
+const toDockerApplication = (client: ClientService, marker: HeldAppMarker | undefined): KafkaApplication => {
   const { name, role, containers, because } = client
   // `savedReplicas` is set only while the application is held: it has a marker, and none of its containers is up.
   const savedReplicas = marker === undefined || containers.some(isContainerUp) ? null : marker.count
@@ -257,7 +257,7 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
     // The version is made of container ids, so it stays the same while a program keeps restarting for lack of Kafka.
     version: `${ids.sort().join('+') || 'no container'}${savedReplicas === null ? '' : ', held back'}`,
     replicas: savedReplicas === null ? countDesiredReplicas(client) : 0,
-    ready: known(containers.filter(isReady).length, 'docker inspect'),
+    ready: known(containers.filter(isContainerReady).length, 'docker inspect'),
     savedReplicas,
     // The hold is broken if the application runs although it has a marker.
     ...(marker !== undefined && savedReplicas === null && { isHoldBroken: true }),
@@ -356,7 +356,7 @@ const readAppStatuses = async (
   const statuses = (await findClientServices(snapshot, project, named, signal)).map(async (client) => {
     const marker = held.find(({ application }) => application === client.name)
     const view = {
-      ...toApplication(client, marker),
+      ...toDockerApplication(client, marker),
       ...(await describePrerequisites(snapshot, project, client.name, held, signal)),
     }
     return { client, view, marker, isIdle: marker === undefined && isIdleClient(client, snapshot) }
@@ -382,7 +382,7 @@ export const listDockerApplications = async (
     .map(({ view }) => view)
 
 /** Reads an application again. Throws if its containers have changed since kdr listed it. */
-const recheckApplication = async (
+const recheckDockerApplication = async (
   context: DockerRebuild,
   application: SurveyedApplication,
   signal: AbortSignal,
@@ -430,7 +430,7 @@ export const holdDockerApplication = async (
   grace?: Millis,
 ): Promise<void> => {
   const { engine, project } = context
-  const { client, view } = await recheckApplication(context, application, signal)
+  const { client, view } = await recheckDockerApplication(context, application, signal)
   if (view.replicas === 0) return
 
   const [first] = client.containers
@@ -453,7 +453,7 @@ export const releaseDockerApplication = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const { engine, project, getCompose } = context
-  const { client, marker } = await recheckApplication(context, application, signal)
+  const { client, marker } = await recheckDockerApplication(context, application, signal)
   const [restart, containers] = [marker?.restart || client.restart, client.containers.slice(0, replicas)]
   for (const container of containers) {
     if (restart !== null) await setRestartPolicy(engine, container, restart, signal)

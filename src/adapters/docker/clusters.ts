@@ -10,7 +10,7 @@ type ServiceGroup = readonly ProjectService[]
 export const isBrokerService = ({ roles }: ProjectService): boolean => roles.includes('broker')
 
 /** Returns the controllers or ZooKeeper servers that a node names. A loopback name means the node itself. */
-const findVoters = (node: ProjectService, nodes: ServiceGroup): ServiceGroup => {
+const findVoterServices = (node: ProjectService, nodes: ServiceGroup): ServiceGroup => {
   const hosts = listQuorumHosts(node.env, node.args)
   return nodes
     .filter(({ roles }) => roles.some((role) => role !== 'broker'))
@@ -26,7 +26,7 @@ const groupByQuorum = (nodes: ServiceGroup): readonly ServiceGroup[] => {
   if (nodes.some(({ isOnHostNetwork }) => isOnHostNetwork)) return []
   let groups: readonly ServiceGroup[] = nodes.map((node) => [node])
   for (const node of nodes) {
-    const voters = findVoters(node, nodes)
+    const voters = findVoterServices(node, nodes)
     if (voters.length === 0 && isBrokerService(node)) return []
     const joined = groups.filter((group) => [node, ...voters].some((each) => group.includes(each)))
     groups = [...groups.filter((group) => !joined.includes(group)), joined.flat()]
@@ -34,11 +34,11 @@ const groupByQuorum = (nodes: ServiceGroup): readonly ServiceGroup[] => {
   return groups.filter((group) => group.some(isBrokerService))
 }
 
-const getPort = (address: string): string => address.slice(address.lastIndexOf(':'))
+const getPortSuffix = (address: string): string => address.slice(address.lastIndexOf(':'))
 
 /** Returns a key for comparing addresses. All loopback names mean the same host, so only their port counts. */
 const normalizeAddress = (address: string): string =>
-  isLoopbackAddress(address) ? getPort(address) : address.toLowerCase()
+  isLoopbackAddress(address) ? getPortSuffix(address) : address.toLowerCase()
 
 const formatChoice = (cluster: ServiceGroup): string => {
   const brokers = cluster.filter(isBrokerService)
@@ -66,7 +66,7 @@ export const findForeignServices = (services: ServiceGroup, bootstrap: readonly 
   // If no address matches exactly, the ports are compared. The user may have named the Docker host by a name that is in
   // no Compose file.
   const exact = matchBy(normalizeAddress)
-  const [chosen, ...more] = exact.length > 0 ? exact : matchBy(getPort)
+  const [chosen, ...more] = exact.length > 0 ? exact : matchBy(getPortSuffix)
   if (chosen === undefined || more.length > 0)
     throw usageError(
       `the compose project ${nodes[0]?.project} has ${clusters.length} Kafka clusters`,

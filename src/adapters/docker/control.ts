@@ -23,7 +23,7 @@ import { formatDockerPrefix } from './endpoint.ts'
 import { type DockerEngine, getEngineStatus, onEngineStatus } from './engine.ts'
 import { readContainerLog } from './logs.ts'
 
-const POLL_INTERVAL_MS: Millis = 100
+const CONTAINER_POLL_INTERVAL_MS: Millis = 100
 /** The HTTP statuses with which Docker says that a start or stop, a kill, or a network connection was not needed. */
 const [ALREADY_DONE_STATUS, NOT_RUNNING_STATUS, ALREADY_CONNECTED_STATUS] = [304, 409, 403]
 
@@ -47,13 +47,17 @@ export const recheckContainer = async (
   return container && surveyed ? { ...surveyed, ...container, env: surveyed.env, roles: surveyed.roles } : surveyed
 }
 
-const waitForExit = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<void> => {
+const waitForContainerExit = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<void> => {
   const uid = getContainerUid(container)
   const hasExited = async () => {
     const current = await inspectContainer(engine, container.id, signal)
     return current === null || getContainerUid(current) !== uid
   }
-  if (await pollUntilTrue(hasExited, { every: POLL_INTERVAL_MS, timeout: SIGKILL_TIMEOUT_MS, signal })) return
+  if (await pollUntilTrue(hasExited, { every: CONTAINER_POLL_INTERVAL_MS, timeout: SIGKILL_TIMEOUT_MS, signal })) return
   const hint = `its process hangs in the kernel, most likely on its disk: ${formatDockerPrefix(engine.endpoint)} inspect ${shellQuote(container.name)}`
   throw new KdrError(
     `${container.name} still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after Docker was told to stop it`,
@@ -80,14 +84,14 @@ export const stopContainer = async (
     await engine
       .call(what, signal, (abortSignal) => handle.kill({ signal: 'SIGKILL', abortSignal }))
       .catch(onEngineStatus(NOT_RUNNING_STATUS))
-    return waitForExit(engine, container, signal)
+    return waitForContainerExit(engine, container, signal)
   }
   if (!isContainerUp(container)) return
   await engine
     .call(what, signal, (abortSignal) => handle.stop({ t: toGraceSeconds(grace), abortSignal }))
     .catch(onEngineStatus(ALREADY_DONE_STATUS))
   // A container that was only waiting for its restart has no process to wait for.
-  if (hasProcess(container)) await waitForExit(engine, container, signal)
+  if (hasProcess(container)) await waitForContainerExit(engine, container, signal)
 }
 
 /** Starts a container. Throws `member-changed` if it is already running, and `start-failed` if Docker refuses. */
@@ -137,12 +141,12 @@ export const reconnectContainer = async (
 // The functions below wait after a start. If a container exits, they fail at once and show its last log lines.
 
 /** A node on a busy laptop with two cores needs 1 min to serve requests. Four times as long counts as a failure. */
-const READY_TIMEOUT_MS = minutes(4)
-const READY_POLL_INTERVAL_MS = 300
+const CONTAINER_READY_TIMEOUT_MS = minutes(4)
+const CONTAINER_READY_INTERVAL_MS = 300
 const EXIT_CHECK_INTERVAL_MS = seconds(3)
 /** After this many restarts, a start has failed. A service may exit once or twice while Kafka is not serving yet. */
 const MAX_RESTARTS = 3
-const LOG_TAIL_LINES = 8
+const CONTAINER_TAIL_LINES = 8
 
 const formatLogTail = async (
   engine: DockerEngine,
@@ -159,7 +163,7 @@ const formatLogTail = async (
   const tail = (await Promise.all(lines))
     .flat()
     .filter((line) => !isStackFrame(line))
-    .slice(-LOG_TAIL_LINES)
+    .slice(-CONTAINER_TAIL_LINES)
   return tail.length === 0 ? '; its log is empty' : `; the last lines of its log:\n${tail.join('\n')}`
 }
 
@@ -188,15 +192,18 @@ export const waitForComposeServices = async (
 
   // `serves` is polled often. The containers are checked less often, after each `EXIT_CHECK_INTERVAL_MS`.
   const servesSoon = async () => {
-    if (await pollUntilTrue(serves, { every: READY_POLL_INTERVAL_MS, timeout: EXIT_CHECK_INTERVAL_MS, signal }))
+    if (await pollUntilTrue(serves, { every: CONTAINER_READY_INTERVAL_MS, timeout: EXIT_CHECK_INTERVAL_MS, signal }))
       return true
     await refuseExited(await listContainers())
     return false
   }
 
-  if (await pollUntilTrue(servesSoon, { every: READY_POLL_INTERVAL_MS, timeout: READY_TIMEOUT_MS, signal })) return
+  if (
+    await pollUntilTrue(servesSoon, { every: CONTAINER_READY_INTERVAL_MS, timeout: CONTAINER_READY_TIMEOUT_MS, signal })
+  )
+    return
   throw await startError(
-    `${services.join(', ')}: not serving ${formatDuration(READY_TIMEOUT_MS)} after the start`,
+    `${services.join(', ')}: not serving ${formatDuration(CONTAINER_READY_TIMEOUT_MS)} after the start`,
     (await listContainers())[0],
   )
 }

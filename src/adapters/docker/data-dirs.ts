@@ -17,16 +17,16 @@ import type { NodeEnvironment } from '../nodes/environment.ts'
 import { type DockerContainer, execInContainerRaw } from './containers.ts'
 import { withDiskContainer } from './disk-container.ts'
 import type { DockerEngine } from './engine.ts'
-import { listKraftDirs, openArchive } from './read-logs.ts'
+import { listKraftDirs, openContainerArchive } from './read-logs.ts'
 import { listContainerDataPaths, openContainerReader, resolveVolumeHostPath } from './volumes.ts'
 
-async function* streamArchive(
+async function* streamContainerArchive(
   engine: DockerEngine,
   container: DockerContainer,
   path: string,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
-  const stream = await openArchive(engine, 'copy', container, path, signal)
+  const stream = await openContainerArchive(engine, 'copy', container, path, signal)
   const gzip = createGzip({ level: 1 })
   // When an archive breaks off, pipeline destroys gzip with its error, and the loop below throws it.
   pipeline(stream, gzip, () => undefined)
@@ -38,10 +38,13 @@ export const copyContainerData = (
   container: DockerContainer,
   signal: AbortSignal,
 ): readonly DataDirArchive[] =>
-  listContainerDataPaths(container).map((path) => ({ path, tar: streamArchive(engine, container, path, signal) }))
+  listContainerDataPaths(container).map((path) => ({
+    path,
+    tar: streamContainerArchive(engine, container, path, signal),
+  }))
 
 /** Returns a ZooKeeper container's folders for snapshots (`data`) and transaction logs (`log`), often the same. */
-export const findZooKeeperDirs = (paths: readonly string[], env: NodeEnvironment) => {
+export const findContainerZooKeeperDirs = (paths: readonly string[], env: NodeEnvironment) => {
   const configuredLog = env.get('ZOO_DATA_LOG_DIR')
   // Without that setting, the known images give a separate folder for the logs a name that ends in `log`.
   const separateLog = paths.find((path) => path === configuredLog) ?? paths.find((path) => path.endsWith('log'))
@@ -83,7 +86,7 @@ export const placeFilesInContainer = async (
   files: readonly ZooKeeperFile[],
   signal: AbortSignal,
 ) => {
-  const { data, log } = findZooKeeperDirs(listContainerDataPaths(container), container.env)
+  const { data, log } = findContainerZooKeeperDirs(listContainerDataPaths(container), container.env)
   const hostDirs = {
     data: await resolveVolumeHostPath(engine, container, data, signal),
     log: await resolveVolumeHostPath(engine, container, log, signal),

@@ -106,26 +106,28 @@ const findPortPublisher = (port: number, all: readonly DockerContainer[]): Docke
   all.find(({ inspected: { HostConfig, NetworkSettings } }) =>
     // The first has the configured ports, even of a stopped container. The second has those that Docker has chosen.
     [HostConfig.PortBindings, NetworkSettings.Ports].some((ports) =>
-      Object.values(ports ?? {}).some((bindings) => hasPort(bindings, port)),
+      Object.values(ports ?? {}).some((bindings) => bindsHostPort(bindings, port)),
     ),
   )
 
-const hasPort = (bindings: unknown, port: number): boolean =>
+const bindsHostPort = (bindings: unknown, port: number): boolean =>
   Array.isArray(bindings) &&
   bindings.some((binding: { readonly HostPort?: string }) => binding.HostPort === String(port))
 
-const getPort = (address: string): number => Number(address.slice(address.lastIndexOf(':') + 1))
+const getAddressPort = (address: string): number => Number(address.slice(address.lastIndexOf(':') + 1))
 
 /** Lists the nodes that advertise this port on a loopback address. */
 const listLoopbackOwners = (port: number, all: readonly DockerContainer[]): readonly DockerContainer[] =>
   all.filter(({ env, roles, service }) =>
-    listNodeAddresses(env, roles, service).some((address) => isLoopbackAddress(address) && getPort(address) === port),
+    listNodeAddresses(env, roles, service).some(
+      (address) => isLoopbackAddress(address) && getAddressPort(address) === port,
+    ),
   )
 
 /** Returns the container's own port behind a port of the Docker host, or null if it does not publish that now. */
 const findInnerPort = ({ inspected }: DockerContainer, hostPort: number): number | null => {
   const mapping = Object.entries(inspected.NetworkSettings.Ports ?? {}).find(([, bindings]) =>
-    hasPort(bindings, hostPort),
+    bindsHostPort(bindings, hostPort),
   )
   return mapping === undefined ? null : Number.parseInt(mapping[0], 10)
 }
@@ -138,7 +140,7 @@ const usesHostPort = (container: DockerContainer, port: number): boolean => {
   const { inspected, roles, env } = container
   const servers = findZooKeeperConnect(env, [])?.split(/[,/]/) ?? []
   if (inspected.HostConfig.NetworkMode !== 'host') return servers.includes(`host.docker.internal:${port}`)
-  return servers.map(getPort).includes(port) || (hasProcess(container) && !roles.includes('service'))
+  return servers.map(getAddressPort).includes(port) || (hasProcess(container) && !roles.includes('service'))
 }
 
 /**
@@ -155,7 +157,7 @@ const routeToUnpublishedPort = (
 ): ContainerRoute => {
   // A bootstrap address on a loopback port that no container publishes suggests that the user forwards ports.
   const isOwnTunnel = (address: string) =>
-    isLoopbackAddress(address) && findPortPublisher(getPort(address), all) === undefined
+    isLoopbackAddress(address) && findPortPublisher(getAddressPort(address), all) === undefined
   if (bootstrap === undefined || bootstrap.some(isOwnTunnel) || all.some((each) => usesHostPort(each, port)))
     return { host: endpoint.hostname, port }
   const owner = listLoopbackOwners(port, all).find(hasProcess)
@@ -198,13 +200,17 @@ export const resolveContainerRoute = (
   return isLoopbackHost(host) ? routeToEngineHost(port, all, context) : { host, port }
 }
 
-/** Returns where a relay in this container must connect. A node on no network must not look reachable, and gets none. */
+/**
+ * Returns where a relay in this container must connect. A node on no network must not look reachable, and gets none.
+ */
 const toRelayTarget = (container: DockerContainer, port: number | null, host?: string): RelayTarget | null => {
   const own = container.inspected.HostConfig.NetworkMode === 'host' ? 'localhost' : listIpAddresses(container)[0]
   return own === undefined || port === null || !hasProcess(container) ? null : { container, host: host ?? own, port }
 }
 
-/** Returns how to reach an address through the engine, or null if it does not belong to exactly one running container. */
+/**
+ * Returns how to reach an address through the engine, or null if it does not belong to exactly one running container.
+ */
 export const findRelayTarget = (
   { host, port }: SocketAddress,
   all: readonly DockerContainer[],
@@ -237,7 +243,7 @@ const isOnLocalNetwork = (ip: string): boolean => {
 
 /** A connection waits this long for the test of a direct route. A later success counts for the next connections. */
 const PROBE_WAIT_MS = seconds(0.5)
-const PROBE_TIMEOUT_MS = seconds(2)
+const DIAL_PROBE_TIMEOUT_MS = seconds(2)
 const PROBE_RETRY_MS = seconds(5)
 
 /** Returns a function that tells whether a direct route works. One success counts for all addresses with that `key`. */
@@ -249,7 +255,7 @@ const createRouteProbe = () => {
     const [address, at] = [`${route.host}:${route.port}`, performance.now()]
     const earlier = probes.get(address)
     if (earlier === undefined || at - earlier.at > PROBE_RETRY_MS) {
-      const probe = canConnect(route, PROBE_TIMEOUT_MS).then((works) => works && working.add(key))
+      const probe = canConnect(route, DIAL_PROBE_TIMEOUT_MS).then((works) => works && working.add(key))
       probes.set(address, { at, waited: Promise.race([probe, sleep(PROBE_WAIT_MS, null, { ref: false })]) })
     }
     await probes.get(address)?.waited

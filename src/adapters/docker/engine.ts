@@ -122,7 +122,7 @@ const refuseRedirects = (docker: Docker): Docker => {
   return docker
 }
 
-const createClient = (endpoint: DockerEndpoint, agent: Agent | null): Docker => {
+const createDockerClient = (endpoint: DockerEndpoint, agent: Agent | null): Docker => {
   try {
     // Loaded only when needed: dockerode with its ssh takes longer to load than the rest of kdr.
     const Client: typeof Docker = require('dockerode')
@@ -177,7 +177,7 @@ const toEngineInfo = (
 /** Creates the client for an engine, without connecting yet. Throws the usage error `docker-endpoint-invalid`. */
 export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
   const agent = endpoint.kind === 'ssh' ? createSshAgent(endpoint.host) : null
-  const docker = createClient(endpoint, agent)
+  const docker = createDockerClient(endpoint, agent)
   let info: DockerEngineInfo | null = null
 
   const call = async <T>(
@@ -225,7 +225,9 @@ export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
  */
 const FRAME_HEADER_BYTES = 8
 
-/** Returns a function that takes the chunks of a multiplexed stream, and passes on the frames' content as it arrives. */
+/**
+ * Returns a function that takes the chunks of a multiplexed stream, and passes on the frames' content as it arrives.
+ */
 export const createFrameReader = (onContent: (stream: 'stdout' | 'stderr', content: Buffer) => void) => {
   const header = Buffer.alloc(FRAME_HEADER_BYTES)
   let [headerBytes, contentLeft] = [0, 0]

@@ -132,7 +132,7 @@ export const findPreviousExit = async (
 /** The engine waits this long before a restart (restartmanager: 100 ms); the old run's last lines arrive within it. */
 const RESTART_DELAY_MS = 100
 /** kdr keeps no more of a log in memory. */
-const MAX_LOG_BYTES = 64 * MIB
+const MAX_CONTAINER_LOG_BYTES = 64 * MIB
 
 interface ContainerLogLine {
   readonly at: Instant
@@ -171,7 +171,7 @@ const readLogLines = async (
   signal: AbortSignal,
 ): Promise<readonly ContainerLogLine[]> => {
   const raw = await engine.call(`read the log of ${container.name}`, signal, async (abortSignal) =>
-    readStreamUpTo(await openLogStream(engine, container, { tail }, abortSignal), MAX_LOG_BYTES),
+    readStreamUpTo(await openLogStream(engine, container, { tail }, abortSignal), MAX_CONTAINER_LOG_BYTES),
   )
   // Output of a terminal has no frames.
   const text = container.inspected.Config.Tty ? raw : demuxFrames(raw).both

@@ -147,7 +147,7 @@ const STATE_BY_STATUS: Readonly<Record<string, NodeState>> = {
  * Returns the node's state. Its health check is only mentioned, because some deployments' checks fail on healthy
  * brokers.
  */
-const toNodeState = (container: DockerContainer, frozen: boolean): Known<NodeState> => {
+const toContainerNodeState = (container: DockerContainer, frozen: boolean): Known<NodeState> => {
   const health = hasProcess(container) ? container.inspected.State.Health?.Status : undefined
   const by = health === undefined ? INSPECT_SOURCE : `${INSPECT_SOURCE} (its health check says ${health})`
   if (frozen && container.status === 'running')
@@ -159,7 +159,10 @@ const toNodeState = (container: DockerContainer, frozen: boolean): Known<NodeSta
 /**
  * Returns why the container cannot serve: it is restarting, is being removed, is off its network, or failed to start.
  */
-const getWaitingReason = (container: DockerContainer, all: readonly DockerContainer[]): ClusterNode['waiting'] => {
+const getContainerWaitingReason = (
+  container: DockerContainer,
+  all: readonly DockerContainer[],
+): ClusterNode['waiting'] => {
   const { State: state, RestartCount: restarts } = container.inspected
   if (container.status === 'restarting')
     return known(
@@ -252,12 +255,12 @@ const buildSharedFields = ({
 })
 
 /** Returns when a container stopped. After a crash of its machine, it may have only the end of an earlier run. */
-const getStopTime = (container: DockerContainer): Pick<ClusterNode, 'stoppedAt'> => {
+const getContainerStopTime = (container: DockerContainer): Pick<ClusterNode, 'stoppedAt'> => {
   const { startedAt, finishedAt } = container
   return hasProcess(container) || finishedAt === null || finishedAt < (startedAt ?? 0) ? {} : { stoppedAt: finishedAt }
 }
 
-const getStartTime = (container: DockerContainer): ClusterNode['startedAt'] => {
+const getContainerStartTime = (container: DockerContainer): ClusterNode['startedAt'] => {
   if (!hasProcess(container)) return known(null, INSPECT_SOURCE)
   return container.startedAt === null
     ? unknown('it runs, but the engine does not say since when', INSPECT_SOURCE)
@@ -293,12 +296,12 @@ const readContainerNode = async (
     ...(container.identity && { identification: toIdentification(container.identity, container.service) }),
     id,
     uid: known(getContainerUid(container), INSPECT_SOURCE),
-    state: toNodeState(container, frozen),
-    startedAt: getStartTime(container),
-    ...getStopTime(container),
+    state: toContainerNodeState(container, frozen),
+    startedAt: getContainerStartTime(container),
+    ...getContainerStopTime(container),
     restarts: known(container.inspected.RestartCount, INSPECT_SOURCE),
     lastExit,
-    waiting: getWaitingReason(container, snapshot.containers),
+    waiting: getContainerWaitingReason(container, snapshot.containers),
     restartPolicy: toRestartBehavior(container.inspected.HostConfig.RestartPolicy?.Name),
     addresses: listServiceAddresses(snapshot, container),
     volumes,

@@ -6,7 +6,7 @@ import type { RebuildObstacle } from '../../model/rebuild.ts'
 import type { DockerRebuild } from './applications.ts'
 import type { ComposeService } from './compose.ts'
 import type { DockerContainer } from './containers.ts'
-import { listExternals, requireCreatable } from './prerequisites.ts'
+import { listExternals, requireCreatableNetworks } from './prerequisites.ts'
 import { readComposeDeployment } from './rebuild.ts'
 
 const findMissingDockerfile = ({ service, dockerfile }: ComposeService): RebuildObstacle | null =>
@@ -43,6 +43,6 @@ export const findComposeObstacles = async (
   signal: AbortSignal,
 ): Promise<readonly RebuildObstacle[]> => {
   const { services, containers } = await readComposeDeployment(context, files, signal)
-  requireCreatable(context.engine, listExternals(services))
+  requireCreatableNetworks(context.engine, listExternals(services))
   return compact(services.flatMap((each) => [findMissingDockerfile(each), ...findMissingMounts(each, containers)]))
 }

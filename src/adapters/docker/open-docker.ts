@@ -98,7 +98,7 @@ interface DockerSettings extends IdentitySettings {
  * Returns how to call a Kafka tool in a broker's container. Bitnami's tools end in `.sh`, and Confluent's do not.
  * Apache's image, which kdr recognises by its command, has them outside the PATH.
  */
-const resolveToolPath = (tool: string, broker: DockerContainer | undefined): string => {
+const resolveContainerToolPath = (tool: string, broker: DockerContainer | undefined): string => {
   if (broker?.env.has('BITNAMI_APP_NAME')) return `${tool}.sh`
   return broker?.inspected.Config.Cmd?.includes('/etc/kafka/docker/run') ? `/opt/kafka/bin/${tool}.sh` : tool
 }
@@ -178,7 +178,7 @@ const buildDockerCommands = (
       const container = last().all.find((each) => each.name === name) ?? broker
       const image = findToolImage(container?.inspected.Config.Image ?? '')
       const command = [
-        image ? `/opt/kafka/bin/${tool}.sh` : resolveToolPath(tool, container),
+        image ? `/opt/kafka/bin/${tool}.sh` : resolveContainerToolPath(tool, container),
         ...addServerArgs(tool, args, bootstrap, zookeeper.join(',')),
       ]
       const exec = formatDocker(

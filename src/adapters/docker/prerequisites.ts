@@ -73,7 +73,7 @@ export const findMissingExternals = async (
  * Throws the usage error `no-deployment` if an external network has fixed addresses, because kdr does not know its
  * subnet.
  */
-export const requireCreatable = (
+export const requireCreatableNetworks = (
   engine: Pick<DockerEngine, 'endpoint'>,
   externals: readonly ComposeExternal[],
 ): void => {
@@ -94,7 +94,7 @@ export const createMissingExternals = async (
 ): Promise<void> => {
   const { docker, call } = engine
   const missing = await findMissingExternals(engine, services, signal)
-  requireCreatable(engine, missing)
+  requireCreatableNetworks(engine, missing)
   for (const { kind, name: Name } of missing)
     await call<unknown>(`create ${kind} ${Name}`, signal, (abortSignal) =>
       kind === 'volume'

@@ -31,7 +31,7 @@ import { type DockerEngine, onEngineStatus } from './engine.ts'
 import { listContainerDataPaths, openContainerReader, resolveVolumeHostPath } from './volumes.ts'
 
 /** Opens the archive of a file or folder of a container. `verb` says in an error what kdr wanted to do with it. */
-export const openArchive = (
+export const openContainerArchive = (
   { docker, call }: DockerEngine,
   verb: string,
   { id, name }: DockerContainer,
@@ -54,7 +54,7 @@ const isOnVolume = ({ container, path }: ContainerFolder): boolean =>
 const findHostPath = ({ engine, container, path, signal }: ContainerFolder): Promise<string | null> =>
   resolveVolumeHostPath(engine, container, path, signal).catch(onCode(null, 'data-unreachable'))
 
-const readText = async ({ engine, container, path, signal }: ContainerFolder, name: string) =>
+const readContainerText = async ({ engine, container, path, signal }: ContainerFolder, name: string) =>
   (await openContainerReader(engine, container, path, signal)).text(`${path}/${name}`)
 
 /** Returns what `read` finds with a shell, or null if no shell reaches the folder or `read` fails. */
@@ -107,7 +107,7 @@ const readFolderEntries = (folder: ContainerFolder, below: string): TarEntrySour
   async function* (options) {
     const { engine, container, signal } = folder
     const open = async (path: string) =>
-      addAbortSignal(signal, (await openArchive(engine, 'read', container, path, signal)) as Readable)
+      addAbortSignal(signal, (await openContainerArchive(engine, 'read', container, path, signal)) as Readable)
 
     const files = await listAddedFiles(folder)
     if (files === null) return yield* readTarEntries(await open(below), options)
@@ -128,7 +128,7 @@ const readFolderReplicas = async (folder: ContainerFolder): Promise<readonly Rep
   const byShell = await tryShell(folder, (run) => readReplicasByShell(run, [folder.path], isOwnHost))
   if (byShell !== null) return byShell
 
-  const checkpoint = await readText(folder, HIGH_WATERMARK_FILE)
+  const checkpoint = await readContainerText(folder, HIGH_WATERMARK_FILE)
   // The boot time of the machine with the disk is known only if that is this machine.
   const machineSince = isOwnHost ? Date.now() - uptime() * 1000 : null
   return readTarReplicas(readFolderEntries(folder, folder.path), checkpoint, machineSince)
@@ -151,7 +151,7 @@ export const listKraftDirs = (container: DockerContainer): readonly string[] =>
   sortMetadataDirFirst(listContainerDataPaths(container), getMetadataLogDir(container.env))
 
 const listMetadataDirByArchive = async (folder: ContainerFolder) => {
-  const meta = await readText(folder, 'meta.properties')
+  const meta = await readContainerText(folder, 'meta.properties')
   const listing = await listArchivedMetadataDir(
     meta,
     readFolderEntries(folder, `${folder.path}/${METADATA_LOG_DIR}`),

@@ -56,7 +56,7 @@ const formatMarkerName = (project: string, key: string): string => `${project}_k
 type MarkerLabels = Readonly<Record<string, string>>
 
 /** Creates a marker. If it already exists, it is left unchanged. */
-const writeMarker = async (
+const writeRebuildMarker = async (
   { docker, call }: DockerEngine,
   project: string,
   key: string,
@@ -91,8 +91,8 @@ export const writeHeldMarker = (
     [REPLICAS_LABEL]: String(count),
     [RESTART_LABEL]: restart,
   }
-  return writeMarker(engine, project, `held-${application}`, labels, signal)
+  return writeRebuildMarker(engine, project, `held-${application}`, labels, signal)
 }
 
 export const writeRebuildingMarker = (engine: DockerEngine, project: string, signal: AbortSignal): Promise<void> =>
-  writeMarker(engine, project, 'rebuilding', { [MARKER_LABEL]: 'rebuilding' }, signal)
+  writeRebuildMarker(engine, project, 'rebuilding', { [MARKER_LABEL]: 'rebuilding' }, signal)

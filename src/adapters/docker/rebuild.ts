@@ -41,7 +41,7 @@ import {
   findMissingExternals,
   isServiceUp,
   listDependencies,
-  requireCreatable,
+  requireCreatableNetworks,
   startDependencies,
 } from './prerequisites.ts'
 import { readRebuildMarkers, removeMarker, writeRebuildingMarker } from './rebuild-markers.ts'
@@ -89,7 +89,7 @@ const isDeclaredLost = (
   (roles.includes('broker') && id.known && lost.includes(String(id.value))) ||
   (backing !== null && lost.includes(backing.claim))
 
-const oldDataError = (
+const oldVolumeDataError = (
   { view }: DockerRebuildNode,
   { path, backing }: NodeVolume,
   why: string,
@@ -101,7 +101,7 @@ const oldDataError = (
  * Throws the refusal `old-data` if a disk may have data of the old cluster. `lost` has the values of `--gone`. They
  * excuse a disk that kdr cannot read, but never one on which it sees data.
  */
-const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly string[]): void => {
+const refuseOldVolumeData = (nodes: readonly DockerRebuildNode[], lost: readonly string[]): void => {
   const disks = nodes.flatMap((node) => node.view.volumes.map((volume) => ({ node, volume })))
   // Of the disks with an unknown state, only these can be declared lost with `--gone`.
   const declarable = disks.filter(
@@ -117,21 +117,21 @@ const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly strin
     const otherwise = isDeclarable
       ? advise`; if it is lost for good, start a new run: ${goneCommand}`
       : ', or an empty one in its place'
-    throw oldDataError(node, volume, `may hold data: ${state.why}`, advise`Attach its disk${otherwise}`)
+    throw oldVolumeDataError(node, volume, `may hold data: ${state.why}`, advise`Attach its disk${otherwise}`)
   }
 
   // If no disk is empty, kdr creates none: the nodes still form one cluster, and only need to be started.
   if (!disks.some(({ volume }) => isVolumeProvenEmpty(volume))) return
   const withData = disks.find(({ volume }) => volume.state.known && !isVolumeProvenEmpty(volume))
   const hint = advise`${kdrNext('diagnose')} shows how to keep the data. If you do not need it, remove the container and the volume`
-  if (withData !== undefined) throw oldDataError(withData.node, withData.volume, 'holds data', hint)
+  if (withData !== undefined) throw oldVolumeDataError(withData.node, withData.volume, 'holds data', hint)
 }
 
 /**
  * Throws the refusal `still-running` if a node still runs although its disk is lost. Such a node would write the old
  * cluster's state to the new disk.
  */
-const refuseSurvivors = (engine: DockerEngine, nodes: readonly DockerRebuildNode[]): void => {
+const refuseSurvivingContainers = (engine: DockerEngine, nodes: readonly DockerRebuildNode[]): void => {
   const survivor = nodes.find(
     ({ container, view }) => container !== null && hasProcess(container) && view.volumes.some(isVolumeProvenEmpty),
   )
@@ -181,7 +181,7 @@ const diffContainer = ({ definition, container }: DockerRebuildNode): readonly s
 
 const isGone = ({ state }: NodeVolume): boolean => state.known && state.value === 'gone'
 
-const listChanges = (node: DockerRebuildNode): readonly DeploymentChange[] => {
+const listContainerChanges = (node: DockerRebuildNode): readonly DeploymentChange[] => {
   const { view, container } = node
   if (container !== null && isContainerUp(container)) return []
   const gone = view.volumes.filter(isGone).flatMap(({ backing }) => backing?.claim ?? [])
@@ -220,7 +220,7 @@ const planPrerequisites = async (
   const { nodes, containers } = deployment
   const { dependencies, definitions } = listNodePrerequisites(deployment, nodes)
   const missing = await findMissingExternals(engine, definitions, signal)
-  requireCreatable(engine, missing)
+  requireCreatableNetworks(engine, missing)
   const down = unique(dependencies.map(({ service }) => service)).filter((each) => !isServiceUp(each, containers))
   return [
     ...missing.map((each): DeploymentChange => ({ what: describeExternal(each), change: 'create', diff: [] })),
@@ -235,7 +235,7 @@ const planPrerequisites = async (
  * Returns a hash of the service definitions, with which kdr notices a change after the operator has seen the plan. The
  * progress of the rebuild does not affect it.
  */
-const computeDigest = (services: readonly ComposeService[]): string =>
+const computeServicesDigest = (services: readonly ComposeService[]): string =>
   createHash('sha256')
     .update(JSON.stringify(services.map(({ service, definition }) => [service, definition]).sort()))
     .digest('hex')
@@ -293,7 +293,7 @@ export const readComposeDeployment = async (
     held: held.map(({ application }) => application),
   }
 
-  const changes = [...(await planPrerequisites(engine, deployment, signal)), ...nodes.flatMap(listChanges)]
+  const changes = [...(await planPrerequisites(engine, deployment, signal)), ...nodes.flatMap(listContainerChanges)]
   // All nodes run, but kdr was interrupted before it saw the brokers registered. The only change that remains is to
   // wait for that, and then to remove the marker.
   const remaining: readonly DeploymentChange[] =
@@ -303,7 +303,7 @@ export const readComposeDeployment = async (
   const foreignVolumes = unique(nodes.flatMap(({ view }) => view.foreignVolumes ?? []))
   const plan = {
     source,
-    digest: computeDigest(nodeServices),
+    digest: computeServicesDigest(nodeServices),
     changes: [...changes, ...remaining],
     ...(begun ? { begun: true as const } : {}),
     ...(foreignVolumes.length > 0 && { skipped: foreignVolumes }),
@@ -346,7 +346,7 @@ const hasElected = async (
   return epochs.some((epoch) => Number(epoch ?? 0) > 0)
 }
 
-const startNodes = async (
+const startNodeContainers = async (
   { engine }: DockerRebuild,
   nodes: readonly DockerRebuildNode[],
   signal: AbortSignal,
@@ -375,7 +375,7 @@ const startCluster = async (
 
   const ofQuorum = listNodePrerequisites(deployment, quorum).dependencies
   await startDependencies(starter, ofQuorum, signal)
-  await startNodes(context, quorum, signal)
+  await startNodeContainers(context, quorum, signal)
   for (const node of quorum)
     await waitForComposeServices(
       context,
@@ -389,7 +389,7 @@ const startCluster = async (
     ofQuorum.every((each) => each.service !== service || each.condition !== condition),
   )
   await startDependencies(starter, ofBrokers, signal)
-  await startNodes(context, plainBrokers, signal)
+  await startNodeContainers(context, plainBrokers, signal)
   if (registered !== undefined) await waitForComposeServices(context, names(brokers), registered, signal)
 }
 
@@ -412,8 +412,8 @@ export const deployComposeCluster = async (
   // If an earlier call has begun the rebuild, the data on the disks is the new cluster's own.
   const begun = plan.begun === true
   if (!begun) {
-    refuseOldData(nodes, lost)
-    refuseSurvivors(context.engine, nodes)
+    refuseOldVolumeData(nodes, lost)
+    refuseSurvivingContainers(context.engine, nodes)
   }
 
   await createMissingExternals(context.engine, listNodePrerequisites(deployment, nodes).definitions, signal)
@@ -425,7 +425,7 @@ export const deployComposeCluster = async (
   if (toCreate.length > 0) await compose.create(toCreate, containers, signal)
   const created = await readComposeDeployment(context, files, signal)
   if (!begun) {
-    refuseOldData(created.nodes, lost)
+    refuseOldVolumeData(created.nodes, lost)
     await writeRebuildingMarker(context.engine, context.project, signal)
   }
 

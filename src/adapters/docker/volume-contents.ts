@@ -31,21 +31,23 @@ export interface VolumeData {
   readonly isUsed: boolean
 }
 
-const listNames = async (reader: DirectoryReader, folder: string): Promise<readonly string[]> =>
+const listFolderEntries = async (reader: DirectoryReader, folder: string): Promise<readonly string[]> =>
   (await reader.names(`/${folder}`, () => false).catch(onCode(null, 'ENOTDIR', 'ELOOP'))) ?? []
 
-const parseId = (digits: string | undefined): number | null => (digits === undefined ? null : Number(digits))
+const parseMatchedId = (digits: string | undefined): number | null => (digits === undefined ? null : Number(digits))
 
 const readFolderData = async (reader: DirectoryReader, folder: string): Promise<VolumeData | null> => {
-  const names = await listNames(reader, folder)
+  const names = await listFolderEntries(reader, folder)
   const readText = async (name: string) => (await reader.text(join('/', folder, name))) ?? ''
   if (['meta.properties', HIGH_WATERMARK_FILE, METADATA_LOG_DIR].some((name) => names.includes(name))) {
     const meta = await readText('meta.properties')
-    const logFiles = names.includes(METADATA_LOG_DIR) ? await listNames(reader, join(folder, METADATA_LOG_DIR)) : []
+    const logFiles = names.includes(METADATA_LOG_DIR)
+      ? await listFolderEntries(reader, join(folder, METADATA_LOG_DIR))
+      : []
     return {
       kind: 'kafka',
       folder,
-      id: parseId(/^(?:node|broker)\.id=(\d+)\s*$/m.exec(meta)?.[1]),
+      id: parseMatchedId(/^(?:node|broker)\.id=(\d+)\s*$/m.exec(meta)?.[1]),
       clusterId: /^cluster\.id=(\S+)/m.exec(meta)?.[1] ?? null,
       hasOnlyLogs: false,
       isUsed: omitFormattedLog(names, logFiles).some(
@@ -54,12 +56,12 @@ const readFolderData = async (reader: DirectoryReader, folder: string): Promise<
     }
   }
 
-  const files = names.includes('version-2') ? await listNames(reader, join(folder, 'version-2')) : []
+  const files = names.includes('version-2') ? await listFolderEntries(reader, join(folder, 'version-2')) : []
   if (classifyZooKeeperFiles(files) === 'nothing') return null
   return {
     kind: 'zookeeper',
     folder,
-    id: parseId(/^\d+/.exec(await readText('myid'))?.[0]),
+    id: parseMatchedId(/^\d+/.exec(await readText('myid'))?.[0]),
     clusterId: null,
     hasOnlyLogs: files.every((name) => name.startsWith('log.')),
     isUsed: classifyZooKeeperFiles(files) === 'data',
@@ -77,7 +79,9 @@ export const findVolumeData = async (
   reader: DirectoryReader,
   expected: readonly string[] = [],
 ): Promise<readonly VolumeData[]> => {
-  const top = (await listNames(reader, '')).filter((name) => name !== 'lost+found').slice(0, MAX_SEARCHED_FOLDERS)
+  const top = (await listFolderEntries(reader, ''))
+    .filter((name) => name !== 'lost+found')
+    .slice(0, MAX_SEARCHED_FOLDERS)
   return compact(await Promise.all(unique(['', ...expected, ...top]).map((folder) => readFolderData(reader, folder))))
 }
 

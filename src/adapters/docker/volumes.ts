@@ -131,7 +131,7 @@ const runLs = async (engine: DockerEngine, container: DockerContainer, path: str
 }
 
 /** The checkpoint of a broker with many partitions is the longest text that kdr reads. */
-const MAX_TEXT_BYTES = 32 * MIB
+const MAX_VOLUME_TEXT_BYTES = 32 * MIB
 
 const openArchiveReader = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): DirectoryReader => {
   /**
@@ -165,7 +165,7 @@ const openArchiveReader = (engine: DockerEngine, container: DockerContainer, sig
     text: async (path) => {
       const [file] =
         (await readEntries(path, () => true, {
-          chooseCollector: (_, size) => (size <= MAX_TEXT_BYTES ? createChunkCollector() : null),
+          chooseCollector: (_, size) => (size <= MAX_VOLUME_TEXT_BYTES ? createChunkCollector() : null),
         })) ?? []
       return file === undefined || file.folder ? null : file.content.toString('utf8')
     },
@@ -243,7 +243,7 @@ export const listContainerDataPaths = (container: DockerContainer): readonly str
  * Describes the mount behind a data folder in Kubernetes' terms, which kdr uses on every platform. Returns null if the
  * folder is on no mount that outlives the container. `node` is the name of the Docker host.
  */
-const toBacking = (container: DockerContainer, path: string, node: string): VolumeBacking | null => {
+const toMountBacking = (container: DockerContainer, path: string, node: string): VolumeBacking | null => {
   const mount = findContainerMount(container, path)
   const claim = mount?.Name ?? mount?.Source
   if (mount === undefined || claim === undefined || mount.Type === 'tmpfs') return null
@@ -260,7 +260,7 @@ const toBacking = (container: DockerContainer, path: string, node: string): Volu
  * Returns whether an empty folder here proves an empty disk. It does not for a bind mount or a volume with its own
  * device (NFS), which may only be unmounted.
  */
-const isDedicatedDisk = async (
+const isDedicatedMount = async (
   engine: DockerEngine,
   container: DockerContainer,
   path: string,
@@ -334,7 +334,7 @@ export const createContainerDiskReader = (engine: DockerEngine) => {
     const folder = await readDataFolder(
       reader,
       container,
-      { path, own: await isDedicatedDisk(engine, container, path, signal) },
+      { path, own: await isDedicatedMount(engine, container, path, signal) },
       signal,
     )
     // A running server keeps its meta.properties or myid, so an intact disk is cached. Any other may change at any
@@ -372,7 +372,7 @@ export const createContainerDiskReader = (engine: DockerEngine) => {
       readCachedFolder(container, path, signal),
       readCachedSpace(container, path, signal),
     ])
-    const backing = toBacking(container, path, node)
+    const backing = toMountBacking(container, path, node)
     const volume = { ...folder, name: backing?.claim ?? path, usableBytes: usable, totalBytes: total, ...more, backing }
     // A container that has never run may have got a new anonymous volume in place of its predecessor's. With
     // `anonymousMount`, anonymous-volumes.ts searches for the old one.

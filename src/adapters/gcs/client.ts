@@ -22,7 +22,7 @@ class LoginError extends Error {}
 
 const getStatus = (error: unknown): number => Number((error as { status?: unknown } | null)?.status) || 0
 
-const classify = (error: unknown, action: string): RequestFailure => {
+const classifyGcsFailure = (error: unknown, action: string): RequestFailure => {
   const status = getStatus(error)
   if (error instanceof LoginError || status === 401) return { status, code: 'store-denied', hint: LOGIN_HINT }
   if (status === 404 && action === 'list') return { status, code: 'no-such-store', hint: 'check the bucket in --store' }
@@ -69,7 +69,7 @@ export const connectToGcs = (options: GcsStoreOptions) => {
     close,
     chooseAgent: agent,
   } = createRequestSender<{ readonly headers: object }>(location, options, {
-    classify,
+    classify: classifyGcsFailure,
     getDateHeader: (answer) => getHeader(answer, 'date'),
     forgetLogin: () => {
       credentials = openCredentials()

@@ -22,13 +22,17 @@ const PART_STORED_STATUS = 308
 
 const formatChecksum = (crc: number): string => Buffer.from(crc.toString(16).padStart(8, '0'), 'hex').toString('base64')
 
-const toStoredObject = ({ root }: GcsConnection, { name, size, timeCreated }: storage_v1.Schema$Object) => ({
+const toGcsStoredObject = ({ root }: GcsConnection, { name, size, timeCreated }: storage_v1.Schema$Object) => ({
   name: (name ?? '').slice(root.length),
   bytes: Number(size ?? 0),
   modified: toModifiedTime(timeCreated),
 })
 
-const describeNewObject = ({ root, options: { storageClass } }: GcsConnection, name: string, mark: string | null) => ({
+const describeNewGcsObject = (
+  { root, options: { storageClass } }: GcsConnection,
+  name: string,
+  mark: string | null,
+) => ({
   name: `${root}${name}`,
   contentType: 'application/octet-stream',
   // An object without a mark is a short-lived lock. It gets STANDARD, because the bucket's default may be a colder
@@ -66,7 +70,7 @@ const beginResumableUpload = async (
     gcs.send(`write ${name}`, signal, (settings) => gcs.transport.request({ ...settings, ...buildRequest() }), headers)
   const failed = (what: string) => new KdrError(`${gcs.location.server} ${what} of ${name}`, { code: 'store-failed' })
 
-  const data = describeNewObject(gcs, name, mark)
+  const data = describeNewGcsObject(gcs, name, mark)
   const params = { uploadType: 'resumable', name: data.name, ...IF_ABSENT }
   const startUrl = `${gcs.rootUrl}/upload/storage/v1/b/${gcs.options.bucket}/o`
   const session = getHeader(
@@ -139,13 +143,13 @@ const beginResumableUpload = async (
   }
 }
 
-const openSoftDelete = (gcs: GcsConnection): StoreSoftDelete => ({
+const openGcsSoftDelete = (gcs: GcsConnection): StoreSoftDelete => ({
   async *list(prefix, signal) {
     try {
       for await (const item of listItems(gcs, prefix, { softDeleted: true }, signal)) {
         const expires = toInstantOrNull(item.hardDeleteTime)
         const deleted = toModifiedTime(item.timeDeleted ?? item.softDeleteTime)
-        if (expires !== null) yield { ...toStoredObject(gcs, item), version: `${item.generation}`, deleted, expires }
+        if (expires !== null) yield { ...toGcsStoredObject(gcs, item), version: `${item.generation}`, deleted, expires }
       }
     } catch (error) {
       // A bucket without soft delete refuses the request.
@@ -157,28 +161,28 @@ const openSoftDelete = (gcs: GcsConnection): StoreSoftDelete => ({
     `--deleted-after-time=${formatInstant(since)}`,
 })
 
-const toBucket = (gcs: GcsConnection): Bucket => {
+const toGcsBucket = (gcs: GcsConnection): Bucket => {
   const { options, location, now, close, objects, send } = gcs
   const { bucket } = options
   const addressOf = (name: string) => ({ bucket, object: `${gcs.root}${name}` })
   return {
     ...{ location, now, close },
-    softDelete: openSoftDelete(gcs),
+    softDelete: openGcsSoftDelete(gcs),
     async *list(prefix, signal, maxResults) {
       for await (const item of listItems(gcs, prefix, omitUndefined({ maxResults }), signal))
-        yield toStoredObject(gcs, item)
+        yield toGcsStoredObject(gcs, item)
     },
     async *listVersions(prefix, signal) {
       for await (const item of listItems(gcs, prefix, { versions: true }, signal))
         yield {
-          ...toStoredObject(gcs, item),
+          ...toGcsStoredObject(gcs, item),
           version: `${item.generation}`,
           deleted: toInstantOrNull(item.timeDeleted),
         }
     },
     head: (name, signal) =>
       send(`look for ${name}`, signal, (settings) => objects.get(addressOf(name), settings)).then(
-        ({ data }) => ({ ...toStoredObject(gcs, data), mark: data.metadata?.[MARK_KEY] }),
+        ({ data }) => ({ ...toGcsStoredObject(gcs, data), mark: data.metadata?.[MARK_KEY] }),
         onCode(null, 'no-such-object'),
       ),
     download: ({ name, version }, { start, end }, signal) => {
@@ -194,7 +198,7 @@ const toBucket = (gcs: GcsConnection): Bucket => {
       )
     },
     create: async (name, body, mark, signal) => {
-      const requestBody = { ...describeNewObject(gcs, name, mark), crc32c: formatChecksum(crc32c(body)) }
+      const requestBody = { ...describeNewGcsObject(gcs, name, mark), crc32c: formatChecksum(crc32c(body)) }
       await send(`write ${name}`, signal, (settings) =>
         objects.insert({ bucket, ...IF_ABSENT, requestBody, media: { body: Readable.from(body) } }, settings),
       )
@@ -209,4 +213,4 @@ const toBucket = (gcs: GcsConnection): Bucket => {
 
 /** Opens a bucket as a backup store. */
 export const openGcsStore = (options: GcsStoreOptions): BackupStore =>
-  openBucketStore(toBucket(connectToGcs(options)), options)
+  openBucketStore(toGcsBucket(connectToGcs(options)), options)

@@ -38,7 +38,7 @@ for d in "$@"; do [ -w "$d" ] && { is_root || [ -O "$d" ]; } || echo "$d"; done 
 type AccessProblem = AccessCheck['problem']
 
 /** Builds a problem with its fix. `proven` is false if kdr only suspects the problem. */
-const toProblem = (text: string, fix: string, proven = true): AccessProblem => ({ text, fix, proven })
+const toAccessProblem = (text: string, fix: string, proven = true): AccessProblem => ({ text, fix, proven })
 
 /** A node with its service, and the other nodes of its host. */
 interface NodeOnHost {
@@ -57,12 +57,15 @@ const formatSudoRule = ({ node, unit, neighbours }: NodeOnHost, user: string): s
 const findControlProblem = (subject: NodeOnHost, facts: HostFacts, user: string): AccessProblem => {
   const { node, unit, neighbours } = subject
   if (isMasked(unit))
-    return toProblem('it is masked', `ssh ${shellQuote(unit.host)} sudo systemctl unmask ${shellQuote(unit.name)}`)
+    return toAccessProblem(
+      'it is masked',
+      `ssh ${shellQuote(unit.host)} sudo systemctl unmask ${shellQuote(unit.name)}`,
+    )
 
   const bound = findBoundNodeProblem(node, neighbours)
-  if (bound !== null) return toProblem(bound.text, bound.fix)
+  if (bound !== null) return toAccessProblem(bound.text, bound.fix)
   if (!facts.has('root') && isStopScriptShared(node, neighbours))
-    return toProblem('its ExecStop also stops another node of the host', `remove ExecStop=, ${FULL_SUDO_HINT}`)
+    return toAccessProblem('its ExecStop also stops another node of the host', `remove ExecStop=, ${FULL_SUDO_HINT}`)
 
   const denied = splitFactLines(facts.get('denied'))
   if (denied.length === 0) return null
@@ -75,7 +78,9 @@ const findControlProblem = (subject: NodeOnHost, facts: HostFacts, user: string)
       : `sudo does not let ${user} stop and start it apart from the other nodes of the host`
 
   // polkit may allow what sudo denies. Only a real start would show that, so the problem is then not proven.
-  return facts.has('polkit') ? toProblem(`${text}; only a rule of polkit could`, fix, false) : toProblem(text, fix)
+  return facts.has('polkit')
+    ? toAccessProblem(`${text}; only a rule of polkit could`, fix, false)
+    : toAccessProblem(text, fix)
 }
 
 const tryNode = async (
@@ -94,18 +99,18 @@ const tryNode = async (
     ? 'check that the disk is mounted, and writable'
     : `allow ${user} every command with sudo, without a password; or log in as the owner of the data`
   const findFolderProblem = (key: string, verb: string) =>
-    joinFact(key) === '' ? null : toProblem(`${user} cannot ${verb} ${joinFact(key)}`, folderFix)
+    joinFact(key) === '' ? null : toAccessProblem(`${user} cannot ${verb} ${joinFact(key)}`, folderFix)
 
   const settingsProblem = await findSettingsProblem(ssh, unit, selection, signal)
   const check = (need: AccessCheck['need'], problem: AccessProblem) => ({ need, subject: node.name, problem })
   const toolsProblem =
-    joinFact('tools') === '' ? null : toProblem(`its host has no ${joinFact('tools')}`, 'install them')
-  const logProblem = toProblem(`${user} cannot read its log`, `add ${user} to the group systemd-journal`)
+    joinFact('tools') === '' ? null : toAccessProblem(`its host has no ${joinFact('tools')}`, 'install them')
+  const logProblem = toAccessProblem(`${user} cannot read its log`, `add ${user} to the group systemd-journal`)
 
   return compact([
     check('control', findControlProblem(subject, facts, user)),
     !node.roles.includes('service') &&
-      check('settings', settingsProblem === null ? null : toProblem(settingsProblem, formatSettingsHint(unit))),
+      check('settings', settingsProblem === null ? null : toAccessProblem(settingsProblem, formatSettingsHint(unit))),
     paths.length > 0 && check('read-data', toolsProblem ?? findFolderProblem('unreadable', 'read')),
     paths.length > 0 && check('write-data', findFolderProblem('unwritable', 'write to')),
     check('logs', facts.has('log') ? null : logProblem),
@@ -128,12 +133,12 @@ export const checkHostAccess = async (
       node.unit === null ? [] : [{ node, unit: node.unit, neighbours: here.filter((other) => other !== node) }],
     )
     const checks = await Promise.all(subjects.map((subject) => tryNode(ssh, subject, selection, signal)))
-    const problem = toProblem('kdr finds no node there', 'name its services in platform.hosts.unit', false)
+    const problem = toAccessProblem('kdr finds no node there', 'name its services in platform.hosts.unit', false)
     return [{ need: 'login', subject: host, problem: subjects.length === 0 ? problem : null }, ...checks.flat()]
   }
 
   const toFailure = (host: string, error: unknown): readonly AccessCheck[] => {
-    const problem = toProblem(
+    const problem = toAccessProblem(
       errorMessage(error),
       `set up passwordless SSH, and test it with ssh ${shellQuote(host)} true`,
     )

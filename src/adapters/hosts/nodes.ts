@@ -146,7 +146,7 @@ export const getInvocationId = (unit: SystemdUnit): string =>
     ? ''
     : getProperty(unit, 'InvocationID') || `start${getProperty(unit, 'ExecMainStartTimestampMonotonic')}`
 
-const toNodeState = (unit: SystemdUnit): Known<NodeState> => {
+const toUnitNodeState = (unit: SystemdUnit): Known<NodeState> => {
   const active = getProperty(unit, 'ActiveState')
   if (unit.process?.state === 'T') return known('paused', `process ${unit.process.pid} is stopped (SIGSTOP)`)
   // Its Java process decides: a service may count as active without one (Type=oneshot, RemainAfterExit).
@@ -188,7 +188,7 @@ const getLastExit = (unit: SystemdUnit): Known<NodeExitStatus | null> => {
   return known({ code: null, signal: SIGNAL_NAMES[status] ?? `signal ${status}`, oomKilled }, SYSTEMD_SOURCE)
 }
 
-const getWaitingReason = (unit: SystemdUnit): ClusterNode['waiting'] => {
+const getUnitWaitingReason = (unit: SystemdUnit): ClusterNode['waiting'] => {
   if (isMasked(unit) && unit.process === null)
     return known(
       { reason: 'Masked', message: `${unit.name} is masked on ${unit.host}, so it cannot start` },
@@ -205,7 +205,7 @@ const getWaitingReason = (unit: SystemdUnit): ClusterNode['waiting'] => {
   return known(null, SYSTEMD_SOURCE)
 }
 
-const getStartTime = (unit: SystemdUnit, bootedSeconds: number): ClusterNode['startedAt'] => {
+const getUnitStartTime = (unit: SystemdUnit, bootedSeconds: number): ClusterNode['startedAt'] => {
   if (unit.process === null) return known(null, SYSTEMD_SOURCE)
   const microsSinceBoot = Number(getProperty(unit, 'ExecMainStartTimestampMonotonic'))
   return microsSinceBoot > 0 && bootedSeconds > 0
@@ -221,7 +221,7 @@ const restartsAfterError = (unit: SystemdUnit): boolean =>
  * Returns whether systemd would start the node again by itself. Values such as `Restart=on-abort` cover only some kinds
  * of exit. With those, a running node may come back, but one that is already inactive will not.
  */
-const getRestartPolicy = (unit: SystemdUnit): ClusterNode['restartPolicy'] =>
+const getUnitRestartPolicy = (unit: SystemdUnit): ClusterNode['restartPolicy'] =>
   getProperty(unit, 'Restart') === 'no' || (!restartsAfterError(unit) && isInactive(unit)) ? 'never' : 'crashes'
 
 const SHARED_NODE_FIELDS = {
@@ -263,7 +263,7 @@ const readUnitNode = async (
   )
 
   const connect = node.roles.includes('broker') ? findZooKeeperConnect(env, []) : null
-  const state = toNodeState(unit)
+  const state = toUnitNodeState(unit)
   const uid = state.known && state.value === 'stopped' ? null : getInvocationId(unit) || null
   const resolvedId = resolveNodeId(node, volumes)
   const restarts = getProperty(unit, 'NRestarts')
@@ -277,13 +277,13 @@ const readUnitNode = async (
         : resolvedId,
     uid: known(uid, SYSTEMD_SOURCE),
     state,
-    startedAt: getStartTime(unit, booted),
+    startedAt: getUnitStartTime(unit, booted),
     restarts: /^\d+$/.test(restarts)
       ? known(Number(restarts), SYSTEMD_SOURCE)
       : unknown('this systemd does not count them', SYSTEMD_SOURCE),
     lastExit: getLastExit(unit),
-    waiting: getWaitingReason(unit),
-    restartPolicy: getRestartPolicy(unit),
+    waiting: getUnitWaitingReason(unit),
+    restartPolicy: getUnitRestartPolicy(unit),
     machine: known(hostname, 'hostname'),
     nodeTrouble: known(null, 'the host answers'),
     addresses: listNodeAddresses(env, node.roles, hostname),

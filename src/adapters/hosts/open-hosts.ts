@@ -43,7 +43,7 @@ import { findSettingsProblem, formatSettingsHint, toServiceName, type UnitSelect
  * Returns how to call a Kafka tool on a broker's host. In Apache's archive, the tools are in `bin` beside the `libs` of
  * the broker's class path. Packages put them in the PATH, without `.sh`.
  */
-const resolveToolPath = (tool: string, broker: HostNode | undefined): string => {
+const resolveHostToolPath = (tool: string, broker: HostNode | undefined): string => {
   const args = broker?.unit?.process?.args ?? []
   const classes = args[args.findIndex((arg) => arg === '-cp' || arg === '-classpath') + 1] ?? ''
   const [, home] = /(?:^|:)(\/[^:]*?)(?:\/bin\/\.\.)?\/libs\//.exec(classes) ?? []
@@ -83,7 +83,7 @@ const buildHostsCommands = (hosts: readonly string[], lastNodes: () => readonly 
         ? null
         : formatSshCommand(node.host, [
             'sudo',
-            resolveToolPath('kafka-storage', node),
+            resolveHostToolPath('kafka-storage', node),
             'format',
             '-t',
             clusterId,
@@ -104,7 +104,7 @@ const buildHostsCommands = (hosts: readonly string[], lastNodes: () => readonly 
         servers.join(',') || 'ZOOKEEPER:2181',
       )
       return pipeToolInput(
-        formatSshCommand(place?.host ?? hosts[0] ?? 'BROKER', [resolveToolPath(tool, place), ...toolArgs]),
+        formatSshCommand(place?.host ?? hosts[0] ?? 'BROKER', [resolveHostToolPath(tool, place), ...toolArgs]),
         input,
       )
     },
@@ -122,7 +122,7 @@ interface HostsSettings extends UnitSelection {
  * Returns the node with its broker addresses sorted, the best one first. Loopback addresses come last, because they do
  * not say which host they belong to.
  */
-const chooseListener = (node: HostNode, listeners: ListenerChoice): HostNode => {
+const sortBrokerAddresses = (node: HostNode, listeners: ListenerChoice): HostNode => {
   const { name, roles, env, view } = node
   if (!roles.includes('broker') || !view.machine.known || view.machine.value === null || view.addresses.length === 0)
     return node
@@ -152,7 +152,7 @@ export const openHosts = ({
     const hint = `name the services of systemd in the configuration: clusters.${cluster}.platform.hosts.unit`
     if (nodes.length === 0)
       throw usageError(`no Kafka service was found on ${hosts.join(', ')}`, hint, 'no-such-member')
-    lastNodes = nodes.map((node) => chooseListener(node, listeners))
+    lastNodes = nodes.map((node) => sortBrokerAddresses(node, listeners))
     return lastNodes
   }
 

@@ -17,7 +17,7 @@ import { canConnect, createDeferredSocket, type SocketAddress, socketError } fro
 /** ssh's own exit code for its own errors; a command that ends with 255 looks the same. */
 const SSH_ERROR_EXIT_CODE = 255
 /** The most output of one command that kdr keeps in memory. */
-const MAX_OUTPUT_BYTES = 64 * MIB
+const MAX_SSH_OUTPUT_BYTES = 64 * MIB
 /** Limits parallel commands, because sshd drops connections if more than ten log in at once (MaxStartups). */
 const MAX_COMMANDS_PER_HOST = 4
 
@@ -73,12 +73,12 @@ const runOverSsh = async (
   const { code, error, stdout, stderr, overflowed } = await runProgram('ssh', args, {
     input,
     signal,
-    maxOutputBytes: MAX_OUTPUT_BYTES,
+    maxOutputBytes: MAX_SSH_OUTPUT_BYTES,
   })
   signal.throwIfAborted()
   if (error !== null) throw hostUnreachableError(host, errorMessage(error), error)
   if (overflowed)
-    throw new KdrError(`${host} answered with more than ${MAX_OUTPUT_BYTES / MIB} MiB`, { code: 'answer-too-long' })
+    throw new KdrError(`${host} answered with more than ${MAX_SSH_OUTPUT_BYTES / MIB} MiB`, { code: 'answer-too-long' })
   if (code === null || code === SSH_ERROR_EXIT_CODE)
     throw hostUnreachableError(host, getLastStderrLine(stderr) || 'the connection ended')
   return { code, stdout, stderr: stderr.slice(-4000) }
@@ -179,7 +179,7 @@ const explainTunnelFailure = async (sshHost: string, forward: readonly string[],
 /**
  * Opens a connection from `sshHost` to the address with `ssh -W`, which relays it through standard input and output.
  */
-const openTunnel = (sshHost: string, { host, port }: SocketAddress): Duplex => {
+const openSshTunnel = (sshHost: string, { host, port }: SocketAddress): Duplex => {
   const forward = ['-W', `${host.includes(':') ? `[${host}]` : host}:${port}`]
   return openProgramStream('ssh', buildSshArgs(sshHost, [], forward), async ({ child, exit }, stream) => {
     child.stdin.on('error', () => {})
@@ -208,12 +208,12 @@ export const createHostsDialer = (
       const cachedDirect =
         route !== undefined && performance.now() - route.at < ROUTE_CACHE_TTL_MS ? route.direct : null
       if (cachedDirect === true || sshHost === null) return address
-      if (cachedDirect === false) return openTunnel(sshHost, address)
+      if (cachedDirect === false) return openSshTunnel(sshHost, address)
 
       // A loopback name means the node's own host, never this machine.
       const direct = !LOOPBACK_PATTERN.test(host) && (await canConnect(address, DIRECT_CONNECT_TIMEOUT_MS, signal))
       routes.set(key, { at: performance.now(), direct })
       // The first connection only tested the route: a new one can read directly into the caller's buffer.
-      return direct ? address : openTunnel(sshHost, address)
+      return direct ? address : openSshTunnel(sshHost, address)
     }, intake)
 }

@@ -11,7 +11,7 @@ export const isMasked = (unit: SystemdUnit): boolean =>
   [getProperty(unit, 'LoadState'), getProperty(unit, 'UnitFileState')].some((state) => state.startsWith('masked'))
 
 /** Returns whether a service neither runs now nor would be started at boot. */
-const isSwitchedOff = (unit: SystemdUnit): boolean =>
+const isUnitSwitchedOff = (unit: SystemdUnit): boolean =>
   unit.process === null && isInactive(unit) && (isMasked(unit) || getProperty(unit, 'UnitFileState') === 'disabled')
 
 const getRoles = (unit: SystemdUnit): readonly NodeRole[] =>
@@ -35,14 +35,14 @@ const namesOtherMachines = (unit: SystemdUnit): boolean =>
 
 /** Ranks a service by how likely it is to be in use, from 0 (masked) to 3 (running or enabled). */
 const rankUse = (unit: SystemdUnit): number => {
-  if (!isSwitchedOff(unit)) return 3
+  if (!isUnitSwitchedOff(unit)) return 3
   if (isMasked(unit)) return 0
   return unit.hasRun ? 2 : 1
 }
 
 /** Returns whether a service is installed but is not a node of the cluster. `units` are all services of its host. */
 export const isUnusedUnit = (unit: SystemdUnit, units: readonly SystemdUnit[]): boolean => {
-  if (!isSwitchedOff(unit)) return false
+  if (!isUnitSwitchedOff(unit)) return false
   const [roles, paths] = [getRoles(unit), listDataPaths(unit)]
 
   // A rival is a service that is more likely to be in use. If one has the same data folder, the data is the rival's.
@@ -60,7 +60,7 @@ export const isUnusedUnit = (unit: SystemdUnit, units: readonly SystemdUnit[]): 
  * data is then no part of the cluster. `units` are the services in use on all hosts.
  */
 export const isRetiredZooKeeper = (unit: SystemdUnit, units: readonly SystemdUnit[]): boolean => {
-  if (!isSwitchedOff(unit) || !getRoles(unit).includes('zookeeper')) return false
+  if (!isUnitSwitchedOff(unit) || !getRoles(unit).includes('zookeeper')) return false
   const settings = units.filter((other) => hasKafkaRole(getRoles(other))).map(parseUnitProperties)
   const isKRaft = (each: ReadonlyMap<string, string>) =>
     each.has('process.roles') && each.get('zookeeper.metadata.migration.enable') !== 'true'

@@ -47,14 +47,14 @@ export const parseResponseJson = (text: string): unknown => {
 }
 
 /** The size limit of a response, so that an endless one cannot fill the memory. No real response is as large. */
-const MAX_RESPONSE_BYTES = 64 * MIB
+const MAX_HTTP_RESPONSE_BYTES = 64 * MIB
 
-const getPort = ({ port, protocol }: URL): number => Number(port || (protocol === 'https:' ? 443 : 80))
+const getUrlPort = ({ port, protocol }: URL): number => Number(port || (protocol === 'https:' ? 443 : 80))
 
 /** Opens the connection. TLS is verified against the requested name, also if the connection goes through a tunnel. */
 const openStream = (url: URL, { dial, ca }: HttpConnection, onAccepted: () => void): Duplex => {
   const host = url.hostname.replace(/^\[|\]$/g, '')
-  const stream = dial(host, getPort(url)).once('connect', onAccepted)
+  const stream = dial(host, getUrlPort(url)).once('connect', onAccepted)
   return url.protocol === 'https:' ? connectTls(stream, host, { ca }) : stream
 }
 
@@ -84,7 +84,7 @@ const readResponse = (
       resetTimeout()
       chunks.push(chunk)
       size += chunk.length
-      if (size > MAX_RESPONSE_BYTES) failed('sends an endless answer')
+      if (size > MAX_HTTP_RESPONSE_BYTES) failed('sends an endless answer')
     })
     response.on('end', () =>
       resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString('utf8') }),
@@ -100,7 +100,7 @@ const SERVICE_TLS_NAMES: TlsSettingNames = {
   cert: 'another URL: kdr shows a client certificate only to Kafka and ZooKeeper',
 }
 
-const toConnectionError = (url: URL, name: HttpService, cause: unknown): KdrError => {
+const toHttpConnectionError = (url: URL, name: HttpService, cause: unknown): KdrError => {
   if (cause instanceof KdrError) return cause
   // Only ECONNREFUSED proves that no program listens. An unknown name or a missing route says nothing about the
   // service.
@@ -136,7 +136,7 @@ export const sendHttpRequest = (
     const options: RequestOptions = {
       method: outgoing.method,
       host: url.hostname,
-      port: getPort(url),
+      port: getUrlPort(url),
       path: `${url.pathname}${url.search}`,
       headers: buildHeaders(outgoing, payload, connection),
       createConnection: () => {
@@ -169,7 +169,7 @@ export const sendHttpRequest = (
     const resetTimeout = () => timer.refresh()
 
     signal.addEventListener('abort', abort, { once: true })
-    request.on('error', (cause) => fail(toConnectionError(url, name, cause)))
+    request.on('error', (cause) => fail(toHttpConnectionError(url, name, cause)))
     request.on('response', (response) => {
       awaitsFirstByte = false
       resetTimeout()

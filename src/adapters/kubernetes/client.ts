@@ -130,7 +130,7 @@ export const KUBE_UNAUTHORIZED = {
 export const isKubeUnauthorized = (error: unknown): boolean =>
   error instanceof KdrError && error.cause instanceof ApiException && error.cause.code === 401
 
-const formatAction = ({ verb, resource, name, namespace }: KubeAction, defaultNamespace: string): string => {
+const formatKubeAction = ({ verb, resource, name, namespace }: KubeAction, defaultNamespace: string): string => {
   const where = namespace === null ? '' : ` in namespace ${namespace ?? defaultNamespace}`
   return `${verb} ${resource}${name === undefined ? '' : ` ${name}`}${where}`
 }
@@ -226,7 +226,7 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
       return await honourRetryAfter(() => withLogin(signal, () => fn(options)), signal)
     } catch (error) {
       if (signal.aborted) throw signal.reason
-      throw toKubeError(error, formatAction(action, namespace), { ...choice, ...loaded })
+      throw toKubeError(error, formatKubeAction(action, namespace), { ...choice, ...loaded })
     }
   }
 

@@ -2,7 +2,7 @@
 import type { V1ObjectMeta } from '@kubernetes/client-node'
 import { shellQuote } from '../../model/escaping.ts'
 import type { FollowUp } from '../../model/verdict.ts'
-import { type CommandTarget, listClusterFlags } from './kubectl-commands.ts'
+import { type CommandTarget, listKubeContextFlags } from './kubectl-commands.ts'
 
 /** Helm adds this annotation when it installs an object, so the output of `helm get manifest` does not have it. */
 export const HELM_RELEASE_ANNOTATION = 'meta.helm.sh/release-name'
@@ -17,7 +17,7 @@ export const findHelmRelease = ({ labels, annotations }: HelmMarks): string | un
   annotations?.[HELM_RELEASE_ANNOTATION] ?? labels?.['app.kubernetes.io/instance'] ?? labels?.['release']
 
 export const formatHelm = (target: CommandTarget, command: string): string =>
-  [`helm -n ${shellQuote(target.namespace)}`, ...listClusterFlags(target, '--kube-context'), command].join(' ')
+  [`helm -n ${shellQuote(target.namespace)}`, ...listKubeContextFlags(target, '--kube-context'), command].join(' ')
 
 /**
  * Advises the user to let Helm adopt the objects that kdr has created. Without `--take-ownership`, Helm refuses

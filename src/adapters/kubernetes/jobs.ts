@@ -298,7 +298,7 @@ const followKubeJob = async (
 
 const DELETE_POLL_INTERVAL_MS: Millis = 500
 /** The timeout for deleting a Job. Its workers first finish writing to the backup store, for which they get 30 s. */
-const DELETE_TIMEOUT_MS: Millis = 90_000
+const JOB_DELETE_TIMEOUT_MS: Millis = 90_000
 
 const deleteJobAndWait = async (
   client: KubeClient,
@@ -307,7 +307,7 @@ const deleteJobAndWait = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const { batch, call, namespace } = client
-  const deadline = AbortSignal.any([signal, systemClock.deadline(DELETE_TIMEOUT_MS)])
+  const deadline = AbortSignal.any([signal, systemClock.deadline(JOB_DELETE_TIMEOUT_MS)])
   try {
     await retryKubeRequest(deadline, (timeout) =>
       call(timeout, { verb: 'delete', resource: 'jobs.batch', name }, (options) =>
@@ -321,7 +321,7 @@ const deleteJobAndWait = async (
     if (hasCode(error, 'not-found')) return
     signal.throwIfAborted()
     if (!deadline.aborted) throw error
-    throw new KdrError(`Job ${name} still has pods ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`, {
+    throw new KdrError(`Job ${name} still has pods ${formatDuration(JOB_DELETE_TIMEOUT_MS)} after kdr deleted it`, {
       code: 'not-removed',
       hint: `${kubectl('get pods')} shows them; delete one with --force only if its Kubernetes node is gone for good`,
       cause: error,

@@ -1,7 +1,7 @@
 // Finds the namespaces that have a Kafka cluster, by well-known labels. It reads only pods and StatefulSets, and
 // connects to no broker.
 import { hasCode } from '../../errors.ts'
-import type { NodeRole } from '../../model/node.ts'
+import { hasKafkaRole } from '../nodes/environment.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
 import { loadKubeconfig } from './kubeconfig.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
@@ -32,8 +32,6 @@ const KAFKA_LABEL_SELECTORS = [
   'platform.confluent.io/type',
 ]
 const DEFAULT_ROLE_SELECTORS = parseRoleSelectors({})
-
-const hasKafkaRole = (roles: readonly NodeRole[]): boolean => roles.includes('broker') || roles.includes('controller')
 
 /** Searches one namespace, or all of them if `namespace` is null. */
 const listKafkaNamespaces = async (

@@ -21,7 +21,7 @@ const flag = v.nullish(
 
 export const contextSchema = v.object({ cluster: text, user: text, namespace: text })
 
-export const clusterSchema = v.object({
+export const kubeconfigClusterSchema = v.object({
   server: text,
   'tls-server-name': text,
   'insecure-skip-tls-verify': flag,
@@ -42,7 +42,7 @@ const execSchema = v.object({
   provideClusterInfo: flag,
 })
 
-export const userSchema = v.object({
+export const kubeconfigUserSchema = v.object({
   token: text,
   tokenFile: text,
   /** The spelling of the JavaScript client, which kubectl does not read. */
@@ -62,8 +62,8 @@ export const userSchema = v.object({
 })
 
 /** `folder` is that of the entry's file. The entry's paths are relative to it. */
-export type KubeCluster = v.InferOutput<typeof clusterSchema> & { readonly folder: string }
-export type KubeUser = v.InferOutput<typeof userSchema> & { readonly folder: string }
+export type KubeCluster = v.InferOutput<typeof kubeconfigClusterSchema> & { readonly folder: string }
+export type KubeUser = v.InferOutput<typeof kubeconfigUserSchema> & { readonly folder: string }
 export type ExecPluginConfig = v.InferOutput<typeof execSchema>
 
 const findConflict = <Entry>(entry: Entry, pairs: readonly (readonly (keyof Entry & string)[])[]): string | null => {

@@ -17,13 +17,13 @@ import {
   SERVICE_ACCOUNT_FOLDER,
 } from './kubeconfig-files.ts'
 import {
-  clusterSchema,
   contextSchema,
   findClusterMistake,
   findUserMistake,
   type KubeCluster,
   type KubeUser,
-  userSchema,
+  kubeconfigClusterSchema,
+  kubeconfigUserSchema,
 } from './kubeconfig-schema.ts'
 
 export interface LoadedKubeconfig {
@@ -57,7 +57,7 @@ const YAML_SCHEMA = CORE_SCHEMA.extend({
 })
 
 /** Reads a file as UTF-8, or as UTF-16 if it begins with that byte order mark, as PowerShell writes it. */
-const readText = (file: string): string => {
+const readKubeconfigText = (file: string): string => {
   const bytes = readFileSync(file)
   if (bytes[0] === 0xfe && bytes[1] === 0xff) bytes.swap16()
   return bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf16le' : 'utf8')
@@ -66,7 +66,7 @@ const readText = (file: string): string => {
 /** Errors name a line or a field, but never quote it, because it may have a token. */
 const readKubeconfigFile = (file: string): KubeconfigFile => {
   try {
-    const text = readText(file)
+    const text = readKubeconfigText(file)
     // Only the first document counts. With `json`, the last of two equal keys wins.
     const content = loadAll(text, null, { json: true, schema: YAML_SCHEMA })[0] ?? {}
     const limit = findExceededYamlLimit(content, text)
@@ -162,11 +162,12 @@ const noContextError = (files: readonly KubeconfigFile[], context: string): KdrE
   )
 }
 
-const ANONYMOUS_USER: KubeUser = { ...v.parse(userSchema, {}), folder: '' }
+const ANONYMOUS_USER: KubeUser = { ...v.parse(kubeconfigUserSchema, {}), folder: '' }
 
 /**
  * Loads the kubeconfig and chooses its context, without connecting. It reads the files at every call, because a person
- * may have switched the context. Throws the usage errors `no-kubeconfig`, `kubeconfig-unreadable` and `no-such-context`.
+ * may have switched the context. Throws the usage errors `no-kubeconfig`, `kubeconfig-unreadable` and
+ * `no-such-context`.
  */
 export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
   const found = listKubeconfigFiles(choice).map(readKubeconfigFile)
@@ -183,7 +184,7 @@ export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
   const context = choice.context ?? files.map((file) => file['current-context']).find(Boolean) ?? ''
   const names = context === '' ? null : readEntry(files, ['context', context], contextSchema)
   if (names === null) throw noContextError(files, context)
-  const cluster = readEntry(files, ['cluster', names.cluster], clusterSchema, findClusterMistake)
+  const cluster = readEntry(files, ['cluster', names.cluster], kubeconfigClusterSchema, findClusterMistake)
   if (cluster === null)
     throw usageError(
       `context ${context} names no cluster`,
@@ -197,7 +198,7 @@ export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
       'write it as https://host:port',
     )
 
-  const user = readEntry(files, ['user', names.user], userSchema, findUserMistake) ?? ANONYMOUS_USER
+  const user = readEntry(files, ['user', names.user], kubeconfigUserSchema, findUserMistake) ?? ANONYMOUS_USER
   const defaultNamespace = names.namespace || 'default'
   return { context, server, defaultNamespace, inCluster, proxy: chooseProxy(cluster, choice.env), cluster, user }
 }

@@ -70,7 +70,7 @@ const getToolScript = (tool: string, { image = '', startScript }: Partial<Kubect
 export type KubectlFormatter = (command: string, scope?: 'namespace' | 'cluster') => string
 
 /** Lists the flags that select the Kubernetes cluster. For Helm, `contextFlag` must be `--kube-context`. */
-export const listClusterFlags = (
+export const listKubeContextFlags = (
   { context, kubeconfig }: Omit<CommandTarget, 'namespace'>,
   contextFlag = '--context',
 ): readonly string[] =>

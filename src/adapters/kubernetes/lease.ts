@@ -169,7 +169,7 @@ const openLeaseApi = (client: KubeClient, name: string) => {
 
 type KubeLeaseApi = ReturnType<typeof openLeaseApi>
 
-const lockLostError = (run: string, cluster: string, why: string): KdrError =>
+const leaseLostError = (run: string, cluster: string, why: string): KdrError =>
   new KdrError(`run ${run} no longer holds the lock on ${cluster}: ${why}`, {
     code: 'lock-lost',
     hint: advise`this run has stopped. Ask who works on the cluster, then run ${kdr('diagnose')}`,
@@ -230,7 +230,9 @@ class AcquiredKubeLease implements AcquiredLock {
     }
   }
 
-  /** Reads the Lease after a conflict. The lock is lost only if another run has acquired it, even one that has ended. */
+  /**
+   * Reads the Lease after a conflict. The lock is lost only if another run has acquired it, even one that has ended.
+   */
   async #reread(): Promise<void> {
     const reading = await this.#api.read()
     const { name = '', namespace = '' } = this.#lease.metadata ?? {}
@@ -265,7 +267,7 @@ class AcquiredKubeLease implements AcquiredLock {
   }
 
   check(): void {
-    if (this.#lost !== null) throw lockLostError(this.holder.run, this.#cluster, this.#lost)
+    if (this.#lost !== null) throw leaseLostError(this.holder.run, this.#cluster, this.#lost)
   }
 
   readonly isExpired = (): boolean => {
@@ -318,7 +320,7 @@ const isOnThisMachine = (holder: LockHolder, requester: KubeLockRequester): bool
  * Returns whether the holder's process is alive. Only its own machine can prove that it is not. From elsewhere, an
  * expired Lease gives 'unknown'.
  */
-const checkHolderAlive = (
+const checkLeaseHolderAlive = (
   holder: LockHolder,
   renewalAge: Millis,
   requester: KubeLockRequester,
@@ -339,7 +341,7 @@ const lockTakenError = (
   renewalAge: Millis,
   requester: KubeLockRequester,
 ): KdrError => {
-  const alive = checkHolderAlive(holder, renewalAge, requester)
+  const alive = checkLeaseHolderAlive(holder, renewalAge, requester)
   return targetLockedError(target, holder, alive, describeHolderState(alive, renewalAge))
 }
 
@@ -367,7 +369,7 @@ const deferLease = (holder: LockHolder, cluster: string, acquire: () => Promise<
   return {
     holder,
     check: () => {
-      if (refusal !== null) throw lockLostError(holder.run, cluster, errorMessage(refusal))
+      if (refusal !== null) throw leaseLostError(holder.run, cluster, errorMessage(refusal))
       acquired?.check()
     },
     confirm: async () => acquired?.confirm?.(),
@@ -405,7 +407,7 @@ const acquireLease = async (
     const currentHolder = reading === null ? null : getLeaseHolder(reading.lease)
     const renewalAge = reading?.renewalAge ?? 0
     if (currentHolder !== null) {
-      const isResume = currentHolder.run === run && checkHolderAlive(currentHolder, renewalAge, requester) !== true
+      const isResume = currentHolder.run === run && checkLeaseHolderAlive(currentHolder, renewalAge, requester) !== true
       if (currentHolder.run !== takeOver && !isResume)
         throw lockTakenError(target, currentHolder, renewalAge, requester)
     }
@@ -464,7 +466,7 @@ export const openKubernetesLock = (
       const holder = reading === null ? null : getLeaseHolder(reading.lease)
       return reading === null || holder === null
         ? null
-        : { holder, alive: checkHolderAlive(holder, reading.renewalAge, requester) }
+        : { holder, alive: checkLeaseHolderAlive(holder, reading.renewalAge, requester) }
     },
   }
 }

@@ -58,7 +58,7 @@ const buildClusterInfo = (cluster: KubeCluster) => {
 }
 
 /** Waits for the program, but not for a browser that it has opened, which keeps its standard error open. */
-const waitForExit = ({ child, exit }: RunningProgram) =>
+const waitForLoginProgramExit = ({ child, exit }: RunningProgram) =>
   new Promise<Omit<Awaited<typeof exit>, 'stderr'>>((resolve) => {
     void exit.then(resolve)
     child.once('exit', async (code, signal) => {
@@ -182,7 +182,7 @@ class LoginProgram {
     const running = await this.#start(isFirst)
     const stdout = text(running.child.stdout).catch(() => '')
     const timer = setInterval(() => this.#printNewLines(running.readStderr()), SHOW_OUTPUT_AFTER_MS)
-    const { code, signal, error } = await waitForExit(running).finally(() => clearInterval(timer))
+    const { code, signal, error } = await waitForLoginProgramExit(running).finally(() => clearInterval(timer))
     if (error !== null) throw this.#toError(`cannot be started: ${errorMessage(error)}`, this.#setup.exec.installHint)
     if (isFirst) this.#printNewLines(running.readStderr())
     if (code === 0) return this.#parse(await stdout)

@@ -28,7 +28,7 @@ const getTokenFile = (user: KubeUser): string | undefined =>
   user.tokenFile || (user.token ? undefined : user['token-file'] || user['auth-provider']?.config['tokenFile'])
 
 /** Reads the file at every request, because projected tokens change. `token` counts only if that fails. */
-const readToken = (user: KubeUser): string => {
+const readKubeToken = (user: KubeUser): string => {
   const name = getTokenFile(user)
   if (!name) return user.token
   const file = path.resolve(user.folder, name)
@@ -73,7 +73,7 @@ const readProviderHeader = async (authProvider: NonNullable<KubeUser['auth-provi
 
 const readAuthorization = async (user: KubeUser, whoami: string): Promise<string | null> => {
   if (user.username) return `Basic ${Buffer.from(`${user.username}:${user.password}`).toString('base64')}`
-  return toBearer(readToken(user)) ?? (user['auth-provider'] && readProviderHeader(user['auth-provider'], whoami))
+  return toBearer(readKubeToken(user)) ?? (user['auth-provider'] && readProviderHeader(user['auth-provider'], whoami))
 }
 
 /** kubectl sends no credentials without TLS. kdr does so only if the cluster is marked as insecure. */
@@ -84,7 +84,7 @@ const formatWhoami = ({ context }: LoadedKubeconfig, { kubeconfig }: KubeconfigC
   formatKubectlAt({ location: { context, kubeconfig, namespace: null } }, 'auth whoami')
 
 /** Returns the user's login program, unless the user also has a token, a password or a certificate: those win. */
-const findProgram = (kubeconfig: LoadedKubeconfig, choice: KubeconfigChoice) => {
+const findLoginProgram = (kubeconfig: LoadedKubeconfig, choice: KubeconfigChoice) => {
   const { user } = kubeconfig
   const hasOwn = user.token || user.tokenFile || user.username || hasClientCertificate(user)
   if (user.exec === null || hasOwn || !sendsCredentials(kubeconfig)) return null
@@ -96,7 +96,7 @@ const isUnauthorized = (error: unknown): boolean => error instanceof ApiExceptio
 
 export const openKubeLogin = (opened: LoadedKubeconfig, choice: KubeconfigChoice): KubeLogin => {
   let kubeconfig = opened
-  let program = findProgram(opened, choice)
+  let program = findLoginProgram(opened, choice)
 
   /** Login tools write new credentials into the kubeconfig. */
   const reloadUser = (): void => {
@@ -106,7 +106,7 @@ export const openKubeLogin = (opened: LoadedKubeconfig, choice: KubeconfigChoice
       if (server !== opened.server || isDeepStrictEqual(user, kubeconfig.user)) return
       const terminal = program?.terminal
       kubeconfig = { ...opened, user }
-      program = findProgram(kubeconfig, choice)
+      program = findLoginProgram(kubeconfig, choice)
       if (program && terminal) program.terminal = terminal
     } catch {
       // A login tool may be rewriting the file.
@@ -152,7 +152,7 @@ export const openKubeLogin = (opened: LoadedKubeconfig, choice: KubeconfigChoice
  * user has typed a device code. Later logins print through `terminal`.
  */
 export const awaitKubeLogin = async (choice: KubeconfigChoice, terminal?: LoginTerminal): Promise<void> => {
-  const program = findProgram(loadKubeconfig(choice), choice)
+  const program = findLoginProgram(loadKubeconfig(choice), choice)
   if (program && terminal) program.terminal = terminal
   if (program?.mayAsk) await program.get()
 }

@@ -3,6 +3,7 @@
 // that they do not know, and they rename some, such as `from` of a NetworkPolicy.
 import type { KubernetesObject, V1ObjectMeta } from '@kubernetes/client-node'
 import { KdrError, onCode } from '../../errors.ts'
+import { LAST_APPLIED_ANNOTATION } from '../../model/rebuild.ts'
 import { KIB } from '../../units.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
 
@@ -167,8 +168,6 @@ export const patchKubeObject = async (
   } as const
   return client.request<KubeManifest>(signal, { verb: 'patch', ...action, resource: action.resource + suffix }, request)
 }
-
-export const LAST_APPLIED_ANNOTATION = 'kubectl.kubernetes.io/last-applied-configuration'
 
 /** Returns the manifest of the last `kubectl apply`, or null if its annotation is missing or damaged. */
 export const getLastApplied = ({ metadata }: KubernetesObject): KubeJsonObject | null => {

@@ -28,7 +28,7 @@ import {
 } from './disks/contents.ts'
 import {
   clearLeftoversOnClaims,
-  findZooKeeperDirs,
+  findPodZooKeeperDirs,
   moveAsideOnClaims,
   openDiskPodRunner,
   placeCopyOnClaims,
@@ -318,7 +318,7 @@ const createKubeWriter = (
     },
     installZooKeeperData: async (ref, files, signal) => {
       const entry = await findWithoutPod(ref, signal)
-      const dirs = findZooKeeperDirs(entry)
+      const dirs = findPodZooKeeperDirs(entry)
       return placeCopy(entry, (install) => installZkData(install, dirs, files), signal)
     },
     installMetadataLog: async (ref, copy, signal) => {

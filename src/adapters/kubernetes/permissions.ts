@@ -151,7 +151,7 @@ export const listRequiredRbacVerbs = (need: PermissionScope) =>
   )
 
 /** Splits a name such as `statefulsets.apps/scale` into its group, resource and subresource. */
-const parseResource = (
+const parseReviewResource = (
   text: string,
 ): { readonly group: string; readonly resource: string; readonly subresource?: string } => {
   const [qualifiedName = '', subresource] = text.split('/')
@@ -169,7 +169,12 @@ const reviewAccess = async (
   // RBAC checks `get` on a namespace inside that namespace, by its name.
   const name =
     resource === 'namespaces' && namespace !== null ? { name: namespace } : omitUndefined({ name: permission.name })
-  const resourceAttributes = { verb, ...parseResource(resource), ...name, ...(namespace === null ? {} : { namespace }) }
+  const resourceAttributes = {
+    verb,
+    ...parseReviewResource(resource),
+    ...name,
+    ...(namespace === null ? {} : { namespace }),
+  }
   const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec: { resourceAttributes } }
   const action = { verb: 'create', resource: 'selfsubjectaccessreviews.authorization.k8s.io', namespace: null }
 

@@ -32,7 +32,7 @@ import { findRegistryReplicas } from './registry-replicas.ts'
 import { getControllerRef, requestPodDeletion } from './resources.ts'
 import { scaleKubeWorkload, setOrdinalRange, withRolloutPartition } from './workload-writes.ts'
 
-const POLL_INTERVAL_MS: Millis = 500
+const POD_POLL_INTERVAL_MS: Millis = 500
 /** How long kdr waits beyond the grace period for the kubelet to kill the pod, unmount its volumes and report that. */
 const KILL_TIMEOUT_MS: Millis = 60_000
 /** A deletion is retried, because the kubelet may write the pod's status between kdr's read and its deletion. */
@@ -114,7 +114,7 @@ const waitForPodGone = async (
   const { name = '', uid } = pod.metadata ?? {}
   const timeout = seconds(graceSeconds) + KILL_TIMEOUT_MS
   const isGone = (current: V1Pod | null) => current?.metadata?.uid !== uid
-  const last = await pollPod(client, name, isGone, { every: POLL_INTERVAL_MS, timeout, signal })
+  const last = await pollPod(client, name, isGone, { every: POD_POLL_INTERVAL_MS, timeout, signal })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} is gone`, timeout, last.error)
   if (!isGone(last.pod)) throw notStoppedError(client, pod, timeout)
 }
@@ -234,14 +234,14 @@ export const getPodStartProgress = (
 // in its place. The controller and the kubelet do the rest.
 
 /** After this time, a pod that still attaches a volume is left to the step's own wait, which shows the reason. */
-const START_TIMEOUT_MS: Millis = 120_000
+const POD_START_TIMEOUT_MS: Millis = 120_000
 /**
- * Matches the reasons for which a pod will not start. kdr still waits `STUCK_TIMEOUT_MS`, in case the status is
+ * Matches the reasons for which a pod will not start. kdr still waits `STUCK_POD_TIMEOUT_MS`, in case the status is
  * outdated.
  */
 const STUCK_REASON_PATTERN =
   /^(ImagePullBackOff|ErrImagePull|ErrImageNeverPull|InvalidImageName|CreateContainerConfigError|CreateContainerError|RunContainerError)\b|nodes are available/
-const STUCK_TIMEOUT_MS: Millis = 20_000
+const STUCK_POD_TIMEOUT_MS: Millis = 20_000
 /**
  * Scaling is retried, because kdr starts the nodes of a quorum in parallel, and each start scales the same StatefulSet.
  */
@@ -290,12 +290,12 @@ const waitForPodStart = async (
   const isStartedOrStuck = (pod: V1Pod | null): boolean => {
     const { started, waits } = getPodStartProgress(pod, before)
     stuckSince = STUCK_REASON_PATTERN.test(waits) ? (stuckSince ?? performance.now()) : null
-    return started || (stuckSince !== null && performance.now() - stuckSince >= STUCK_TIMEOUT_MS)
+    return started || (stuckSince !== null && performance.now() - stuckSince >= STUCK_POD_TIMEOUT_MS)
   }
 
   const last = await pollPod(client, name, isStartedOrStuck, {
-    every: POLL_INTERVAL_MS,
-    timeout: START_TIMEOUT_MS + computeMaxMinReadyWait(statefulSet, parsePodOrdinal(name)),
+    every: POD_POLL_INTERVAL_MS,
+    timeout: POD_START_TIMEOUT_MS + computeMaxMinReadyWait(statefulSet, parsePodOrdinal(name)),
     signal,
   })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} has started`, last.waited, last.error)
@@ -323,8 +323,8 @@ const replaceOldRevision = async (
   const replace = async (): Promise<void> => {
     for (let attempt = 0; attempt < MAX_DELETE_ATTEMPTS; attempt += 1) {
       const last = await pollPod(client, name, worksOrHasExited, {
-        every: POLL_INTERVAL_MS,
-        timeout: START_TIMEOUT_MS,
+        every: POD_POLL_INTERVAL_MS,
+        timeout: POD_START_TIMEOUT_MS,
         signal,
       })
       if ('error' in last) throw last.error

@@ -56,7 +56,7 @@ type ListedObject<Resource extends ListableResource> = Awaited<
 const CLUSTER_WIDE_RESOURCES: readonly ListableResource[] = ['persistentvolumes', 'nodes']
 
 /** The number of objects in one page of a list. kubectl uses the same size. */
-const PAGE_SIZE = 500
+const OBJECTS_PER_PAGE = 500
 
 /** Reads all pages of a list, and returns their items. */
 export const readAllPages = async <T>(
@@ -64,7 +64,7 @@ export const readAllPages = async <T>(
 ): Promise<readonly T[]> => {
   let all: T[] = []
   for (let continueToken: string | undefined; ; ) {
-    const request = readPage({ limit: PAGE_SIZE, ...omitUndefined({ _continue: continueToken }) })
+    const request = readPage({ limit: OBJECTS_PER_PAGE, ...omitUndefined({ _continue: continueToken }) })
     // A list that has become too old to continue (410) starts again.
     const page: KubeListPage<T> | null = await (continueToken === undefined
       ? request

@@ -10,7 +10,7 @@ import { systemClock } from '../system/clock.ts'
 /** How often kdr retries a request at most. client-go has the same limit (rest/with_retry.go). */
 const MAX_RETRIES = 10
 const MAX_RETRY_AFTER_MS: Millis = 30_000
-const RETRY_INTERVAL_MS: Millis = 500
+const KUBE_RETRY_INTERVAL_MS: Millis = 500
 /** The timeout of one request, because the client library has none. An API server normally answers within 1 s. */
 export const KUBE_REQUEST_TIMEOUT_MS: Millis = 10_000
 
@@ -65,7 +65,7 @@ export const retryKubeRequest = <T>(deadline: AbortSignal, work: (signal: AbortS
     lastError = error
     return !deadline.aborted && (timeout.aborted || isTransientKubeError(error))
   }
-  return retry(systemClock, attempt, { when: shouldRetry, every: RETRY_INTERVAL_MS, signal: deadline }).catch(() =>
+  return retry(systemClock, attempt, { when: shouldRetry, every: KUBE_RETRY_INTERVAL_MS, signal: deadline }).catch(() =>
     Promise.reject(lastError),
   )
 }

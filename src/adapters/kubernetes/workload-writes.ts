@@ -221,7 +221,7 @@ export const withRolloutPartition = async (
 // The code below deletes a StatefulSet without its pods, and creates it again, which is the only way to change its
 // immutable fields. Once it is deleted, the caller cannot abort: only an error of the API server stops the creation.
 
-const POLL_INTERVAL_MS: Millis = 200
+const WORKLOAD_POLL_INTERVAL_MS: Millis = 200
 /** The timeout for the deletion, and again for the creation. */
 const RECREATE_TIMEOUT_MS: Millis = 60_000
 
@@ -314,7 +314,7 @@ const waitForStatefulSetGone = (client: KubeClient, { metadata }: V1StatefulSet)
     const read = () => readStatefulSet(client, metadata?.name ?? '', signal)
     return poll(systemClock, read, {
       until: (current) => current?.metadata?.uid !== metadata?.uid,
-      every: POLL_INTERVAL_MS,
+      every: WORKLOAD_POLL_INTERVAL_MS,
       signal,
     })
   })

@@ -1,13 +1,13 @@
-// Archives a folder through a shell. kdr builds the archive itself, because a node's image may have neither tar nor gzip.
+// Archives a folder through a shell. kdr builds the archive itself, because a node's image may have neither tar nor
+// gzip.
 import { pipeline, Readable } from 'node:stream'
 import { createGzip } from 'node:zlib'
 import { inChunksBySize } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { MIB, seconds } from '../../units.ts'
+import { MIB, seconds, TAR_BLOCK_BYTES } from '../../units.ts'
 import { readRangeBatch } from './file-ranges.ts'
 import type { DiskShell } from './shell.ts'
 
-const BLOCK_BYTES = 512
 const EXEC_LIMITS = { bytes: 16 * MIB, files: 100 }
 
 /**
@@ -29,7 +29,7 @@ cd "$1" && walk . && echo end
 /** S_IFDIR in a file's mode. */
 const DIRECTORY_BIT = 0o40000
 
-const listEntries = async (run: DiskShell, root: string) => {
+const listEntriesByShell = async (run: DiskShell, root: string) => {
   const { code, stdout, stderr } = await run(['sh', '-c', LIST_SCRIPT, 'kdr', root])
   const listError = (why: string) => new KdrError(`cannot list ${root}: ${why}`, { code: 'data-unreachable' })
   const lines = stdout.toString('utf8').trimEnd().split('\n')
@@ -50,7 +50,7 @@ async function* streamTar(run: DiskShell, root: string): AsyncGenerator<Buffer> 
   const { Header, Pax } = await import('tar')
   const { bytes: chunkBytes, files } = EXEC_LIMITS
   // A folder or an empty file gets one empty range, for its header.
-  const ranges = (await listEntries(run, root)).flatMap((entry) =>
+  const ranges = (await listEntriesByShell(run, root)).flatMap((entry) =>
     Array.from({ length: Math.ceil(entry.size / chunkBytes) || 1 }, (_, at) => ({
       entry,
       path: `${root}/${entry.path}`,
@@ -63,16 +63,16 @@ async function* streamTar(run: DiskShell, root: string): AsyncGenerator<Buffer> 
     const contents = await readRangeBatch(run, batch)
     for (const [at, { entry, from, bytes }] of batch.entries()) {
       if (from === 0) {
-        const header = Buffer.alloc(BLOCK_BYTES)
+        const header = Buffer.alloc(TAR_BLOCK_BYTES)
         const needsPax = new Header(entry).encode(header)
         if (needsPax) yield new Pax(entry).encode()
         yield header
       }
       // Zeros fill the last block of a file.
-      yield Buffer.concat(contents.slice(at, at + 1), Math.ceil(bytes / BLOCK_BYTES) * BLOCK_BYTES)
+      yield Buffer.concat(contents.slice(at, at + 1), Math.ceil(bytes / TAR_BLOCK_BYTES) * TAR_BLOCK_BYTES)
     }
   }
-  yield Buffer.alloc(2 * BLOCK_BYTES)
+  yield Buffer.alloc(2 * TAR_BLOCK_BYTES)
 }
 
 /** Yields a gzipped tar of a folder. Throws `data-unreachable`, and the errors of `run`. */

@@ -37,13 +37,9 @@
 //   of all partitions (KIP-966), and the missing indexes already cause the recovery.
 // - `remote-log-index-cache`: left alone. Its files belong to remote segments, which all replicas share.
 // - `meta.properties`, `.lock`, `bootstrap.checkpoint`, `__cluster_metadata-0`: left alone. They belong to the node.
-import {
-  HIGH_WATERMARK_FILE,
-  LOG_START_FILE,
-  type parseOffsetCheckpoint,
-  parsePartitionDirName,
-  RECOVERY_POINT_FILE,
-} from './replicas.ts'
+
+import { RECOVERY_POINT_FILE } from '../nodes/data-folders.ts'
+import { HIGH_WATERMARK_FILE, LOG_START_FILE, type parseOffsetCheckpoint, parsePartitionDirName } from './replicas.ts'
 
 export const CLEANER_OFFSET_FILE = 'cleaner-offset-checkpoint'
 export const SOURCE_CHECKPOINTS = [LOG_START_FILE, HIGH_WATERMARK_FILE] as const

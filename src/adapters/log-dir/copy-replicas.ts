@@ -10,7 +10,6 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { posix } from 'node:path'
 import { groupBy, inChunks, inChunksBySize, sumBy } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
 import { buildOwnKeptDir, KEPT_FILES_DIR, type LogDirEntries } from '../../model/damaged-files/formats.ts'
 import { isDiskFull, type ReplicaCopyFailure, type ReplicaFolder } from '../../model/disks.ts'
 import type { ReplicaCopyRequest, ReplicaCopyResult } from '../../ports/platform.ts'
@@ -24,7 +23,7 @@ import {
   SOURCE_CHECKPOINTS,
   TARGET_CHECKPOINTS,
 } from './copied-state.ts'
-import { CREATE_KEPT_DIR_SCRIPT, moveAsideByShell } from './data-files.ts'
+import { CREATE_KEPT_DIR_SCRIPT, dataUnreachableError, moveAsideByShell } from './data-files.ts'
 import { type FileByteRange, RANGE_FUNCTION, readRangeBatch } from './file-ranges.ts'
 import { HIGH_WATERMARK_FILE, parseOffsetCheckpoint } from './replicas.ts'
 import { SEGMENT_FILE_PATTERN, type SegmentBatch, SegmentScanner } from './segments.ts'
@@ -50,13 +49,11 @@ const EXEC_LIMITS = { bytes: 8 * MIB, files: 100 }
 /** The size of a group of folders that are swapped together. If kdr is killed, it copies only the last group again. */
 const GROUP_LIMITS = { bytes: GIB, folders: 100 }
 
-const copyFailedError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
-
 /** Runs the script in `dir`. */
 const runIn = async (run: DiskShell, dir: string, script: string, args: readonly string[] = [], input?: Buffer) => {
   const scriptInDir = `export LC_ALL=C; cd "$1" && shift || exit 1\n${script}`
   const { code, stdout, stderr } = await run(['sh', '-c', scriptInDir, 'kdr', dir, ...args], input)
-  if (code !== 0) throw copyFailedError(`in ${dir}: ${stderr.trim().split('\n')[0] || `exit ${code}`}`)
+  if (code !== 0) throw dataUnreachableError(`in ${dir}: ${stderr.trim().split('\n')[0] || `exit ${code}`}`)
   return stdout.toString('utf8')
 }
 
@@ -85,7 +82,7 @@ interface ListedLogDir {
 /** The umask digit for the permissions of a group or of others, as `ls` shows them. Anything else gives 7. */
 const UMASK_DIGITS: Readonly<Record<string, number>> = { rw: 0, 'r-': 2 }
 
-const listLogDirs = async ({ run, paths }: BrokerDisks): Promise<readonly ListedLogDir[]> => {
+const listLogDirFolders = async ({ run, paths }: BrokerDisks): Promise<readonly ListedLogDir[]> => {
   const dirs: ListedLogDir[] = []
   for (const root of paths)
     for (const listing of (await runIn(run, root, LIST_DIRS_SCRIPT)).split(/^@/m).slice(1)) {
@@ -104,7 +101,7 @@ const listLogDirs = async ({ run, paths }: BrokerDisks): Promise<readonly Listed
 const chooseLogDir = (dirs: readonly ListedLogDir[], name: string): ListedLogDir => {
   const dir =
     dirs.find(({ lines }) => lines.has(`/${name}`)) ?? dirs.find(({ lines }) => lines.has(`h${name}`)) ?? dirs[0]
-  if (dir === undefined) throw copyFailedError(`kdr found no log directory for ${name}`)
+  if (dir === undefined) throw dataUnreachableError(`kdr found no log directory for ${name}`)
   return dir
 }
 
@@ -181,7 +178,7 @@ const createLogCheck = ({ name, end, replaces }: ReplicaFolder, files: readonly 
 }
 
 /** Reads these checkpoint files of a log directory. A missing file has no offsets, and an unreadable one throws. */
-const readCheckpoints = async (run: DiskShell, dir: string, files: readonly string[]): Promise<Checkpoints> => {
+const readCheckpointFiles = async (run: DiskShell, dir: string, files: readonly string[]): Promise<Checkpoints> => {
   const text = await runIn(
     run,
     dir,
@@ -201,11 +198,11 @@ interface SourceFolder extends ReplicaFolder {
 }
 
 const listSourceFolders = async (source: BrokerDisks, folders: readonly ReplicaFolder[]) => {
-  const dirs = await listLogDirs(source)
+  const dirs = await listLogDirFolders(source)
   const sourceFolders: SourceFolder[] = []
   for (const [dir, inDir] of groupBy(folders, ({ name }) => chooseLogDir(dirs, name).path)) {
     const byFolder = await listFolderFiles(source.run, dir, inDir)
-    const checkpoints = await readCheckpoints(source.run, dir, SOURCE_CHECKPOINTS)
+    const checkpoints = await readCheckpointFiles(source.run, dir, SOURCE_CHECKPOINTS)
     for (const folder of inDir) {
       const files = byFolder.get(folder.name) ?? []
       sourceFolders.push({
@@ -306,7 +303,7 @@ const stageFolders = async (
   const staged = await listFolderFiles(to.run, `${to.path}/${to.staging}`, folders)
   const wrongSize = folders.find(({ name, bytes }) => sumBy(staged.get(name) ?? [], (file) => file.bytes) !== bytes)
   if (wrongSize !== undefined)
-    throw copyFailedError(`the copy of ${wrongSize.name} in ${to.path} has another size than its source`)
+    throw dataUnreachableError(`the copy of ${wrongSize.name} in ${to.path} has another size than its source`)
 }
 
 /** Prints the folders whose staged copy has another topic id. */
@@ -331,7 +328,11 @@ const stageCheckpoints = async (to: CopyDestination, folders: readonly SourceFol
 
   const pairs: string[] = []
   for (const [at, { path }] of to.dirs.entries()) {
-    const before = await readCheckpoints(to.run, path, path === to.path ? TARGET_CHECKPOINTS : [CLEANER_OFFSET_FILE])
+    const before = await readCheckpointFiles(
+      to.run,
+      path,
+      path === to.path ? TARGET_CHECKPOINTS : [CLEANER_OFFSET_FILE],
+    )
     for (const { file, text } of planCheckpoints(before, copied)) {
       // The file of another log directory gets a number, because all of them are staged in one folder.
       const staged = path === to.path ? file : `${file}.${at}`
@@ -446,7 +447,7 @@ const swapFolders = async (to: CopyDestination, folders: readonly SourceFolder[]
 const openDestination = async (target: TargetDisks, dir: ListedLogDir, keptIn: string, bytes: number) => {
   const { totalBytes, usableBytes } = parseDfLine(await runIn(target.run, dir.path, CLEAN_SCRIPT, [keptIn]))
   if (usableBytes !== null && isDiskFull(usableBytes - bytes, totalBytes))
-    throw copyFailedError(
+    throw dataUnreachableError(
       `${dir.path} has ${formatBytes(usableBytes)} free, too little for ${formatBytes(bytes)} of copies`,
     )
   const kept = (await runIn(target.run, dir.path, CREATE_KEPT_DIR_SCRIPT, ['.', keptIn])).trim()
@@ -464,7 +465,7 @@ export const copyReplicasByShell = async (
   { folders, onProgress }: Pick<ReplicaCopyRequest, 'folders' | 'onProgress'>,
 ): Promise<ReplicaCopyResult> => {
   await target.requireStopped()
-  const [sourceFolders, dirs] = [await listSourceFolders(source, folders), await listLogDirs(target)]
+  const [sourceFolders, dirs] = [await listSourceFolders(source, folders), await listLogDirFolders(target)]
   const progress = { folders: 0, bytesLeft: sumBy(sourceFolders, ({ bytes }) => bytes) }
 
   const onBytes = (bytes: number): void => {

@@ -77,7 +77,7 @@ const READ_SCRIPT = 'cd "$1" && shift && cat "$@"'
 
 const TEXT_FILE_PATTERN =
   /^(?:[a-z-]+-checkpoint|meta\.properties|partition\.metadata|quorum-state|bootstrap\.checkpoint)$/
-const MAX_FILE_BYTES = 32 * MIB
+const MAX_DATA_FILE_BYTES = 32 * MIB
 /** The most bytes of snapshots and transaction indexes that kdr reads into memory for one log directory. */
 const MAX_BINARY_BYTES = 64 * MIB
 /** The command line and the output of an exec are limited. */
@@ -95,7 +95,7 @@ interface ListedFile extends Omit<DataFile, 'content'> {
  * limit. The newest snapshots come first, because Kafka loads only the newest.
  */
 const selectFilesToRead = (files: readonly ListedFile[]): readonly ListedFile[] => {
-  const small = files.filter(({ bytes }) => bytes <= MAX_FILE_BYTES)
+  const small = files.filter(({ bytes }) => bytes <= MAX_DATA_FILE_BYTES)
   const binary = [
     ...small.filter(({ name }) => SNAPSHOT_NAME_PATTERN.test(name)).sort((a, b) => (a.name < b.name ? 1 : -1)),
     ...small.filter(({ name }) => name.endsWith('.txnindex')),
@@ -239,3 +239,5 @@ export const moveAsideByShell = async (
   }
   return kept
 }
+
+export const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })

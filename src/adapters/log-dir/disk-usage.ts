@@ -5,7 +5,7 @@
 // root of its file system, and measures them with du, because a folder may have millions of files.
 import { lstat, readdir, realpath, rm, stat, statfs } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { inChunks, sumBy, unique } from '../../collections.ts'
+import { inChunks, sumBy, sumBytes, unique } from '../../collections.ts'
 import { errorMessage, KdrError, onCode } from '../../errors.ts'
 import type { BrokerDiskUsage, DiskCleanupResult, PartitionSize, PathSize } from '../../ports/platform.ts'
 import { KIB, MIB } from '../../units.ts'
@@ -48,7 +48,7 @@ const runDu = async (paths: readonly string[], signal: AbortSignal): Promise<rea
   }))
 }
 
-const listEntries = async (folder: string): Promise<readonly string[]> =>
+const listChildPaths = async (folder: string): Promise<readonly string[]> =>
   (await readdir(folder).catch(() => [])).map((name) => join(folder, name))
 
 /** Returns the folders above this one on the same file system. */
@@ -70,7 +70,7 @@ const listForeignPaths = async (folders: readonly string[]): Promise<readonly st
     (await readdir(folder)).filter((name) => !isKafkaLogDirEntry(name)).map((name) => join(folder, name))
   const inside = (await Promise.all(folders.map(listInside))).flat()
   const parents = unique((await Promise.all(folders.map(listAncestors))).flat())
-  const siblings = (await Promise.all(parents.map(listEntries))).flat()
+  const siblings = (await Promise.all(parents.map(listChildPaths))).flat()
   const holdsLogDir = (path: string) => folders.some((folder) => folder === path || folder.startsWith(`${path}/`))
   return unique([...inside, ...siblings.filter((path) => !holdsLogDir(path))])
 }
@@ -140,8 +140,6 @@ const listFileSizes = async (folder: string): Promise<readonly PathSize[]> => {
   const sizes = await Promise.all(files.map((path) => lstat(path).catch(onCode(null, 'ENOENT'))))
   return files.flatMap((path, at) => (sizes[at]?.isFile() === true ? [{ path, bytes: sizes[at].blocks * 512 }] : []))
 }
-
-const sumBytes = (files: readonly PathSize[]): number => sumBy(files, ({ bytes }) => bytes)
 
 const measureSubfolder = async (folder: string, name: string): Promise<LogDirUsage> => {
   const path = join(folder, name)

@@ -57,13 +57,13 @@ const prepareKeptPath = async ({ dir, kept }: InstallEntry, { uid, gid }: FileOw
   for (let count = 1; ; count += 1) if ((await statOrNull(`${stem}${count}`)) === null) return `${stem}${count}`
 }
 
-const findOwner = async ({ dir, ownerOf }: InstallEntry): Promise<FileOwner> =>
+const findFileOwner = async ({ dir, ownerOf }: InstallEntry): Promise<FileOwner> =>
   compact(await Promise.all(ownerOf.map(statOrNull)))[0] ?? stat(dir)
 
 const installEntry = async (entry: InstallEntry, runsAs: FileOwner | null): Promise<string | null> => {
   const { dir, name, staging, content } = entry
   const isNewDir = (await mkdir(dir, { recursive: true })) !== undefined
-  const { uid, gid } = runsAs ?? (await findOwner(entry))
+  const { uid, gid } = runsAs ?? (await findFileOwner(entry))
   if (isNewDir) await chown(dir, uid, gid)
 
   const [target, staged] = [join(dir, name), join(dir, staging)]

@@ -111,7 +111,7 @@ export const listArchivedMetadataDir = async (
   }
 }
 
-const parseIdentity = (meta: string | null): StorageIdentity | null => {
+const parseStorageIdentity = (meta: string | null): StorageIdentity | null => {
   const properties = parseServerProperties(meta ?? '')
   const [clusterId, nodeId] = [properties.get('cluster.id'), Number(properties.get('node.id'))]
   return clusterId === undefined ? null : { clusterId, nodeId, directoryId: properties.get('directory.id') ?? null }
@@ -131,7 +131,7 @@ const readListed = async (
   )
   const selected = selectMetadataFiles(files)
   const fingerprint = selected.map(({ name, size }) => `${name}:${size}`).join()
-  const current = { fingerprint, electionEpoch, identity: parseIdentity(meta) }
+  const current = { fingerprint, electionEpoch, identity: parseStorageIdentity(meta) }
   if (previous?.fingerprint === fingerprint) return { ...previous, ...current }
 
   const contents: NodeFile[] = []

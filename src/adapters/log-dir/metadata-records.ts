@@ -13,6 +13,7 @@ import type {
   MetadataLogSeal,
   MetadataVoter,
 } from '../../model/formats/metadata-log.ts'
+import { UNCLEAN_ELECTION_KEY } from '../../model/partitions.ts'
 import { KIB } from '../../units.ts'
 import { MetadataImage, parseMetadataRecord } from '../kafka/admin/metadata-image.ts'
 import { i16, i32, str, structs, u16, untagged, uuid } from '../kafka/protocol/layout.ts'
@@ -173,8 +174,6 @@ const replaySegment = (replay: MetadataReplay, { name, content }: NodeFile, snap
     }
   })
 
-const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
-
 type ParsedMetadataLog = Omit<MetadataLogCopy, 'fingerprint' | 'identity' | 'electionEpoch' | 'unwritable'>
 
 /** Replays the files that `selectMetadataFiles` has chosen, and returns the resulting state with any damage. */
@@ -227,7 +226,7 @@ export const parseMetadataFiles = (selected: readonly NodeFile[]): ParsedMetadat
 // The records that kdr appends.
 
 const FRAME_VERSION = 1
-const RESOURCE_TYPE_TOPIC = 2
+const CONFIG_RECORD_TYPE_TOPIC = 2
 /** Far below the 8 MiB that Kafka allows for a batch of this log. */
 const MAX_SEAL_BATCH_BYTES = 512 * KIB
 
@@ -256,7 +255,7 @@ const encodeCorrection = ({ topicId, partition, leader, isr, clearsElr }: IsrCor
 
 const encodeUncleanOff = (topic: string): Buffer =>
   beginRecord(RECORD_KEY.config)
-    .i8(RESOURCE_TYPE_TOPIC)
+    .i8(CONFIG_RECORD_TYPE_TOPIC)
     .string(topic)
     .string(UNCLEAN_ELECTION_KEY)
     .string('false')

@@ -1,10 +1,12 @@
 // Reads the state of a broker's replicas, such as their log end offsets, through a shell that reaches its disks in a
 // pod or on its host. It first lists all partitions, and then reads the ends of their last segments, a few at a time.
 import { omitUndefined } from '../../collections.ts'
-import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode } from '../../errors.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
 import { MAX_EARLIER_EPOCHS } from '../../model/leader-epochs.ts'
 import { GIB, type Instant, MIB, seconds } from '../../units.ts'
+import { RECOVERY_POINT_FILE } from '../nodes/data-folders.ts'
+import { dataUnreachableError } from './data-files.ts'
 import { type FileByteRange, readRangeBatch } from './file-ranges.ts'
 import {
   CLEAN_SHUTDOWN_FILE,
@@ -12,7 +14,6 @@ import {
   HIGH_WATERMARK_FILE,
   parsePartitionDirName,
   pickLogBeginning,
-  RECOVERY_POINT_FILE,
 } from './replicas.ts'
 import { findSegmentEnds, type RangeContent, type SegmentFile } from './segment-ends.ts'
 import { EMPTY_SEGMENT_END } from './segments.ts'
@@ -84,13 +85,11 @@ interface ListedSegment extends SegmentFile, Omit<ReplicaOnDisk, 'end' | 'writte
   readonly base: number
 }
 
-const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
-
 const parseOptional = <T>(field: string | undefined, convert: (field: string) => T): T | null =>
   field === undefined || field === '-' ? null : convert(field)
 
 /** Parses an integer. Returns null for anything else, such as a field of a damaged checkpoint. */
-const parseInteger = (field = ''): number | null => (/^-?\d+$/.test(field) ? Number(field) : null)
+const parseIntegerField = (field = ''): number | null => (/^-?\d+$/.test(field) ? Number(field) : null)
 
 const parseSeconds = (field: string | undefined): Instant | null => parseOptional(field, (text) => Number(text) * 1000)
 
@@ -109,7 +108,9 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
       lines
         .filter((line) => line.startsWith(mark))
         .map((line) => line.slice(1).split(' '))
-        .flatMap(([name = '', offset]) => (parseInteger(offset) === null ? [] : [[name, Number(offset)] as const])),
+        .flatMap(([name = '', offset]) =>
+          parseIntegerField(offset) === null ? [] : [[name, Number(offset)] as const],
+        ),
     )
 
   const [watermarks, logStarts] = [parseOffsets('h'), parseOffsets('s')]
@@ -127,7 +128,7 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
       const [epochStart, modified, firstSegment = '', firstEpochStart, ran, earlierEpochs] = rest
       const parsed = parsePartitionDirName(name)
       if (parsed === null || !/^\d{20}\.log$/.test(segment)) return []
-      const epochs = { epoch: parseInteger(epoch), epochStart: parseInteger(epochStart) }
+      const epochs = { epoch: parseIntegerField(epoch), epochStart: parseIntegerField(epochStart) }
       const state = {
         highWatermark: watermarks.get(name) ?? null,
         ...epochs,
@@ -142,7 +143,7 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
         ...pickLogBeginning({
           firstSegment,
           checkpointed: logStarts.get(name),
-          firstEpochStart: parseInteger(firstEpochStart) ?? undefined,
+          firstEpochStart: parseIntegerField(firstEpochStart) ?? undefined,
           hasRunSinceChange: ran === 'ran',
         }),
       })
@@ -153,7 +154,7 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
           ...optional,
           path,
           base: Number(segment.slice(0, 20)),
-          bytes: parseInteger(bytes),
+          bytes: parseIntegerField(bytes),
           indexBytes: Number(indexSize),
         },
       ]
@@ -199,7 +200,7 @@ const readSegmentEnds = async (
   })
 }
 
-const listLogDirs = async (
+const listLogDirsByShell = async (
   run: DiskShell,
   paths: readonly string[],
   ownDisks: boolean,
@@ -214,7 +215,7 @@ const listLogDirs = async (
 }
 
 /** A read is repeated, because it fails if a running broker changes a file meanwhile. */
-const MAX_ATTEMPTS = 3
+const MAX_SHELL_READ_ATTEMPTS = 3
 
 /**
  * Returns the replicas in the log directories at or directly below these paths. Set `ownDisks` if the disks cannot have
@@ -231,11 +232,11 @@ export const readReplicasByShell = async (
   const needsRead = ({ path }: ListedSegment): boolean => !read.has(path) || read.get(path)?.unread !== undefined
   for (let attempt = 1; ; attempt += 1) {
     try {
-      const dirs = await listLogDirs(run, paths, ownDisks)
+      const dirs = await listLogDirsByShell(run, paths, ownDisks)
       const segments = dirs.flatMap(({ found }) => found).filter(needsRead)
       const replicas = await readSegmentEnds(run, segments)
       for (const [at, { path }] of segments.entries()) read.set(path, replicas[at])
-      if (attempt < MAX_ATTEMPTS && segments.some(needsRead)) continue
+      if (attempt < MAX_SHELL_READ_ATTEMPTS && segments.some(needsRead)) continue
       return dirs.flatMap(({ found, watermarks, isClean }) =>
         completeLogDirReplicas(
           found.flatMap(({ path }) => read.get(path) ?? []),
@@ -244,7 +245,7 @@ export const readReplicasByShell = async (
         ),
       )
     } catch (error) {
-      if (attempt === MAX_ATTEMPTS || !hasCode(error, 'data-unreachable')) throw error
+      if (attempt === MAX_SHELL_READ_ATTEMPTS || !hasCode(error, 'data-unreachable')) throw error
     }
   }
 }

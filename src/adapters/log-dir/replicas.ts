@@ -11,6 +11,7 @@ import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { pickEarlierEpochs } from '../../model/leader-epochs.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { MIB } from '../../units.ts'
+import { RECOVERY_POINT_FILE } from '../nodes/data-folders.ts'
 import { type ChunkCollector, createChunkCollector, type TarEntrySource } from '../system/tar.ts'
 import type { FileByteRange } from './file-ranges.ts'
 import {
@@ -52,7 +53,6 @@ export const completeLogDirReplicas = (
 
 export const CLEAN_SHUTDOWN_FILE = '.kafka_cleanshutdown'
 export const HIGH_WATERMARK_FILE = 'replication-offset-checkpoint'
-export const RECOVERY_POINT_FILE = 'recovery-point-offset-checkpoint'
 export const LOG_START_FILE = 'log-start-offset-checkpoint'
 const EPOCH_CHECKPOINT_FILE = 'leader-epoch-checkpoint'
 const PARTITION_METADATA_FILE = 'partition.metadata'

@@ -4,7 +4,7 @@ import type { BatchIdentity, ReplicaOnDisk } from '../../model/disks.ts'
 
 export const SEGMENT_FILE_PATTERN = /^\d{20}\.log$/
 
-const HEADER_BYTES = BATCH_FIELD_OFFSET.records
+const SEGMENT_BATCH_HEADER_BYTES = BATCH_FIELD_OFFSET.records
 
 export interface SegmentBatch extends BatchIdentity {
   readonly bytes: number
@@ -23,7 +23,7 @@ const parseBatchHeader = (header: Buffer, bytesLeft: number): SegmentBatch | 'ol
   const bytes = header.readInt32BE(BATCH_FIELD_OFFSET.length) + BATCH_FIELD_OFFSET.leaderEpoch
   if (bytes <= BATCH_FIELD_OFFSET.leaderEpoch || bytes > bytesLeft) return null
   if (header[BATCH_FIELD_OFFSET.magic] !== BATCH_MAGIC) return 'old-format'
-  if (bytes < HEADER_BYTES) return null
+  if (bytes < SEGMENT_BATCH_HEADER_BYTES) return null
 
   const base = Number(header.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset))
   const offsetCount = header.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta) + 1
@@ -60,7 +60,7 @@ export class SegmentScanner {
   readonly #path: string
   readonly #size: number
   readonly #onValidBatch: (batch: SegmentBatch) => void
-  readonly #header = Buffer.alloc(HEADER_BYTES)
+  readonly #header = Buffer.alloc(SEGMENT_BATCH_HEADER_BYTES)
   /** The result so far, which the getter `end` returns. */
   readonly #found: { -readonly [Key in keyof SegmentEnd]: SegmentEnd[Key] } = { ...EMPTY_SEGMENT_END }
   /** Where the current batch begins, and how many of its bytes have arrived. */
@@ -99,12 +99,12 @@ export class SegmentScanner {
 
   /** Consumes bytes of a batch header, and returns how many. It copies only a header that is split between parts. */
   #readHeader(rest: Buffer): number {
-    const isSplit = this.#received > 0 || rest.length < HEADER_BYTES
+    const isSplit = this.#received > 0 || rest.length < SEGMENT_BATCH_HEADER_BYTES
     // The checksum covers the bytes from the attributes on. Of a whole header, only the bytes before those are consumed
     // here, and `#readBody` takes the rest.
     const used = isSplit ? rest.copy(this.#header, this.#received) : BATCH_FIELD_OFFSET.attributes
     this.#received += used
-    if (isSplit && this.#received < HEADER_BYTES) return used
+    if (isSplit && this.#received < SEGMENT_BATCH_HEADER_BYTES) return used
     const header = isSplit ? this.#header : rest
     const batch = parseBatchHeader(header, this.#size - this.#position)
     if (batch === 'old-format' && this.#position === 0)

@@ -79,7 +79,7 @@ export interface DataFolderLocation {
 
 const readProperty = (text: string, key: string): string | null =>
   new RegExp(`^\\s*${key.replace('.', '\\.')}\\s*[=:]\\s*(.*?)\\s*$`, 'm').exec(text)?.[1]?.replaceAll('\\', '') ?? null
-const parseId = (text: string | null): number | null =>
+const parseNodeIdText = (text: string | null): number | null =>
   text !== null && /^\s*\d+\s*$/.test(text) ? Number(text) : null
 
 const META_PROPERTIES = 'meta.properties'
@@ -144,7 +144,7 @@ const readKafkaFolder = async (
     path,
     state: unknown('not judged yet', by),
     clusterId: parseMetaClusterId(meta, by),
-    id: meta === null ? null : parseId(readProperty(meta, 'node.id') ?? readProperty(meta, 'broker.id')),
+    id: meta === null ? null : parseNodeIdText(readProperty(meta, 'node.id') ?? readProperty(meta, 'broker.id')),
     dir: { path, names, own, metaVersion: readProperty(meta ?? '', 'version') ?? undefined },
   }
 }
@@ -175,7 +175,7 @@ const readZooKeeperFolder = async (
     ...(names === null ? {} : { content: classifyZooKeeperFiles(names) }),
     ...(zxid === null ? {} : { zxid }),
     clusterId: known(null, 'a ZooKeeper disk has no cluster id'),
-    id: parseId(myid),
+    id: parseNodeIdText(myid),
   }
 }
 

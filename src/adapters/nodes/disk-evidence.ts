@@ -7,7 +7,7 @@ import { type DirectoryReader, RECOVERY_POINT_FILE } from './data-folders.ts'
 import type { RoleEvidence } from './identify.ts'
 import { pickNodeSettings } from './properties.ts'
 
-const MAX_DEPTH = 2
+const MAX_DATA_FOLDER_DEPTH = 2
 const MAX_SUBFOLDERS = 16
 
 /** Returns the folders at or below `path` in which a server keeps data. */
@@ -15,7 +15,8 @@ export const findDataFolders = async (reader: DirectoryReader, path: string, dep
   // For a file, `names` throws.
   const names = (await reader.names(path, () => false).catch(() => null)) ?? []
   if (names.some((name) => ['meta.properties', 'myid', 'version-2'].includes(name))) return [path]
-  const below = depth < MAX_DEPTH ? names.filter((name) => !isOldDiskFolder(name)).slice(0, MAX_SUBFOLDERS) : []
+  const below =
+    depth < MAX_DATA_FOLDER_DEPTH ? names.filter((name) => !isOldDiskFolder(name)).slice(0, MAX_SUBFOLDERS) : []
   return (await Promise.all(below.map((name) => findDataFolders(reader, `${path}/${name}`, depth + 1)))).flat()
 }
 

@@ -236,7 +236,10 @@ const pinListeners = (env: Map<string, string>, { variables, host }: NodeEvidenc
   }
 }
 
-const explainDoubt = ({ process, disk }: NodeEvidence, claim: ReturnType<typeof decideRoles>): string | null => {
+const explainIdentityDoubt = (
+  { process, disk }: NodeEvidence,
+  claim: ReturnType<typeof decideRoles>,
+): string | null => {
   if (claim !== null) return claim.isPartial ? 'it is a controller, and may be a broker too' : null
   if (process) return 'it starts Kafka with settings that kdr cannot read'
   return disk ? `it has the data of a Kafka node (${disk.by})` : null
@@ -249,7 +252,7 @@ export const identifyNode = (evidence: NodeEvidence): NodeIdentity => {
   const env = mergeSettings(layers)
   const claim = decideRoles(evidence, env)
   const roles = claim?.roles ?? ['service']
-  const doubt = explainDoubt(evidence, claim)
+  const doubt = explainIdentityDoubt(evidence, claim)
 
   if (!isDataNode(roles))
     return {

@@ -52,7 +52,7 @@ const parseReferences = (list: string | null | undefined, role: NodeRole, by: st
     }),
   )
 
-const listReferences = ({ name, env }: IdentifiedCandidate): readonly AddressReference[] => [
+const listAddressReferences = ({ name, env }: IdentifiedCandidate): readonly AddressReference[] => [
   ...parseReferences(findZooKeeperConnect(env, []), 'zookeeper', `zookeeper.connect of ${name}`),
   ...['VOTERS', 'BOOTSTRAP_SERVERS'].flatMap((key) =>
     parseReferences(getKafkaVariable(env, `CONTROLLER_QUORUM_${key}`), 'controller', `the quorum that ${name} names`),
@@ -160,7 +160,7 @@ export const identifyNeighbours = (
 ): readonly NodeIdentity[] => {
   const alone = candidates.map((each) => ({ ...each, ...identifyNode(each.evidence) }))
   const references = [
-    ...alone.flatMap(listReferences),
+    ...alone.flatMap(listAddressReferences),
     ...parseReferences(bootstrap.join(), 'broker', 'the bootstrap address'),
   ]
   const together = alone.map((each) => {

@@ -16,7 +16,7 @@ import { pickNodeSettings, toSettingName } from './properties.ts'
 
 type NodeFacts = Pick<NodeIdentity, 'roles' | 'env'>
 
-const summarize = ({ roles, env }: NodeFacts): string =>
+const toNodeFingerprint = ({ roles, env }: NodeFacts): string =>
   JSON.stringify([roles.toSorted(), findConfiguredNodeId(env, roles)?.id, listNodeAddresses(env, roles, '')])
 
 /** Returns whether the container's variables alone give the node's roles, id, listeners and data folders. */
@@ -24,7 +24,7 @@ const isKnownByVariables = (node: NodeFacts, variables: NodeEnvironment): boolea
   const { configured, defaults } = listNodeDataPaths(variables, node.roles)
   const folders = configured.length > 0 ? configured : defaults
   return (
-    summarize(node) === summarize({ roles: detectNodeRoles(variables), env: variables }) &&
+    toNodeFingerprint(node) === toNodeFingerprint({ roles: detectNodeRoles(variables), env: variables }) &&
     listNodeDataPaths(node.env, node.roles).configured.every((folder) => folders.includes(folder))
   )
 }

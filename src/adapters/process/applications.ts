@@ -30,13 +30,13 @@ const readSavedReplicas = (node: ProcessNode): number | null => {
   return Number.isInteger(count) && count > 0 ? count : 1
 }
 
-const getVersion = (running: NodeProcess | null): string => running?.uid ?? 'not running'
+const getProcessVersion = (running: NodeProcess | null): string => running?.uid ?? 'not running'
 
 /**
  * Returns whether an application without a process is meant to be running, judged by its last exit. An unclean or
  * unrecorded exit counts as yes, because many programs exit by themselves when Kafka is down.
  */
-const shouldRun = async (node: ProcessNode): Promise<boolean> => {
+const shouldProcessRun = async (node: ProcessNode): Promise<boolean> => {
   const exit = await readProcessLastExit(node, false)
   return !exit.known || (exit.value !== null && !CLEAN_EXIT_CODES.includes(exit.value.code))
 }
@@ -61,8 +61,8 @@ const readApplication = async (
   return {
     name: node.name,
     role,
-    version: getVersion(running),
-    replicas: running !== null || (savedReplicas === null && (await shouldRun(node))) ? 1 : 0,
+    version: getProcessVersion(running),
+    replicas: running !== null || (savedReplicas === null && (await shouldProcessRun(node))) ? 1 : 0,
     ready: await countReady(node, running),
     savedReplicas,
     because: `the state file of ${state.cluster} says so`,
@@ -84,13 +84,13 @@ export const listProcessApplications = async (
 }
 
 /** Finds the application's node and process. Throws if the process has changed since kdr listed the application. */
-const recheckApplication = async (state: ProcessState, application: SurveyedApplication) => {
+const recheckProcessApplication = async (state: ProcessState, application: SurveyedApplication) => {
   const { name } = application
   const node = state.nodes.find((each) => each.name === name && toApplicationRole(each.roles) !== null)
   if (node === undefined)
     throw new KdrError(`${state.cluster} has no application ${name}`, { code: 'no-such-application', exit: 'usage' })
   const running = await readNodeProcess(node)
-  requireSameAppVersion(application, getVersion(running))
+  requireSameAppVersion(application, getProcessVersion(running))
   return { node, running }
 }
 
@@ -104,8 +104,8 @@ export const holdProcessApplication = async (
   signal: AbortSignal,
   grace = STOP_GRACE_MS,
 ): Promise<void> => {
-  const { node, running } = await recheckApplication(state, application)
-  if (running === null && !(await shouldRun(node))) return
+  const { node, running } = await recheckProcessApplication(state, application)
+  if (running === null && !(await shouldProcessRun(node))) return
   replaceFileAtomically(getHeldFile(node), '1\n')
   if (running !== null) await stopNodeProcess(node, { name: node.name, uid: running.uid }, grace, signal)
 }
@@ -120,7 +120,7 @@ export const releaseProcessApplication = async (
   replicas: number,
   signal: AbortSignal,
 ): Promise<void> => {
-  const { node, running } = await recheckApplication(state, application)
+  const { node, running } = await recheckProcessApplication(state, application)
   if (replicas > 0 && running === null) await startNodeProcess(node, { name: node.name, uid: null }, signal)
   rmSync(getHeldFile(node), { force: true })
 }

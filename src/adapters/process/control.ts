@@ -22,9 +22,9 @@ import {
 } from './start-script.ts'
 import type { ProcessNode } from './state-file.ts'
 
-const POLL_INTERVAL_MS: Millis = 100
+const PROCESS_POLL_INTERVAL_MS: Millis = 100
 /** For a blank broker, a JVM formats the disk first, perhaps on a busy laptop. */
-const START_TIMEOUT_MS: Millis = 120_000
+const PROCESS_START_TIMEOUT_MS: Millis = 120_000
 
 export const readNodeProcess = async (node: ProcessNode): Promise<NodeProcess | null> =>
   findNodeProcess(await readProcessTable(), node)
@@ -56,7 +56,7 @@ export const recheckNodeProcess = async (node: ProcessNode, ref: NodeRef): Promi
  * Waits until the process has ended, and returns false on a timeout. It also waits for the shell of the node's start
  * script, because that shell writes the exit code. With `unlessPaused`, it gives up on a paused process.
  */
-const waitForExit = async (
+const waitForProcessExit = async (
   node: ProcessNode,
   uid: string,
   timeout: Millis,
@@ -66,7 +66,7 @@ const waitForExit = async (
   const isGone = (running: NodeProcess | null) => running === null || (!running.shell && running.uid !== uid)
   const until = (running: NodeProcess | null) => isGone(running) || (unlessPaused && running?.paused === true)
   return isGone(
-    await poll(systemClock, () => readNodeProcess(node), { until, every: POLL_INTERVAL_MS, timeout, signal }),
+    await poll(systemClock, () => readNodeProcess(node), { until, every: PROCESS_POLL_INTERVAL_MS, timeout, signal }),
   )
 }
 
@@ -82,7 +82,7 @@ export const killNodeProcess = async (
   const running = await readNodeProcess(node)
   if (running === null || (uid !== null && running.uid !== uid)) return
   sendSignal(running.pid, 'SIGKILL')
-  if (await waitForExit(node, running.uid, SIGKILL_TIMEOUT_MS, signal)) return
+  if (await waitForProcessExit(node, running.uid, SIGKILL_TIMEOUT_MS, signal)) return
   const hint = 'The process hangs in the kernel, most likely on its disk: look at dmesg'
   throw new KdrError(
     `${node.name} (process ${running.pid}) still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after SIGKILL`,
@@ -105,7 +105,7 @@ export const stopNodeProcess = async (
   if (running === null) return
   // `shell` means that only the start script runs. It has no server that could shut down gracefully.
   const graceful = !running.paused && !running.shell && sendSignal(running.pid, 'SIGTERM')
-  if (graceful && (await waitForExit(node, running.uid, grace, signal, { unlessPaused: true }))) return
+  if (graceful && (await waitForProcessExit(node, running.uid, grace, signal, { unlessPaused: true }))) return
   await killNodeProcess(node, signal, running.uid)
 }
 
@@ -156,12 +156,15 @@ const waitForProcess = async (
 
   const outcome = await poll(systemClock, readOutcome, {
     until: (state) => state !== 'starting',
-    every: POLL_INTERVAL_MS,
-    timeout: START_TIMEOUT_MS,
+    every: PROCESS_POLL_INTERVAL_MS,
+    timeout: PROCESS_START_TIMEOUT_MS,
     signal,
   })
   if (outcome === 'starting')
-    throw await buildStartError(node, `was not running ${formatDuration(START_TIMEOUT_MS)} after it was started`)
+    throw await buildStartError(
+      node,
+      `was not running ${formatDuration(PROCESS_START_TIMEOUT_MS)} after it was started`,
+    )
   return outcome === 'running'
 }
 
@@ -192,7 +195,7 @@ export const startNodeProcess = async (
 // The functions below start the nodes of a new cluster together. The first failure ends the whole attempt.
 
 /** A node on a busy laptop with two cores needs 1 min to serve requests. Three times as long counts as a failure. */
-const READY_TIMEOUT_MS = 180_000
+const PROCESS_READY_TIMEOUT_MS = 180_000
 
 /** Runs the task for all nodes at once. The first failure aborts the others, and is thrown after they have ended. */
 export const runAllFailFast = async (
@@ -223,8 +226,8 @@ export const waitForNodeServing = async (
     if ((await readNodeProcess(node)) === null) throw await buildStartError(node, 'ended while it was starting')
     return false
   }
-  if (await pollUntilTrue(isServing, { every: 200, timeout: READY_TIMEOUT_MS, signal })) return
-  throw await buildStartError(node, `does not serve ${formatDuration(READY_TIMEOUT_MS)} after its start`)
+  if (await pollUntilTrue(isServing, { every: 200, timeout: PROCESS_READY_TIMEOUT_MS, signal })) return
+  throw await buildStartError(node, `does not serve ${formatDuration(PROCESS_READY_TIMEOUT_MS)} after its start`)
 }
 
 /**

@@ -28,7 +28,7 @@ import {
 } from './volumes.ts'
 
 /** The timeout is short, because a port on this machine answers at once or not at all. */
-const CONNECT_TIMEOUT_MS: Millis = 500
+const LOCAL_CONNECT_TIMEOUT_MS: Millis = 500
 
 /** Returns every address that the node binds, including its controller listener. */
 const listBoundAddresses = (node: ProcessNode, properties: ReadonlyMap<string, string>): readonly string[] => {
@@ -46,7 +46,7 @@ export const isPortListening = (address: string): Promise<boolean> => {
   const colon = address.lastIndexOf(':')
   return canConnect(
     { host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) },
-    CONNECT_TIMEOUT_MS,
+    LOCAL_CONNECT_TIMEOUT_MS,
   )
 }
 
@@ -111,7 +111,7 @@ const PROCESS_TABLE_SOURCE = 'process table'
  * The value is null if nothing blocks the start. It is also null if the node has started during the check, because
  * then the node itself uses the ports and directories.
  */
-const getWaitingReason = async (
+const getProcessWaitingReason = async (
   node: ProcessNode,
   properties: ReadonlyMap<string, string>,
   isStalled: boolean,
@@ -143,7 +143,7 @@ const readProcessNode = async (
   const found = findNodeProcess(table, node)
   const waiting =
     found === null || isScriptIdle(table, node)
-      ? await getWaitingReason(node, properties, isStalled)
+      ? await getProcessWaitingReason(node, properties, isStalled)
       : known(null, PROCESS_TABLE_SOURCE)
   // The start script outlives a killed server for as long as the disk holds one of its threads.
   const running = waiting.known && waiting.value?.reason === 'DiskStalled' ? null : found

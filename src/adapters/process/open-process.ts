@@ -53,7 +53,7 @@ const unlessCancelled = async <T>(signal: AbortSignal, read: () => Promise<T>): 
   return read()
 }
 
-const listKraftDirs = async (node: ProcessNode): Promise<readonly string[]> => {
+const listProcessKraftDirs = async (node: ProcessNode): Promise<readonly string[]> => {
   const { paths, metadata } = resolveLogDirs(await readNodeProperties(node), node)
   return sortMetadataDirFirst(paths, metadata)
 }
@@ -151,7 +151,7 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       return copyReplicasByShell(await open(from.name), { ...(await open(to.name)), requireStopped }, request)
     },
     metadataLog: async (nodeName, previous, signal) => {
-      const [dir = ''] = await listKraftDirs(getNode(nodeName))
+      const [dir = ''] = await listProcessKraftDirs(getNode(nodeName))
       return readMetadataLog(() => listLocalMetadataDir(dir), previous, signal)
     },
     // The system keeps no record of events for local processes.
@@ -181,7 +181,7 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       const node = getNode(ref.name)
       await recheckNodeProcess(node, ref)
       signal.throwIfAborted()
-      return installMetadataLog(createLocalInstaller(), await listKraftDirs(node), install)
+      return installMetadataLog(createLocalInstaller(), await listProcessKraftDirs(node), install)
     },
     disks: {
       usage: async (nodeName, all, signal) => measureDiskUsage(await listNodeDataDirs(getNode(nodeName)), all, signal),

@@ -51,7 +51,7 @@ interface ProcessDisk {
   readonly wasWritten: boolean
 }
 
-const listDataNodes = (state: ProcessState): readonly ProcessNode[] => state.nodes.filter(keepsClusterData)
+const listDataProcessNodes = (state: ProcessState): readonly ProcessNode[] => state.nodes.filter(keepsClusterData)
 
 const readDisk = async (node: ProcessNode, volume: NodeVolume): Promise<ProcessDisk> => {
   const onError = (error: unknown) => (hasCode(error, 'ENOENT') ? [] : null)
@@ -67,7 +67,7 @@ const readDisk = async (node: ProcessNode, volume: NodeVolume): Promise<ProcessD
 
 const readDisks = async (state: ProcessState): Promise<readonly ProcessDisk[]> => {
   const folders = getDiskFolders(state)
-  const all = listDataNodes(state).map(async (node) =>
+  const all = listDataProcessNodes(state).map(async (node) =>
     Promise.all((await readProcessVolumes(node, folders)).map((volume) => readDisk(node, volume))),
   )
   return (await Promise.all(all)).flat()
@@ -97,18 +97,18 @@ const needsFormatting = (disk: ProcessDisk, { rebuilding }: ProcessState): boole
 const isRebuildInterrupted = (disks: readonly ProcessDisk[], state: ProcessState): boolean =>
   state.rebuilding !== undefined && disks.every((disk) => isProvenEmpty(disk) || isFromThisRebuild(disk, state))
 
-const oldDataError = ({ node, volume }: ProcessDisk, why: string, hint: Message): KdrError =>
+const oldFolderDataError = ({ node, volume }: ProcessDisk, why: string, hint: Message): KdrError =>
   refusedChangeError(`${volume.path} of ${node.name} ${why}`, hint, 'old-data')
 
 /** Throws the refusal `old-data` if a disk may have data of the old cluster, which must never get into the new one. */
-const refuseOldData = (disks: readonly ProcessDisk[], state: ProcessState): void => {
+const refuseOldFolderData = (disks: readonly ProcessDisk[], state: ProcessState): void => {
   const unmounted = disks.filter(({ volume }) => mayBeUnmounted(volume.state)).map(({ volume }) => volume.path)
   const goneCommand = formatGoneCommand([...(state.lost ?? []), ...unmounted])
   for (const disk of disks) {
     const diskState = disk.volume.state
     if (diskState.known || isFromThisRebuild(disk, state)) continue
     const goneHint = mayBeUnmounted(diskState) ? advise`. If it is lost for good, start a new run: ${goneCommand}` : ''
-    throw oldDataError(
+    throw oldFolderDataError(
       disk,
       `may hold data: ${diskState.why}`,
       advise`Mount its disk, or an empty one in its place${goneHint}`,
@@ -120,7 +120,7 @@ const refuseOldData = (disks: readonly ProcessDisk[], state: ProcessState): void
     ? disks.find((disk) => !isProvenEmpty(disk) && !isFromThisRebuild(disk, state))
     : undefined
   if (old !== undefined)
-    throw oldDataError(
+    throw oldFolderDataError(
       old,
       'holds data',
       advise`${kdrNext('diagnose')} shows how to keep the data. If you do not need it, move the directory away`,
@@ -131,7 +131,7 @@ const refuseOldData = (disks: readonly ProcessDisk[], state: ProcessState): void
  * Throws the refusal `still-running` if a node still runs although its disk is lost. Such a process would write the old
  * cluster's state to the new disk.
  */
-const refuseSurvivors = async (disks: readonly ProcessDisk[], state: ProcessState): Promise<void> => {
+const refuseSurvivingProcesses = async (disks: readonly ProcessDisk[], state: ProcessState): Promise<void> => {
   if (state.rebuilding !== undefined) return
   for (const { node, volume } of disks.filter(isProvenEmpty)) {
     if ((await readNodeProcess(node)) === null) continue
@@ -175,7 +175,7 @@ const checkDeploymentFiles = (files: readonly string[], stateFile: string): void
   )
 }
 
-const readPropertiesText = (node: ProcessNode): string => {
+const readNodePropertiesText = (node: ProcessNode): string => {
   if (existsSync(node.file)) return readFileSync(node.file, 'utf8')
   throw usageError(
     `the properties file of ${node.name} is gone: ${node.file}`,
@@ -188,13 +188,13 @@ const readPropertiesText = (node: ProcessNode): string => {
  * Returns a hash of the nodes' definitions, with which kdr notices a change after the operator has seen the plan. The
  * progress of the rebuild does not affect it.
  */
-const computeDigest = (state: ProcessState): string => {
-  const parts = listDataNodes(state).map((node) => [
+const computeNodesDigest = (state: ProcessState): string => {
+  const parts = listDataProcessNodes(state).map((node) => [
     node.name,
     node.roles,
     node.dataDirs,
     node.argv,
-    readPropertiesText(node),
+    readNodePropertiesText(node),
   ])
   return createHash('sha256').update(JSON.stringify(parts)).digest('hex')
 }
@@ -209,8 +209,8 @@ export const planProcessDeployment = async (
   files: readonly string[],
 ): Promise<DeploymentPlan> => {
   checkDeploymentFiles(files, stateFile)
-  const digest = computeDigest(state)
-  const nodes = listDataNodes(state)
+  const digest = computeNodesDigest(state)
+  const nodes = listDataProcessNodes(state)
   const running = await Promise.all(nodes.map(readNodeProcess))
   const down = nodes.filter((_, at) => running[at] === null)
 
@@ -278,7 +278,7 @@ const hasLeader = async (node: ProcessNode): Promise<boolean> => {
  * Waits until the controllers or ZooKeeper servers have elected a leader. A broker that starts without one exits after
  * 18 s (ZooKeeper) or 1 min (KRaft).
  */
-const waitForQuorumLeader = (quorum: readonly ProcessNode[], signal: AbortSignal): Promise<void> => {
+const waitForProcessQuorum = (quorum: readonly ProcessNode[], signal: AbortSignal): Promise<void> => {
   const elected = (node: ProcessNode) =>
     node.roles.includes('zookeeper') ? hasJoinedEnsemble(node, quorum.length === 1) : hasLeader(node)
   return runAllFailFast(quorum, signal, (node, taskSignal) => waitForNodeServing(node, () => elected(node), taskSignal))
@@ -292,8 +292,8 @@ const waitForQuorumLeader = (quorum: readonly ProcessNode[], signal: AbortSignal
 const beginRebuild = async ({ state, save }: ProcessRebuildContext, lost: readonly string[]): Promise<string> => {
   const current = { ...state(), lost: unique([...(state().lost ?? []), ...lost.filter(isAbsolute)]) }
   const disks = await readDisks(current)
-  refuseOldData(disks, current)
-  await refuseSurvivors(disks, current)
+  refuseOldFolderData(disks, current)
+  await refuseSurvivingProcesses(disks, current)
   const clusterId = await chooseClusterId(disks, current)
   if (!disks.some(isProvenEmpty)) return clusterId
   const nodes = current.nodes.map((node) =>
@@ -341,7 +341,7 @@ export const deployProcessCluster = async (
   const quorum = state.nodes.filter(({ roles }) => roles.includes('zookeeper') || roles.includes('controller'))
   await assignZooKeeperIds(quorum.filter(({ roles }) => roles.includes('zookeeper')))
   await runAllFailFast(quorum, signal, start)
-  await waitForQuorumLeader(quorum, signal)
+  await waitForProcessQuorum(quorum, signal)
   const brokers = state.nodes.filter(({ roles }) => roles.includes('broker'))
   const plainBrokers = brokers.filter((node) => !quorum.includes(node))
   await runAllFailFast(plainBrokers, signal, start)

@@ -22,7 +22,7 @@ const ROTATED_LOG_COUNT = 3
 export const getNodeLogPath = ({ home }: ProcessNode, previous: boolean): string =>
   join(home, previous ? 'out.1.log' : NODE_LOG_FILE)
 
-const CHUNK_BYTES = 64 * KIB
+const START_LOG_CHUNK_BYTES = 64 * KIB
 /**
  * The most that kdr reads from the end of a log. A log that was truncated while its process was writing can begin with
  * gigabytes of zeros without a line break.
@@ -47,7 +47,7 @@ export const readFileTail = async (path: string, count: number): Promise<readonl
     const parts: Buffer[] = []
     let lineBreaks = 0
     while (start > minStart && lineBreaks <= count) {
-      const length = Math.min(CHUNK_BYTES, start - minStart)
+      const length = Math.min(START_LOG_CHUNK_BYTES, start - minStart)
       start -= length
       const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, start)
       const part = buffer.subarray(0, bytesRead)

@@ -36,7 +36,7 @@ export const WILDCARD_LISTENER_HOSTS = new Set(['', '0.0.0.0', '[::]'])
 
 export const getMyidPath = (node: ProcessNode): string => join(node.dataDirs[0] ?? node.home, 'myid')
 
-const readOrEmpty = (file: string): Promise<string> => readFile(file, 'utf8').catch(() => '')
+const readFileOrEmpty = (file: string): Promise<string> => readFile(file, 'utf8').catch(() => '')
 
 interface ProcessLogDirs {
   /** In the order of log.dirs; metadata.log.dir is among them. */
@@ -82,7 +82,7 @@ export const readKafkaDir = async (path: string, folders: DiskFolders): Promise<
     const names = await readdir(path)
     // If kdr may not list the folder of the metadata log, it assumes that a log is there.
     const logFiles = names.includes(METADATA_LOG_DIR) ? await readdir(join(path, METADATA_LOG_DIR)).catch(() => []) : []
-    const metaVersion = parseServerProperties(await readOrEmpty(join(path, 'meta.properties'))).get('version')
+    const metaVersion = parseServerProperties(await readFileOrEmpty(join(path, 'meta.properties'))).get('version')
     return { path, names: omitFormattedLog(names, logFiles), own: isDisk || (await isMountRoot(path)), metaVersion }
   } catch (error) {
     return hasCode(error, 'ENOENT')
@@ -107,7 +107,7 @@ const readPropertiesFile = async (file: string): Promise<ReadonlyMap<string, str
 
 /** Returns the node's own properties, which are empty if the file cannot be read. */
 export const readNodeProperties = async (node: ProcessNode): Promise<ReadonlyMap<string, string>> =>
-  parseServerProperties(await readOrEmpty(node.file))
+  parseServerProperties(await readFileOrEmpty(node.file))
 
 const isZooKeeper = (node: ProcessNode): boolean => node.roles.includes('zookeeper')
 
@@ -130,7 +130,7 @@ const findDataSubfolder = async ({ path, names }: DataDirListing, paths: readonl
   if (names === null || names.some(isOwnData)) return undefined
   const candidates = names.filter((name) => isDataFileName(name) && !paths.includes(join(path, name)))
   for (const name of candidates.slice(0, MAX_SEARCHED_SUBFOLDERS))
-    if ((await readOrEmpty(join(path, name, 'meta.properties'))) !== '') return name
+    if ((await readFileOrEmpty(join(path, name, 'meta.properties'))) !== '') return name
   return undefined
 }
 
@@ -148,7 +148,7 @@ const readKafkaDirStates = async (node: ProcessNode, folders: DiskFolders): Prom
  * Reads one directory of a ZooKeeper server. If it has a `version-2` folder, the result has the `names` in that folder,
  * which the caller judges. Otherwise it has the final `state`.
  */
-const readZooKeeperFolder = async (path: string, folders: DiskFolders) => {
+const readLocalZooKeeperDir = async (path: string, folders: DiskFolders) => {
   const dir = await readKafkaDir(path, folders)
   if (dir.names?.includes('version-2')) return { path, state: null, names: await readdir(join(path, 'version-2')) }
   return { path, state: classifyUnusedZooKeeperDir(dir, `listing of ${path}`), names: null }
@@ -159,7 +159,7 @@ const readZooKeeperFolder = async (path: string, folders: DiskFolders) => {
  * directories, so each is judged together with the other.
  */
 const readZooKeeperDirStates = async (node: ProcessNode, folders: DiskFolders): Promise<readonly ProcessDirState[]> => {
-  const all = await Promise.all(node.dataDirs.map((path) => readZooKeeperFolder(path, folders)))
+  const all = await Promise.all(node.dataDirs.map((path) => readLocalZooKeeperDir(path, folders)))
   const contents = all.map(({ names }): ZooKeeperContent => classifyZooKeeperFiles(names))
   return all.map(({ path, state, names }, at) => {
     const zxid = findLastZxid(names ?? [])
@@ -175,7 +175,10 @@ const readZooKeeperDirStates = async (node: ProcessNode, folders: DiskFolders): 
 export const readMetaProperties = (path: string): Promise<ReadonlyMap<string, string>> =>
   readPropertiesFile(join(path, 'meta.properties'))
 
-const readClusterId = async (node: ProcessNode, { path, state }: ProcessDirState): Promise<Known<string | null>> => {
+const readVolumeClusterId = async (
+  node: ProcessNode,
+  { path, state }: ProcessDirState,
+): Promise<Known<string | null>> => {
   const by = join(path, 'meta.properties')
   if (isZooKeeper(node)) return known(null, 'a ZooKeeper disk has no cluster id')
   try {
@@ -229,7 +232,7 @@ export const readProcessVolumes = async (
     : await readKafkaDirStates(node, folders)
   return Promise.all(
     dirStates.map(async (dirState, at) => {
-      const [space, clusterId] = await Promise.all([readSpace(dirState.path), readClusterId(node, dirState)])
+      const [space, clusterId] = await Promise.all([readSpace(dirState.path), readVolumeClusterId(node, dirState)])
       return { name: at === 0 ? 'data' : `data${at + 1}`, ...dirState, ...space, clusterId, backing: null }
     }),
   )
@@ -326,7 +329,7 @@ export const formatMountCommand = (path: string, fstab: string, mounts: string):
  */
 export const findUnmountedDataDirs = async (state: ProcessState): Promise<readonly UnusedVolume[]> => {
   const folders = getDiskFolders(state)
-  const [fstab, mounts] = await Promise.all([readOrEmpty('/etc/fstab'), readOrEmpty('/proc/self/mounts')])
+  const [fstab, mounts] = await Promise.all([readFileOrEmpty('/etc/fstab'), readFileOrEmpty('/proc/self/mounts')])
   const found = state.nodes.filter(keepsClusterData).map(async (node) => {
     const maybeUnmounted = (await readProcessVolumes(node, folders)).filter((volume) => mayBeUnmounted(volume.state))
     return maybeUnmounted.map((volume): UnusedVolume => {

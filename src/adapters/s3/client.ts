@@ -213,9 +213,9 @@ interface S3Clients {
   readonly slow: S3Client
 }
 
-const CONNECT_TIMEOUT_MS: Millis = seconds(8)
+const S3_CONNECT_TIMEOUT_MS: Millis = seconds(8)
 /** How long a socket may be silent. The SDK starts this timer 3 s late, so the real limit is that much longer. */
-const SOCKET_TIMEOUT_MS: Millis = seconds(10)
+const S3_SOCKET_TIMEOUT_MS: Millis = seconds(10)
 const SLOW_SOCKET_TIMEOUT_MS: Millis = seconds(120)
 
 /** Fills in the options that the configuration leaves open. */
@@ -229,7 +229,7 @@ const applyAwsSettings = (options: S3StoreOptions, aws: AwsSettings): S3StoreOpt
 const buildRequestHandler = async (aws: AwsSettings, socketTimeout: Millis) => {
   const agent = { keepAlive: true, maxSockets: 50, secureContext: getAwsSecureContext(aws), ...SHARED_READ_OPTIONS }
   return {
-    connectionTimeout: CONNECT_TIMEOUT_MS,
+    connectionTimeout: S3_CONNECT_TIMEOUT_MS,
     socketTimeout,
     throwOnRequestTimeout: true,
     httpAgent: agent,
@@ -239,7 +239,7 @@ const buildRequestHandler = async (aws: AwsSettings, socketTimeout: Millis) => {
 }
 
 /** Creates an SDK client. Its requests for credentials, to STS and SSO, use the same trust and the same proxy. */
-const createClient = async (
+const createS3SdkClient = async (
   options: S3StoreOptions,
   aws: AwsSettings,
   region: string | undefined,
@@ -301,14 +301,14 @@ const openClients = async (
   // Set this before the first client is created. With any other value, the SDK prints a warning about Node 20.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
   // This client only finds out which region is configured.
-  const regionClient = await createClient(options, aws, options.region, SOCKET_TIMEOUT_MS)
+  const regionClient = await createS3SdkClient(options, aws, options.region, S3_SOCKET_TIMEOUT_MS)
   // If no region is configured, any will do: most other servers ignore it, and AWS redirects to the bucket's region.
   const region = await regionClient.config.region().catch(() => 'us-east-1')
   regionClient.destroy()
 
   const clients = {
-    normal: await createClient(options, aws, region, options.socketTimeout ?? SOCKET_TIMEOUT_MS),
-    slow: await createClient(options, aws, region, SLOW_SOCKET_TIMEOUT_MS),
+    normal: await createS3SdkClient(options, aws, region, options.socketTimeout ?? S3_SOCKET_TIMEOUT_MS),
+    slow: await createS3SdkClient(options, aws, region, SLOW_SOCKET_TIMEOUT_MS),
   }
 
   for (const client of Object.values(clients)) {

@@ -3,7 +3,7 @@
 import type { S3Client } from '@aws-sdk/client-s3'
 import { defaultProvider } from '@aws-sdk/credential-provider-node'
 
-const ignore = (): void => {}
+const ignoreSdkLog = (): void => {}
 
 /**
  * The SDK's default chain, but it reads the shared files again whenever it looks for credentials. Without a logger, it
@@ -13,7 +13,7 @@ export const createUncachedProvider: typeof defaultProvider = (options) =>
   defaultProvider({
     ...options,
     ignoreCache: true,
-    logger: { debug: ignore, info: ignore, warn: ignore, error: ignore },
+    logger: { debug: ignoreSdkLog, info: ignoreSdkLog, warn: ignoreSdkLog, error: ignoreSdkLog },
   })
 
 /** The answers of AWS, MinIO and Ceph to a session that has ended or to a key that was replaced. */

@@ -27,7 +27,7 @@ type ArchiveState = Pick<StoredObject, 'archived'>
  * Finds out whether an object is archived, and so cannot be read. Servers other than AWS use the same class names for
  * objects that can be read at once, so kdr tries to read one byte.
  */
-const readArchiveState = async (
+const readObjectArchiveState = async (
   s3: S3Connection,
   object: ObjectReference,
   { StorageClass = 'STANDARD', ArchiveStatus, Restore = '' }: Partial<sdk.HeadObjectCommandOutput>,
@@ -91,7 +91,7 @@ export const openS3Listing = (s3: S3Connection): Pick<Bucket, 'list' | 'listVers
     const [id, reference] = [`${Key} ${object.modified}`, omitUndefined({ name: object.name, version: VersionId })]
     const state =
       archiveCache.states.get(id) ??
-      (await readArchiveState(s3, reference, { ...(await s3.head(reference, signal)), StorageClass }, signal))
+      (await readObjectArchiveState(s3, reference, { ...(await s3.head(reference, signal)), StorageClass }, signal))
     archiveCache.states.set(id, state)
     return { ...object, ...state }
   }
@@ -144,7 +144,7 @@ export const openS3Listing = (s3: S3Connection): Pick<Bucket, 'list' | 'listVers
       return {
         ...object,
         mark: head.Metadata?.[UPLOAD_MARK_KEY],
-        ...(await readArchiveState(s3, object, head, signal)),
+        ...(await readObjectArchiveState(s3, object, head, signal)),
       }
     },
   }

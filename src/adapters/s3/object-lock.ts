@@ -44,7 +44,7 @@ export const openS3Retention = (s3: S3Connection, settings: ObjectLockSettings):
 }
 
 /** Describes a retention for an error message, or returns null if its date has passed. */
-const describeRetention = (mode: string | undefined, date: Date | undefined): string | null => {
+const describeObjectRetention = (mode: string | undefined, date: Date | undefined): string | null => {
   const until = date?.getTime() ?? 0
   return until <= Date.now() ? null : `kept until ${formatInstant(until)} (${mode?.toLowerCase()})`
 }
@@ -56,7 +56,7 @@ const describeObjectLock = ({
   ObjectLockLegalHoldStatus,
 }: sdk.HeadObjectCommandOutput): string | null => {
   if (ObjectLockLegalHoldStatus === 'ON') return 'under legal hold'
-  return ObjectLockMode === undefined ? null : describeRetention(ObjectLockMode, ObjectLockRetainUntilDate)
+  return ObjectLockMode === undefined ? null : describeObjectRetention(ObjectLockMode, ObjectLockRetainUntilDate)
 }
 
 /**
@@ -74,7 +74,7 @@ const readRetention = async (
       ? null
       : s3.onError(`read the retention of ${object.Key}`, signal)(error)
   })
-  return describeRetention(answer?.Retention?.Mode, answer?.Retention?.RetainUntilDate)
+  return describeObjectRetention(answer?.Retention?.Mode, answer?.Retention?.RetainUntilDate)
 }
 
 const objectLockedError = ({ where }: S3Connection, name: string, why: string, cause?: unknown): KdrError =>

@@ -18,7 +18,7 @@ import { computeLockEnd, openS3Retention, removeS3Object } from './object-lock.t
  * Returns the request parameters for a new object. `mark` is the random id by which kdr recognises its own upload. It
  * is null for the objects of kdr's own locks, which get no storage class and no Object Lock.
  */
-const describeNewObject = (s3: S3Connection, name: string, mark: string | null) => {
+const describeNewS3Object = (s3: S3Connection, name: string, mark: string | null) => {
   const { storageClass, objectLock } = s3.options
   const plain = { ...s3.object(name), ContentType: 'application/octet-stream', ...buildSseParams(s3) }
   if (mark === null) return plain
@@ -42,7 +42,7 @@ const beginMultipartUpload = async (
 ): Promise<PartUpload> => {
   const sendsChecksums = await s3.sendsChecksums().catch(s3.onError(`write ${name}`, beginSignal))
   const checksum = sendsChecksums ? { ChecksumAlgorithm: 'CRC32' as const } : {}
-  const begin = new sdk.CreateMultipartUploadCommand({ ...describeNewObject(s3, name, mark), ...checksum })
+  const begin = new sdk.CreateMultipartUploadCommand({ ...describeNewS3Object(s3, name, mark), ...checksum })
   const { UploadId } = await s3.send(begin, beginSignal).catch(s3.onError(`write ${name}`, beginSignal))
   if (UploadId === undefined)
     throw new KdrError(`${s3.location.server} did not start the upload of ${name}`, { code: 'store-failed' })
@@ -161,7 +161,7 @@ export const openS3Store = (options: S3StoreOptions): BackupStore => {
     ...(options.objectLock && { retention: openS3Retention(s3, options.objectLock) }),
     download: (object, range, signal) => s3.download(object, range, signal),
     create: async (name, Body, mark, signal) => {
-      const command = new sdk.PutObjectCommand({ ...describeNewObject(s3, name, mark), Body, IfNoneMatch: '*' })
+      const command = new sdk.PutObjectCommand({ ...describeNewS3Object(s3, name, mark), Body, IfNoneMatch: '*' })
       await s3.send(command, signal).catch(onCreateError(s3, name, signal))
     },
     beginUpload: (name, mark, signal) => beginMultipartUpload(s3, name, mark, signal),

@@ -154,7 +154,7 @@ const toListedVersion = (found: v.InferOutput<typeof RegisteredVersionSchema>): 
 /**
  * The number of versions in a page. Newer registries return at most 1000, whatever the limit (schema.search.max.limit).
  */
-const PAGE_SIZE = 500
+const SCHEMA_VERSIONS_PER_PAGE = 500
 
 /**
  * Lists all schema versions, or returns null if the registry lacks this request. It reads pages until one has nothing
@@ -168,7 +168,7 @@ const listAllVersions = async (
 ): Promise<readonly ListedSchemaVersion[] | null> => {
   const versions = new Map<string, ListedSchemaVersion>()
   for (;;) {
-    const path = `/schemas?${query}&latestOnly=false&offset=${versions.size}&limit=${PAGE_SIZE}`
+    const path = `/schemas?${query}&latestOnly=false&offset=${versions.size}&limit=${SCHEMA_VERSIONS_PER_PAGE}`
     const page = await send(baseUrl, { method: 'GET', path }, signal).catch(onNotFound(null, 404, 405))
     if (page === null) return null
     const previousCount = versions.size

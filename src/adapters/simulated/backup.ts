@@ -309,7 +309,7 @@ const toBackupTopic = ({ name, id, internal, partitions }: SimTopic): TopicMetad
   })),
 })
 
-const describeTopics = (cluster: SimCluster, names: readonly string[] | null, by: string): TopicListing => ({
+const describeSimTopics = (cluster: SimCluster, names: readonly string[] | null, by: string): TopicListing => ({
   clusterId: cluster.clusterId,
   brokers: cluster.announced.flatMap((id) => {
     const node = cluster.broker(id)
@@ -326,7 +326,7 @@ const describeTopics = (cluster: SimCluster, names: readonly string[] | null, by
  * Returns the committed offsets of a group. Kafka reports an unknown group as Dead. A share group's offsets are read
  * with another request.
  */
-const toGroupOffsets = (cluster: SimCluster, group: string): GroupOffsets => {
+const toSimGroupOffsets = (cluster: SimCluster, group: string): GroupOffsets => {
   const { state, protocolType, offsets } = cluster.groups.get(group) ?? {
     state: 'Dead',
     protocolType: '',
@@ -339,7 +339,7 @@ const toGroupOffsets = (cluster: SimCluster, group: string): GroupOffsets => {
  * Returns the offsets of these groups, or of all groups for null. Throws `groups-incomplete` unless all their
  * coordinators answer.
  */
-const readGroupOffsets = async (
+const readSimGroupOffsets = async (
   cluster: SimCluster,
   groups: readonly string[] | null,
   signal: AbortSignal,
@@ -357,11 +357,11 @@ const readGroupOffsets = async (
         code: 'groups-incomplete',
       })
   }
-  return [...(groups ?? cluster.groups.keys())].sort().map((group) => toGroupOffsets(cluster, group))
+  return [...(groups ?? cluster.groups.keys())].sort().map((group) => toSimGroupOffsets(cluster, group))
 }
 
 /** Lists the names of the groups whose coordinators answer. */
-const listGroupNames = async (cluster: SimCluster, signal: AbortSignal): Promise<readonly string[]> => {
+const listSimGroupNames = async (cluster: SimCluster, signal: AbortSignal): Promise<readonly string[]> => {
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
   const names: string[] = []
   for (const name of [...cluster.groups.keys()].sort()) {
@@ -392,7 +392,7 @@ const listBrokerSettings = (cluster: SimCluster) =>
 
 export const createSimBackupReader = ({ cluster, call, callBroker }: SimPortContext): KafkaRestoreReader => ({
   topics: (names, signal) =>
-    callBroker('backup.topics', signal, ({ address }) => describeTopics(cluster, names, address)),
+    callBroker('backup.topics', signal, ({ address }) => describeSimTopics(cluster, names, address)),
   topicOverrides: (names, signal) =>
     callBroker(
       'backup.topicOverrides',
@@ -415,7 +415,7 @@ export const createSimBackupReader = ({ cluster, call, callBroker }: SimPortCont
   brokerSettings: (signal) =>
     callBroker('backup.brokerSettings', signal, () => known(listBrokerSettings(cluster), 'DescribeConfigs')),
   groupOffsets: (groups, signal) =>
-    callBroker('backup.groupOffsets', signal, () => readGroupOffsets(cluster, groups, signal)),
+    callBroker('backup.groupOffsets', signal, () => readSimGroupOffsets(cluster, groups, signal)),
   runningGroups: (signal) =>
     callBroker('backup.runningGroups', signal, () =>
       [...cluster.groups]
@@ -428,7 +428,7 @@ export const createSimBackupReader = ({ cluster, call, callBroker }: SimPortCont
   delegationTokens: (signal) =>
     callBroker('backup.delegationTokens', signal, () => known(cluster.delegationTokens, 'DescribeDelegationToken')),
   features: (signal) => callBroker('backup.features', signal, () => known(cluster.features, 'ApiVersions')),
-  groupNames: (signal) => callBroker('backup.groupNames', signal, () => listGroupNames(cluster, signal)),
+  groupNames: (signal) => callBroker('backup.groupNames', signal, () => listSimGroupNames(cluster, signal)),
   principal: async () => listSimPermissions(cluster.security, [], [], 'the login').principal,
   authorizedOperations: (names, groups, signal) =>
     callBroker('backup.permits', signal, ({ address }) =>

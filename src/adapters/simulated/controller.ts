@@ -83,9 +83,9 @@ const updateElr = (partition: SimPartition, change: LeaderChange): void => {
 }
 
 /** Kafka's default of replica.lag.time.max.ms. */
-const MAX_REPLICA_LAG_MS = 30_000
+const SIM_REPLICA_LAG_MS = 30_000
 
-const toReplicaKey = ({ topic, index }: SimPartition, id: number): string => `${id}/${topic.id}/${index}`
+const toSimReplicaKey = ({ topic, index }: SimPartition, id: number): string => `${id}/${topic.id}/${index}`
 
 /**
  * Removes a cut-off follower from the ISR once it has lagged for too long. The follower of an idle partition stays,
@@ -93,12 +93,12 @@ const toReplicaKey = ({ topic, index }: SimPartition, id: number): string => `${
  */
 const scheduleIsrShrink = (cluster: SimCluster, partition: SimPartition, id: number): void => {
   const { leader, topic, index } = partition
-  const key = toReplicaKey(partition, id)
+  const key = toSimReplicaKey(partition, id)
   const isBehind = () => cluster.getLog(id, partition).end !== cluster.getLog(leader, partition).end
   if (cluster.lagging.has(key) || !isBehind()) return
 
   cluster.lagging.add(key)
-  cluster.time.after(MAX_REPLICA_LAG_MS, () => {
+  cluster.time.after(SIM_REPLICA_LAG_MS, () => {
     cluster.lagging.delete(key)
     // The topic may have been deleted during the wait.
     if (cluster.partition(topic.name, index) !== partition) return
@@ -193,7 +193,7 @@ const chooseFromElr = (cluster: SimCluster, partition: SimPartition): number | u
 const scheduleCatchUp = (cluster: SimCluster, partition: SimPartition): void => {
   if (partition.leader < 0 || cluster.broker(partition.leader)?.isDiskStalled) return
   for (const id of partition.replicas) {
-    const key = toReplicaKey(partition, id)
+    const key = toSimReplicaKey(partition, id)
     const canFetch = cluster.isUp(id) && cluster.hosts(id, partition) && !cluster.hooks.hasFailedDir(id)
     if (!canFetch || partition.isr.includes(id) || cluster.catchingUp.has(key)) continue
     cluster.catchingUp.add(key)

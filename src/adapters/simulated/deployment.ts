@@ -41,7 +41,7 @@ export const createSimApplications = (
 }
 
 /** Writes a record to an application's topic. A missing topic is created, as with auto.create.topics.enable. */
-const writeRecord = (cluster: SimCluster, app: SimApplication, value: Buffer): void => {
+const writeApplicationRecord = (cluster: SimCluster, app: SimApplication, value: Buffer): void => {
   const { topic } = app
   if (topic === null) return
   if (!cluster.topics.has(topic))
@@ -65,7 +65,7 @@ export const watchSimApplications = (cluster: SimCluster): void => {
         pending.delete(app)
         if (!wantsToWrite(app)) return
         app.wrote = true
-        writeRecord(cluster, app, Buffer.from(`first of ${app.name}`))
+        writeApplicationRecord(cluster, app, Buffer.from(`first of ${app.name}`))
       })
     }
   })
@@ -84,7 +84,7 @@ const stopApplication = (cluster: SimCluster, app: SimApplication): void => {
   for (const node of listApplicationNodes(cluster, app)) killSimNode(cluster, node)
 }
 
-const startApplication = (cluster: SimCluster, app: SimApplication, replicas: number): void => {
+const startSimApplication = (cluster: SimCluster, app: SimApplication, replicas: number): void => {
   app.savedReplicas = null
   app.replicas = replicas
   app.version += 1
@@ -105,7 +105,7 @@ const countReadyReplicas = (cluster: SimCluster, app: SimApplication): number =>
   return app.ready ? app.replicas : 0
 }
 
-const toApplication = (cluster: SimCluster, app: SimApplication): KafkaApplication => {
+const toSimApplication = (cluster: SimCluster, app: SimApplication): KafkaApplication => {
   const ready = countReadyReplicas(cluster, app)
   return {
     name: app.name,
@@ -138,7 +138,7 @@ export const createSimServiceProbe = ({ cluster, call }: SimPortContext): Servic
     call('services.send', signal, () => {
       const app = findApplicationByUrl(cluster, url)
       if (!app.ready || !isClusterReachable(cluster)) return 503
-      writeRecord(cluster, app, Buffer.from(JSON.stringify(event)))
+      writeApplicationRecord(cluster, app, Buffer.from(JSON.stringify(event)))
       return 202
     }),
 })
@@ -193,7 +193,7 @@ export const createSimRebuildReader = ({ cluster, call }: SimPortContext): Rebui
         .filter(
           ({ name, role }) => requestedNames.length === 0 || role !== 'application' || requestedNames.includes(name),
         )
-        .map((app) => toApplication(cluster, app)),
+        .map((app) => toSimApplication(cluster, app)),
     ),
   unusedVolumes: (signal) => call('rebuild.looseVolumes', signal, () => listUnusedVolumes(cluster)),
   plan: (_files, signal) => call('rebuild.plan', signal, () => planDeployment(cluster)),
@@ -232,7 +232,7 @@ export const createSimRebuildWriter = ({ cluster, call, record }: SimPortContext
     }),
   release: (application, replicas, signal) =>
     call('rebuild.release', signal, () => {
-      startApplication(cluster, getUnchangedApplication(cluster, application), replicas)
+      startSimApplication(cluster, getUnchangedApplication(cluster, application), replicas)
       record('release', application.name)
     }),
   deploy: (_files, { digest }, signal) =>

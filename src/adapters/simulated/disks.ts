@@ -23,7 +23,7 @@ import { hasNoPod, isInSecondLogDir, type ReplicaLog, type SimNode, type SimPart
 import { SIM_LAST_ZXID } from './zookeeper.ts'
 
 export const SIM_DISK_BYTES = { total: 64 * GIB, usable: 48 * GIB }
-const PARTITION_BYTES = GIB
+const SIM_PARTITION_BYTES = GIB
 
 export interface DiskFillOptions {
   /** The size of the leftovers, in bytes. */
@@ -49,12 +49,12 @@ const filledDisks = new WeakMap<SimNode, FilledDisk>()
 const isOnFilledDisk = (cluster: SimCluster, { second }: DiskFillOptions, partition: SimPartition): boolean =>
   cluster.options.logDirs === 1 || isInSecondLogDir(partition) === (second === true)
 
-const listHostedPartitions = (cluster: SimCluster, { id }: SimNode) =>
+const listSimHostedPartitions = (cluster: SimCluster, { id }: SimNode) =>
   [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id))
 
 const computeUsedBytes = (cluster: SimCluster, node: SimNode, fill: DiskFillOptions): number =>
-  listHostedPartitions(cluster, node).filter((partition) => isOnFilledDisk(cluster, fill, partition)).length *
-  PARTITION_BYTES
+  listSimHostedPartitions(cluster, node).filter((partition) => isOnFilledDisk(cluster, fill, partition)).length *
+  SIM_PARTITION_BYTES
 
 const computeFreeBytes = (cluster: SimCluster, node: SimNode, disk: FilledDisk): number =>
   Math.max(0, disk.total - disk.leftovers - disk.rest - computeUsedBytes(cluster, node, disk))
@@ -108,7 +108,7 @@ export const applyFreeSpace = (
 /** Returns the node of a volume claim. The claim of a node is named `data-NODE`. */
 const findClaimOwner = (cluster: SimCluster, claim: string): SimNode => getSimNode(cluster, claim.replace(/^data-/, ''))
 
-const getClaimSize = (cluster: SimCluster, claim: string): VolumeClaimSize => {
+const getSimClaimSize = (cluster: SimCluster, claim: string): VolumeClaimSize => {
   const owner = findClaimOwner(cluster, claim)
   const disk = filledDisks.get(owner)
   const bytes = disk?.total ?? SIM_DISK_BYTES.total
@@ -132,11 +132,11 @@ export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsag
       const disk = filledDisks.get(node)
       const getLogDir = (second: boolean) =>
         cluster.options.logDirs > 1 && second ? getSecondLogDir(node) : getSimDataDir(node)
-      const partitions = listHostedPartitions(cluster, node).map((partition) => ({
+      const partitions = listSimHostedPartitions(cluster, node).map((partition) => ({
         path: getLogDir(isInSecondLogDir(partition)),
         topic: partition.topic.name,
         partition: partition.index,
-        bytes: PARTITION_BYTES,
+        bytes: SIM_PARTITION_BYTES,
       }))
       const bytes = disk?.leftovers ?? 0
       return {
@@ -150,7 +150,7 @@ export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsag
   canClearUninspected: cluster.options.restartPolicy === 'always',
   claim:
     cluster.options.restartPolicy === 'always'
-      ? (name, signal) => call('platform.disks.claim', signal, () => getClaimSize(cluster, name))
+      ? (name, signal) => call('platform.disks.claim', signal, () => getSimClaimSize(cluster, name))
       : null,
 })
 
@@ -199,7 +199,7 @@ const hasClusterId = ({ role, disk, formatted }: SimNode): boolean =>
   role !== 'zookeeper' && (disk === 'intact' || (role === 'controller' && formatted))
 
 /** Describes the volume claim and the persistent volume behind a node's disk. */
-const toBacking = ({ name, claimed }: SimNode): VolumeBacking =>
+const toSimBacking = ({ name, claimed }: SimNode): VolumeBacking =>
   claimed
     ? { claim: `data-${name}`, phase: 'Bound', volume: `pv-${name}`, reclaim: 'Retain', node: null }
     : { claim: `data-${name}`, phase: 'Missing', volume: null, reclaim: null, node: null }
@@ -239,7 +239,7 @@ export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: Sim
     totalBytes: known(SIM_DISK_BYTES.total, SIM_PLATFORM_SOURCE),
     ...(node.startupFault?.kind === 'read-only-mount' && { readOnly: true }),
     clusterId: toKnown(hasClusterId(node) ? cluster.clusterId : null, `${path}/meta.properties`),
-    backing: cluster.options.restartPolicy === 'always' ? toBacking(node) : null,
+    backing: cluster.options.restartPolicy === 'always' ? toSimBacking(node) : null,
   }
   if (node.role !== 'broker' || cluster.options.logDirs === 1) return [first]
 
@@ -274,8 +274,10 @@ export const setDamagedFiles = (node: SimNode, files: readonly SimDamagedFile[])
   else if (node.startupFault?.kind === 'damaged-file') node.startupFault = null
 }
 
-const listPartitionFolders = (cluster: SimCluster, node: SimNode): readonly string[] =>
-  node.role === 'broker' ? listHostedPartitions(cluster, node).map(({ topic, index }) => `${topic.name}-${index}`) : []
+const listSimPartitionFolders = (cluster: SimCluster, node: SimNode): readonly string[] =>
+  node.role === 'broker'
+    ? listSimHostedPartitions(cluster, node).map(({ topic, index }) => `${topic.name}-${index}`)
+    : []
 
 /**
  * Damages files of a node, which then exits now and at every start. `folder` is the partition folder that is hit, by
@@ -285,7 +287,7 @@ export const damageSimFiles = (
   cluster: SimCluster,
   node: SimNode,
   kinds: readonly SimFileDamage[],
-  folder = listPartitionFolders(cluster, node)[0] ?? '',
+  folder = listSimPartitionFolders(cluster, node)[0] ?? '',
 ): void => {
   const added = kinds.map((kind) => {
     const [file, formatLog] = SIM_FILE_DAMAGES[kind]
@@ -327,7 +329,7 @@ export const listSimDataFiles = (cluster: SimCluster, node: SimNode): readonly L
   // If the metadata log has a snapshot, the segments before it are deleted, so the log begins at offset 10.
   const hasSnapshot = hasDamagedFile(node, SIM_FILE_DAMAGES.snapshot[0])
   const folders = compact([
-    ...(node.role === 'broker' ? listHostedPartitions(cluster, node) : []).map((partition) =>
+    ...(node.role === 'broker' ? listSimHostedPartitions(cluster, node) : []).map((partition) =>
       listFolder(`${partition.topic.name}-${partition.index}`, listLogBeginning(cluster.getLog(node.id, partition))),
     ),
     cluster.mode === 'kraft' &&
@@ -353,7 +355,7 @@ export const moveSimFilesAside = (cluster: SimCluster, node: SimNode, names: rea
   if (node.role === 'controller' && isMoved(METADATA_LOG_DIR)) Object.assign(node, { disk: 'blank', formatted: true })
 
   // A broker loses each replica whose folder was moved.
-  for (const partition of node.role === 'broker' ? listHostedPartitions(cluster, node) : []) {
+  for (const partition of node.role === 'broker' ? listSimHostedPartitions(cluster, node) : []) {
     const folder = `${partition.topic.name}-${partition.index}`
     const log = cluster.getLog(node.id, partition)
     while (log.firstSegment < log.end && names.includes(`${folder}/${nameSegment(log.firstSegment)}`))
@@ -377,7 +379,7 @@ export const copySimReplicas = (
     throw new KdrError(`${getSimDataDir(to)} has no free space`, { code: 'data-unreachable' })
 
   const failures: ReplicaCopyFailure[] = []
-  for (const partition of listHostedPartitions(cluster, to)) {
+  for (const partition of listSimHostedPartitions(cluster, to)) {
     const name = `${partition.topic.name}-${partition.index}`
     if (!names.has(name)) continue
     const [sourceLog, targetLog] = [cluster.getLog(from.id, partition), cluster.getLog(to.id, partition)]

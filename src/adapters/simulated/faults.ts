@@ -53,7 +53,7 @@ import type { SimPortContext } from './port-calls.ts'
 import { createSimSchemasTopic, electRegistryLeader, listSimRegistries, refreshRegistryCache } from './registry.ts'
 import { isNodeUp, type SimNode, type SimPartition } from './state.ts'
 
-const FAULT_TIMEOUT_MS = minutes(2)
+const SIM_FAULT_TIMEOUT_MS = minutes(2)
 
 export const injectSimKill = (cluster: SimCluster, node: SimNode): void => {
   cluster.recordEffect('fault', 0, 'kill', node.name)
@@ -66,7 +66,14 @@ const injectStop = async (cluster: SimCluster, node: SimNode, signal: AbortSigna
   // `boot` rises at every exit and start, so it also shows the end of a node that was restarted at once.
   const boot = node.boot
   terminateSimNode(cluster, node)
-  if (!(await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => node.boot !== boot || node.state === 'stopped')))
+  if (
+    !(await waitForSimState(
+      cluster,
+      SIM_FAULT_TIMEOUT_MS,
+      signal,
+      () => node.boot !== boot || node.state === 'stopped',
+    ))
+  )
     killSimNode(cluster, node)
 }
 
@@ -173,7 +180,7 @@ const chooseBrokers = (
 const waitForRegistered = (cluster: SimCluster, nodes: readonly SimNode[], signal: AbortSignal): Promise<boolean> => {
   const isExact = () =>
     cluster.registrations.size === nodes.length && nodes.every(({ id }) => cluster.registrations.has(id))
-  return waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => isExact() && cluster.hasActiveController)
+  return waitForSimState(cluster, SIM_FAULT_TIMEOUT_MS, signal, () => isExact() && cluster.hasActiveController)
 }
 
 /**
@@ -184,7 +191,7 @@ const waitForRegistered = (cluster: SimCluster, nodes: readonly SimNode[], signa
  *
  * In both cases, only `survivor` is started again.
  */
-const injectIsrFault = async (
+const injectSimIsrFault = async (
   cluster: SimCluster,
   fault: Fault,
   brokerId: number | undefined,
@@ -206,15 +213,15 @@ const injectIsrFault = async (
     for (const node of stayingDown) injectSimKill(cluster, node)
   }
 
-  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => cluster.registrations.size === 0)
+  await waitForSimState(cluster, SIM_FAULT_TIMEOUT_MS, signal, () => cluster.registrations.size === 0)
   cluster.recordEffect('fault', 0, 'start', survivor.name)
   startSimNode(cluster, survivor)
-  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => survivor.serving)
+  await waitForSimState(cluster, SIM_FAULT_TIMEOUT_MS, signal, () => survivor.serving)
   return stayingDown
 }
 
 /** Kills the brokers so that only the last one is in the ISR, and then scales their StatefulSet to 0. */
-const injectScaleToZero = async (
+const injectSimScaleToZero = async (
   cluster: SimCluster,
   brokerId: number | undefined,
   signal: AbortSignal,
@@ -230,7 +237,7 @@ const injectScaleToZero = async (
   for (const node of others) injectSimKill(cluster, node)
   await waitForRegistered(cluster, [lastInIsr], signal)
   injectSimKill(cluster, lastInIsr)
-  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => cluster.registrations.size === 0)
+  await waitForSimState(cluster, SIM_FAULT_TIMEOUT_MS, signal, () => cluster.registrations.size === 0)
   Object.assign(set, { replicas: 0, version: set.version + 1, isPaused: false })
   return [lastInIsr, ...others]
 }
@@ -325,7 +332,7 @@ const killRegistryLeader = (cluster: SimCluster): readonly SimNode[] => {
  * Creates a topic, and makes its partition 0 stuck, for example by a hanging transaction or a follower that cannot
  * fetch. Partition 1 stays intact, so that its ISR shows when the victim is back. Every broker serves afterwards.
  */
-const injectPartitionFault = async (
+const injectSimPartitionFault = async (
   cluster: SimCluster,
   fault: PartitionFault,
   brokerId: number | undefined,
@@ -361,7 +368,7 @@ const injectPartitionFault = async (
 
   // The remaining faults keep a follower from catching up. So first let the victim miss some records.
   await injectStop(cluster, victim, signal)
-  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => !partition.isr.includes(victim.id))
+  await waitForSimState(cluster, SIM_FAULT_TIMEOUT_MS, signal, () => !partition.isr.includes(victim.id))
   write()
   if (victim.state === 'stopped') startSimNode(cluster, victim)
 
@@ -374,7 +381,7 @@ const injectPartitionFault = async (
     victim.log.push(...formatFailedFetcherLog(victim.id, partition.leader, name, 0))
   }
 
-  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => intact.isr.includes(victim.id))
+  await waitForSimState(cluster, SIM_FAULT_TIMEOUT_MS, signal, () => intact.isr.includes(victim.id))
   // Give the victim's other replicas time to catch up. The condition is never true, so this waits the full 3 s.
   await waitForSimState(cluster, seconds(3), signal, () => false)
   return fault === 'damage-leader-copy' ? [leader, victim] : [victim]
@@ -415,15 +422,15 @@ const injectFault = async (
   brokerId: number | undefined,
   signal: AbortSignal,
 ): Promise<readonly SimNode[]> => {
-  if (isPartitionFault(fault)) return injectPartitionFault(cluster, fault, brokerId, signal)
+  if (isPartitionFault(fault)) return injectSimPartitionFault(cluster, fault, brokerId, signal)
   if (fault === 'lose-schemas') return injectSchemaLoss(cluster, signal)
   if (fault === 'schemas-leaderless') return killSchemasHost(cluster, brokerId)
   if (fault === 'stop-registry') return stopRegistries(cluster, signal)
   if (fault === 'kill-registry') return killRegistryLeader(cluster)
   if (fault === 'hang-registry' || fault === 'kill-registry-reader') return breakRunningRegistry(cluster, fault)
   if (fault === 'lose-everything') return injectSimTotalLoss(cluster)
-  if (fault === 'lose-isr' || fault === 'isr-apart') return injectIsrFault(cluster, fault, brokerId, signal)
-  if (fault === 'scale-to-zero') return injectScaleToZero(cluster, brokerId, signal)
+  if (fault === 'lose-isr' || fault === 'isr-apart') return injectSimIsrFault(cluster, fault, brokerId, signal)
+  if (fault === 'scale-to-zero') return injectSimScaleToZero(cluster, brokerId, signal)
   const runningFault = RUNNING_FAULTS.find((each) => each === fault)
   if (runningFault !== undefined) return injectRunningFault(cluster, runningFault, brokerId, signal)
 
@@ -438,7 +445,7 @@ const injectFault = async (
 }
 
 /** Moves the offsets of the named group, or else of any stopped group, to the end of its topics. Returns its name. */
-const resetGroupOffsets = (cluster: SimCluster, name: string | undefined): string => {
+const resetSimGroupOffsets = (cluster: SimCluster, name: string | undefined): string => {
   const found = [...cluster.groups].find(
     ([id, group]) => id === (name ?? id) && group.offsets.size > 0 && !isGroupRunning(group),
   )
@@ -458,7 +465,7 @@ const injectDataFault = (
   fault: Fault,
   { topic: name = LAB_SAMPLE_TOPIC, group }: FaultVictim,
 ): string => {
-  if (fault === 'reset-offsets') return resetGroupOffsets(cluster, group)
+  if (fault === 'reset-offsets') return resetSimGroupOffsets(cluster, group)
   const replicas = cluster.partition(name, 0)?.replicas
   if (replicas === undefined) throw impossibleFaultError(`${cluster.name} has no topic ${name}`, 'nothing-to-break')
   deleteSimTopic(cluster, name)

@@ -88,7 +88,7 @@ import {
 } from './state.ts'
 import { listOpenProducers, listSimTransactions } from './transactions.ts'
 
-const toTopicInfo = (cluster: SimCluster, topic: SimTopic, answering: SimNode, by: string): TopicInfo => ({
+const toSimTopicInfo = (cluster: SimCluster, topic: SimTopic, answering: SimNode, by: string): TopicInfo => ({
   name: topic.name,
   id: topic.id,
   internal: topic.internal,
@@ -105,7 +105,7 @@ const toTopicInfo = (cluster: SimCluster, topic: SimTopic, answering: SimNode, b
   ...(showsLoadMarker(topic.configs) && { isLoading: true }),
 })
 
-const toPartitionRow = ({
+const toSimPartitionRow = ({
   topic,
   index,
   leader,
@@ -125,7 +125,7 @@ const toPartitionRow = ({
   lastKnownElr,
 })
 
-const buildPartitionTable = (
+const buildSimPartitionTable = (
   cluster: SimCluster,
   answering: SimNode,
   by: string,
@@ -134,8 +134,8 @@ const buildPartitionTable = (
   PartitionTable.of(
     [...cluster.topics.values()]
       .filter(({ name }) => !hidden.includes(name))
-      .map((topic) => toTopicInfo(cluster, topic, answering, by)),
-    [...cluster.partitions()].filter(({ topic }) => !hidden.includes(topic.name)).map(toPartitionRow),
+      .map((topic) => toSimTopicInfo(cluster, topic, answering, by)),
+    [...cluster.partitions()].filter(({ topic }) => !hidden.includes(topic.name)).map(toSimPartitionRow),
   )
 
 const buildMetadata = (cluster: SimCluster, answering: SimNode): MetadataView => {
@@ -149,7 +149,7 @@ const buildMetadata = (cluster: SimCluster, answering: SimNode): MetadataView =>
     // With KRaft, Metadata names an arbitrary broker as the controller. -1 means that there is none.
     controllerId: cluster.mode === 'zookeeper' ? (cluster.controller ?? -1) : (cluster.announced[0] ?? -1),
     brokers,
-    partitions: buildPartitionTable(cluster, answering, by, cluster.hooks.hiddenTopics),
+    partitions: buildSimPartitionTable(cluster, answering, by, cluster.hooks.hiddenTopics),
     complete:
       cluster.hooks.hiddenTopics.length === 0
         ? known(true, by)
@@ -227,7 +227,7 @@ const readControllerMetadata = (cluster: SimCluster, controllers: readonly strin
   const { address: by } = answering
   if (cluster.ensemble.emptied) return { partitions: PartitionTable.of([], []), registered: [], by }
   return {
-    partitions: buildPartitionTable(cluster, answering, `the log of controller ${by}`),
+    partitions: buildSimPartitionTable(cluster, answering, `the log of controller ${by}`),
     registered: cluster.announced,
     by,
   }
@@ -263,7 +263,7 @@ const toLogDir = (path: string, failed: boolean): LogDir =>
     ? { path, error: 'KAFKA_STORAGE_ERROR', usableBytes: null, totalBytes: null }
     : { path, error: null, usableBytes: SIM_DISK_BYTES.usable, totalBytes: SIM_DISK_BYTES.total }
 
-const describeLogDirs = async (
+const describeSimLogDirs = async (
   cluster: SimCluster,
   id: number,
   signal: AbortSignal,
@@ -359,7 +359,7 @@ const DEFAULT_CONFIGS: Readonly<Record<string, string>> = {
 }
 const AUTHORIZER_CONFIGS = { 'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer' }
 
-const describeProducers = async (
+const describeSimProducers = async (
   cluster: SimCluster,
   at: TopicPartition,
   signal: AbortSignal,
@@ -381,7 +381,7 @@ const connectToAllBrokers = async (
 }
 
 /** Lists the groups that this broker coordinates, because it leads their partition of `__consumer_offsets`. */
-const listGroupsOf = (cluster: SimCluster, broker: number): readonly GroupInfo[] => {
+const listCoordinatedGroups = (cluster: SimCluster, broker: number): readonly GroupInfo[] => {
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
   return [...cluster.groups]
     .filter(([id]) => partitions[computeCoordinatorPartition(id, partitions.length)]?.leader === broker)
@@ -396,7 +396,7 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
     callBroker('kafka.glance', signal, (broker) => filterMetadata(buildMetadata(cluster, broker), topics)),
   logDirs: (brokers, signal, options) =>
     call('kafka.logDirs', signal, () =>
-      requestEach(brokers, (id) => describeLogDirs(cluster, id, signal, options?.withPartitions)),
+      requestEach(brokers, (id) => describeSimLogDirs(cluster, id, signal, options?.withPartitions)),
     ),
   quorum: (controllers, signal) =>
     call('kafka.quorum', signal, async () => {
@@ -437,7 +437,9 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
   topicConfigsOnNode: (endpoint, topic, _keys, signal) =>
     call('kafka.topicConfigsOnNode', signal, () => describeTopicOnNode(cluster, endpoint, topic), 0),
   producers: (partitions, signal) =>
-    call('kafka.producers', signal, () => Promise.all(partitions.map((at) => describeProducers(cluster, at, signal)))),
+    call('kafka.producers', signal, () =>
+      Promise.all(partitions.map((at) => describeSimProducers(cluster, at, signal))),
+    ),
   transactions: (signal) =>
     callBroker('kafka.transactions', signal, async () => {
       await connectToAllBrokers(
@@ -462,7 +464,9 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
     call('kafka.coordinatorGroups', signal, async () => {
       const by = `ListGroups from ${endpoint}`
       const { id, detail } = await pingBroker(cluster, endpoint, signal)
-      return id === null ? unknown(detail, by) : known({ groups: listGroupsOf(cluster, id), isLoading: false }, by)
+      return id === null
+        ? unknown(detail, by)
+        : known({ groups: listCoordinatedGroups(cluster, id), isLoading: false }, by)
     }),
   committedOffsets: (endpoint, groups, signal) =>
     call('kafka.committedOffsets', signal, () => {

@@ -66,7 +66,7 @@ import {
 } from './state.ts'
 import { buildSimSnapshot, restoreSimSnapshot } from './zookeeper.ts'
 
-const getWaitingReason = (cluster: SimCluster, node: SimNode): WaitingReason | null => {
+const getSimWaitingReason = (cluster: SimCluster, node: SimNode): WaitingReason | null => {
   const { name, state, exits } = node
   const set = cluster.findStatefulSet(node)
   if (set !== null && hasNoPod(node))
@@ -119,8 +119,8 @@ const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): C
   startedAt: known(node.startedAt, SIM_PLATFORM_SOURCE),
   restarts: known(node.exits, SIM_PLATFORM_SOURCE),
   lastExit: known(node.lastExit, SIM_PLATFORM_SOURCE),
-  waiting: known(getWaitingReason(cluster, node), SIM_PLATFORM_SOURCE),
-  restartPolicy: getWaitingReason(cluster, node)?.reason === 'ScaledDown' ? 'never' : cluster.options.restartPolicy,
+  waiting: known(getSimWaitingReason(cluster, node), SIM_PLATFORM_SOURCE),
+  restartPolicy: getSimWaitingReason(cluster, node)?.reason === 'ScaledDown' ? 'never' : cluster.options.restartPolicy,
   machine: known('simulated', SIM_PLATFORM_SOURCE),
   nodeTrouble: known(null, SIM_PLATFORM_SOURCE),
   disruption: known(null, SIM_PLATFORM_SOURCE),

@@ -8,7 +8,7 @@ import {
   hasValidBatchCrc,
   walkBatches,
 } from '../../model/batches/batch.ts'
-import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
+import { type DecodedRecord, decodeRecords, encodeBatches, SEQUENCE_MODULUS } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { RawFetchResult, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
@@ -23,8 +23,6 @@ const MAX_MESSAGE_BYTES = 1_048_588
 const MAX_TIMESTAMP_AHEAD_MS = 3_600_000
 /** A leader remembers this many batches of each producer, to recognise duplicates. */
 const PRODUCER_BATCHES_KEPT = 5
-/** A producer's sequence numbers wrap around to 0 here. */
-const SEQUENCE_MODULUS = 2 ** 31
 
 const getNumericConfig = (partition: SimPartition, key: string, fallback: number): number =>
   Number(partition.topic.configs.get(key) ?? fallback)

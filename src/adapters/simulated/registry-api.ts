@@ -48,11 +48,11 @@ const listVisible = ({ versions }: SchemaSet, includeDeleted: boolean): readonly
   includeDeleted ? versions : excludeDeleted(versions)
 const omitDeletedFlag = ({ deleted: _, ...rest }: SchemaVersion): Omit<SchemaVersion, 'deleted'> => rest
 
-const findVersion = ({ versions }: SchemaSet, subject: string, version: number): SchemaVersion | undefined =>
+const findSimSchemaVersion = ({ versions }: SchemaSet, subject: string, version: number): SchemaVersion | undefined =>
   versions.find((each) => each.subject === subject && each.version === version)
 
-const getVersion = (schemas: SchemaSet, subject: string, version: number): Omit<SchemaVersion, 'deleted'> => {
-  const found = findVersion(schemas, subject, version)
+const getSimSchemaVersion = (schemas: SchemaSet, subject: string, version: number): Omit<SchemaVersion, 'deleted'> => {
+  const found = findSimSchemaVersion(schemas, subject, version)
   if (listSubjectVersions(schemas, subject).length === 0)
     throw simRegistryError(40401, `Subject '${subject}' not found.`)
   if (found === undefined) throw simRegistryError(40402, `Version ${version} not found.`)
@@ -152,7 +152,9 @@ class SimRegistryWrite {
   }
 
   #assertReferencesExist(references: readonly SchemaReference[]): void {
-    const missing = references.find(({ subject, version }) => findVersion(this.schemas, subject, version) === undefined)
+    const missing = references.find(
+      ({ subject, version }) => findSimSchemaVersion(this.schemas, subject, version) === undefined,
+    )
     if (missing !== undefined)
       throw simRegistryError(42201, `No schema reference found for ${missing.subject} ${missing.version}`)
   }
@@ -203,7 +205,7 @@ class SimRegistryWrite {
   /** Soft-deletes one version. */
   deleteVersion(subject: string, version: number): void {
     this.#assertUnreferenced(subject, version)
-    const found = findVersion(this.schemas, subject, version)
+    const found = findSimSchemaVersion(this.schemas, subject, version)
     if (found === undefined) throw simRegistryError(40402, `Version ${version} not found.`)
     this.#assertWritable(subject)
     this.#write(encodeSchemaRecord({ ...found, deleted: true }))
@@ -264,7 +266,7 @@ export const createSimRegistryReader = ({ cluster, call }: SimPortContext): Sche
       ),
     schema: (url, subject, version, signal) =>
       read('schema', url, signal, (schemas, { configs }) =>
-        getVersion(schemas, String(configs.get(subject)?.['alias'] ?? subject), version),
+        getSimSchemaVersion(schemas, String(configs.get(subject)?.['alias'] ?? subject), version),
       ),
     byId: (url, id, signal, context = '') =>
       read('byId', url, signal, (_, state) => {
@@ -289,7 +291,7 @@ export const createSimRegistryReader = ({ cluster, call }: SimPortContext): Sche
 }
 
 /** Returns the subject if it is one that kdr creates to test writes (a canary). Throws `not-a-canary` otherwise. */
-const requireCanarySubject = (subject: string): string => {
+const requireSimCanarySubject = (subject: string): string => {
   if (!subject.startsWith(CANARY_SUBJECT_PREFIX))
     throw new KdrError(`subject ${subject} is not kdr's own`, { code: 'not-a-canary' })
   return subject
@@ -330,14 +332,14 @@ export const createSimRegistryWriter = ({
         leader.deleteVersion(subject, version),
       ),
     register: async (url, subject, schema, signal) =>
-      write('register', url, signal, `register ${requireCanarySubject(subject)}`, (leader) =>
+      write('register', url, signal, `register ${requireSimCanarySubject(subject)}`, (leader) =>
         leader.register(subject, schema),
       ),
     configure: async (url, subject, level, signal) =>
-      write('configure', url, signal, `config ${requireCanarySubject(subject)}`, (leader) =>
+      write('configure', url, signal, `config ${requireSimCanarySubject(subject)}`, (leader) =>
         level === null ? leader.removeConfig(subject) : leader.setConfig(subject, { compatibilityLevel: level }),
       ),
     remove: async (url, subject, signal) =>
-      write('remove', url, signal, `remove ${requireCanarySubject(subject)}`, (leader) => leader.remove(subject)),
+      write('remove', url, signal, `remove ${requireSimCanarySubject(subject)}`, (leader) => leader.remove(subject)),
   }
 }

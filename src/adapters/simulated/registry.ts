@@ -19,7 +19,7 @@ const INIT_TIMEOUT_MS: Millis = 60_000
 const GROUP_SESSION_TIMEOUT_MS: Millis = 10_000
 /** How long the remaining members need to join again (heartbeat.interval.ms of the group). */
 const REJOIN_DELAY_MS: Millis = 3000
-const POLL_INTERVAL_MS: Millis = 500
+const SIM_REGISTRY_POLL_INTERVAL_MS: Millis = 500
 
 export const listSimRegistries = (cluster: SimCluster): readonly SimNode[] => cluster.nodesWithRole('schema-registry')
 
@@ -106,7 +106,10 @@ export const bootRegistry = (cluster: SimCluster, node: SimNode, process: Regist
     cluster.registries.joined.add(node.name)
     process.serve()
   } else if (waitedMs >= INIT_TIMEOUT_MS) process.exit(formatRegistryTimeoutLog())
-  else process.later(POLL_INTERVAL_MS, () => bootRegistry(cluster, node, process, waitedMs + POLL_INTERVAL_MS))
+  else
+    process.later(SIM_REGISTRY_POLL_INTERVAL_MS, () =>
+      bootRegistry(cluster, node, process, waitedMs + SIM_REGISTRY_POLL_INTERVAL_MS),
+    )
 }
 
 /**

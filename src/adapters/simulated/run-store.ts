@@ -21,7 +21,7 @@ export interface SimStoredRun {
   readonly evidence: Map<string, string>
 }
 
-const openJournal = (run: SimStoredRun, life: ProcessLife): JournalFile => {
+const openSimJournal = (run: SimStoredRun, life: ProcessLife): JournalFile => {
   life.throwIfKilled()
   // Opening a journal removes its incomplete last line.
   run.torn = false
@@ -51,14 +51,14 @@ const storeEvidence = (run: SimStoredRun, life: ProcessLife, name: string, conte
   return `evidence/${freeName}`
 }
 
-const createRunFolder = (id: string, run: SimStoredRun, life: ProcessLife): RunFolder => ({
+const createSimRunFolder = (id: string, run: SimStoredRun, life: ProcessLife): RunFolder => ({
   id,
   path: `/simulated/runs/${id}`,
   read: () => {
     life.throwIfKilled()
     return { lines: [...run.lines], torn: run.torn }
   },
-  open: () => openJournal(run, life),
+  open: () => openSimJournal(run, life),
   evidence: (name, content) => storeEvidence(run, life, name, content),
   // `keep` is the form of `evidence` for a stream of bytes. In latin1, each byte is one character, so none is lost.
   keep: async (name, source) => {
@@ -74,14 +74,14 @@ export const createSimRunStore = (runs: Map<string, SimStoredRun>, life: Process
     if (runs.has(id)) throw new KdrError(`run ${id} already exists`, { code: 'run-exists' })
     const run: SimStoredRun = { lines: [], torn: false, evidence: new Map() }
     runs.set(id, run)
-    return createRunFolder(id, run, life)
+    return createSimRunFolder(id, run, life)
   },
   find: (id) => {
     life.throwIfKilled()
     const run = runs.get(id)
     if (run === undefined)
       throw usageError(`there is no run ${id}`, advise`see ${kdrNext('runs', 'list')}`, 'run-not-found')
-    return createRunFolder(id, run, life)
+    return createSimRunFolder(id, run, life)
   },
   // Run ids begin with their time, so their order is the runs' order.
   list: () => {

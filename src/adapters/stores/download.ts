@@ -18,7 +18,7 @@ import { receiveBody } from './receive.ts'
 
 const RANGE_BYTES = 4 * MIB
 const PREFETCH_RANGES = 4
-const MAX_ATTEMPTS = 5
+const MAX_DOWNLOAD_ATTEMPTS = 5
 
 const downloadError = ({ location }: Bucket, name: string, why: string, hint?: Message): KdrError =>
   new KdrError(`${name} in ${location.where} ${why}`, { code: 'store-failed', ...omitUndefined({ hint }) })
@@ -88,10 +88,10 @@ export const downloadRange = async (
       })
     } catch (error) {
       signal.throwIfAborted()
-      if (attempt >= MAX_ATTEMPTS) throw brokenAnswerError(bucket, object.name, error)
+      if (attempt >= MAX_DOWNLOAD_ATTEMPTS) throw brokenAnswerError(bucket, object.name, error)
       return 'failed'
     }
-    if (filled < into.length && attempt >= MAX_ATTEMPTS)
+    if (filled < into.length && attempt >= MAX_DOWNLOAD_ATTEMPTS)
       throw downloadError(bucket, object.name, `broke off at byte ${start + filled}`)
     return 'ended'
   }

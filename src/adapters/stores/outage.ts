@@ -10,8 +10,8 @@ import { formatDuration, type Millis, seconds } from '../../units.ts'
 import { systemClock } from '../system/clock.ts'
 import { type BucketLocation, type OutageOptions, StoreOutageError } from './bucket.ts'
 
-const MAX_PAUSE_MS = seconds(5)
-const REPORT_INTERVAL_MS = seconds(30)
+const MAX_OUTAGE_PAUSE_MS = seconds(5)
+const OUTAGE_REPORT_INTERVAL_MS = seconds(30)
 
 /**
  * The stores that have answered at least once. kdr waits only for these, because any other address may simply be wrong.
@@ -24,10 +24,11 @@ const reachedStores = new Set<string>()
  */
 export type OutageRetry = <T>(work: (signal: AbortSignal) => Promise<T>, signal: AbortSignal) => Promise<T>
 
-const isOutage = (error: unknown): error is StoreOutageError => error instanceof StoreOutageError
+const isStoreOutageError = (error: unknown): error is StoreOutageError => error instanceof StoreOutageError
 
 /** Returns a pause that doubles with each attempt. The random factor keeps operations from retrying all at once. */
-const computePause = (attempt: number): Millis => Math.min(MAX_PAUSE_MS, 250 * 2 ** attempt) * (0.5 + Math.random())
+const computePause = (attempt: number): Millis =>
+  Math.min(MAX_OUTAGE_PAUSE_MS, 250 * 2 ** attempt) * (0.5 + Math.random())
 
 const outageTimeoutError = ({ message, code, hint = '', cause }: StoreOutageError, timeout: Millis): KdrError =>
   new KdrError(`${message}; kdr gave up after ${formatDuration(timeout)}`, {
@@ -47,14 +48,14 @@ export const openOutageRetries = ({ server, where }: BucketLocation, options: Ou
   /** Reports the outage. All waiting operations share one report in each interval. */
   const onWait = (error: unknown, elapsed: Millis): void => {
     const now = systemClock.monotonic()
-    if (!isOutage(error) || (reportedAt !== null && now - reportedAt < REPORT_INTERVAL_MS)) return
+    if (!isStoreOutageError(error) || (reportedAt !== null && now - reportedAt < OUTAGE_REPORT_INTERVAL_MS)) return
     reportedAt = now
     report?.(`${error.message}; retrying for up to ${formatDuration(seconds(Math.ceil((timeout - elapsed) / 1000)))}`)
   }
 
   const waitForStore: OutageRetry = async (work, callerSignal) => {
     const signal = createSharedSignal(callerSignal, interrupt, closed.signal)
-    const schedule = { when: isOutage, every: computePause, timeout, signal, onWait }
+    const schedule = { when: isStoreOutageError, every: computePause, timeout, signal, onWait }
     waitingOperations += 1
     try {
       const result = await retry(systemClock, () => work(signal), schedule)
@@ -62,7 +63,7 @@ export const openOutageRetries = ({ server, where }: BucketLocation, options: Ou
       if (waitingOperations === 1) report?.(null)
       return result
     } catch (error) {
-      if (!isOutage(error)) throw error
+      if (!isStoreOutageError(error)) throw error
       // Forget the store, so that the cleanup after this failure does not wait as long again.
       reachedStores.delete(key)
       throw outageTimeoutError(error, timeout)
@@ -75,7 +76,7 @@ export const openOutageRetries = ({ server, where }: BucketLocation, options: Ou
   const retryOutage: OutageRetry = async (work, signal) => {
     const result = await work(signal).catch((error: unknown) => {
       const mayWait = timeout > 0 && reachedStores.has(key) && !interrupt.aborted && !closed.signal.aborted
-      if (!isOutage(error) || !mayWait) throw error
+      if (!isStoreOutageError(error) || !mayWait) throw error
       onWait(error, 0)
       return waitForStore(work, signal)
     })

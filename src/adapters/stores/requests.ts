@@ -24,7 +24,7 @@ import {
 } from './bucket.ts'
 import { SHARED_READ_OPTIONS } from './receive.ts'
 
-const SOCKET_TIMEOUT_MS: Millis = seconds(20)
+const STORE_SOCKET_TIMEOUT_MS: Millis = seconds(20)
 const MAX_DETAIL_CHARS = 1000
 
 /**
@@ -43,7 +43,7 @@ const endSilentRequests = (agent: HttpAgent, timeout: Millis): void => {
 }
 
 /** Creates the HTTP agents. Wait for `ready` before calling `chooseAgent`, or the agent will not use the proxy. */
-const openAgents = ({ socketTimeout: timeout = SOCKET_TIMEOUT_MS }: BucketOptions) => {
+const openAgents = ({ socketTimeout: timeout = STORE_SOCKET_TIMEOUT_MS }: BucketOptions) => {
   const options = {
     keepAlive: true,
     maxSockets: 50,
@@ -93,7 +93,7 @@ const EXITS_BY_CODE: Readonly<Record<string, ExitName>> = {
 }
 
 /** Returns whether the server is silent or busy. A failure to which the adapter has given a code is no outage. */
-const isOutage = ({ status, code }: RequestFailure): boolean =>
+const isOutageFailure = ({ status, code }: RequestFailure): boolean =>
   code === undefined && (status === 0 || isOutageStatus(status))
 
 /**
@@ -109,7 +109,7 @@ const toStoreError = (error: unknown, failure: RequestFailure, { where, server }
   const outcome = `${status === 0 ? noStatusOutcome : `answered ${status}`}${detail === '' ? '' : ` (${detail})`}`
   const usualHint = status === 0 ? UNREACHABLE_STORE_HINT : undefined
   const hint = failure.hint ?? (isTransientStatus(status) ? FAILING_SERVER_HINT : usualHint)
-  const StoreError = isOutage(failure) ? StoreOutageError : KdrError
+  const StoreError = isOutageFailure(failure) ? StoreOutageError : KdrError
   return new StoreError(`cannot ${action} in ${where}: ${server} ${outcome}`, {
     code,
     ...omitUndefined({ exit: EXITS_BY_CODE[code], hint }),
@@ -175,7 +175,7 @@ export const createRequestSender = <Answer>(
       signal.throwIfAborted()
       // Many parallel requests share one signal, so turn off Node's warning about too many listeners.
       setMaxListeners(0, signal)
-      const when = (error: unknown): boolean => isOutage(service.classify(error, action))
+      const when = (error: unknown): boolean => isOutageFailure(service.classify(error, action))
       const every = (attempt: number): Millis => 100 * 2 ** attempt * (0.5 + Math.random())
       try {
         // Race against the signal, because a library's own request for a token ignores it.

@@ -131,7 +131,7 @@ const publishOnce = async (target: UploadTarget, bytes: number, request: Publish
  * Creates the object, and retries during an outage. Every attempt checks the locks, because another kdr may have taken
  * one in the meantime.
  */
-const publish = (target: UploadTarget, bytes: number, request: PublishRequest): Promise<number> =>
+const publishObject = (target: UploadTarget, bytes: number, request: PublishRequest): Promise<number> =>
   target.retryOutage((signal) => publishOnce({ ...target, signal }, bytes, request), target.signal)
 
 /** Uploads a small object in one request. */
@@ -139,7 +139,7 @@ const putWhole = async (target: UploadTarget, body: Buffer): Promise<number> => 
   const { bucket, name, mark, leases } = target
   // A server that ignores "create if absent" would overwrite the object, so check first until the server is tested.
   if (!leases.isServerTested()) await requireAbsent(target)
-  return publish(target, body.length, (signal) => bucket.create(name, body, mark, signal))
+  return publishObject(target, body.length, (signal) => bucket.create(name, body, mark, signal))
 }
 
 /**
@@ -202,7 +202,7 @@ export const uploadObject = async (
     await bufferPool.drain()
     signal.throwIfAborted()
     const { complete } = await upload
-    return await publish(target, totalBytes, (attemptSignal) => complete(totalBytes, attemptSignal))
+    return await publishObject(target, totalBytes, (attemptSignal) => complete(totalBytes, attemptSignal))
   } catch (error) {
     stop(error)
     // Wait for the parts in transfer before abandoning the upload. A part that arrives afterwards would stay and cost

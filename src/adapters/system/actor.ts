@@ -3,7 +3,7 @@ import fs from 'node:fs'
 import os from 'node:os'
 import { runProgramSync } from './programs.ts'
 
-const getUserName = (): string => {
+const getLocalUserName = (): string => {
   try {
     return os.userInfo().username
   } catch {
@@ -13,7 +13,7 @@ const getUserName = (): string => {
 }
 
 export const getLocalActor = (): { readonly user: string; readonly host: string; readonly pid: number } => ({
-  user: getUserName(),
+  user: getLocalUserName(),
   host: os.hostname(),
   pid: process.pid,
 })

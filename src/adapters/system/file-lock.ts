@@ -48,7 +48,7 @@ const holderSchema = v.object({
   fence: v.pipe(v.number(), v.safeInteger()),
 })
 
-const checkHolderAlive = (holder: LockHolder): boolean | 'unknown' =>
+const checkFileHolderAlive = (holder: LockHolder): boolean | 'unknown' =>
   holder.host === getLocalActor().host ? readProcessStart(holder.pid) === holder.processStart : 'unknown'
 
 const describeHolderProcess = (alive: boolean | 'unknown'): string => {
@@ -57,7 +57,7 @@ const describeHolderProcess = (alive: boolean | 'unknown'): string => {
 }
 
 const fileLockedError = (target: TargetIdentity, holder: LockHolder): KdrError => {
-  const alive = checkHolderAlive(holder)
+  const alive = checkFileHolderAlive(holder)
   return targetLockedError(target, holder, alive, describeHolderProcess(alive))
 }
 
@@ -84,7 +84,7 @@ const acquireRunLock = async (
   const tokenPath = `${toLockPath(folder, target)}.fence`
 
   const canTakeOver = (previous: LockHolder): boolean =>
-    previous.run === takeOver || (previous.run === run && checkHolderAlive(previous) === false)
+    previous.run === takeOver || (previous.run === run && checkFileHolderAlive(previous) === false)
   const holder = await file.acquire(canTakeOver, async (previous) => {
     const { user, host, pid } = getLocalActor()
     const lastFencingToken = Number(await readFile(tokenPath, 'utf8').catch(onCode(0, 'ENOENT'))) || 0
@@ -138,7 +138,7 @@ export const createFileLock = (root: string): RunLock => {
       }),
     inspect: async (target) => {
       const holder = existsSync(folder) ? await openRunLockFile(folder, target).read() : null
-      return holder === null ? null : { holder, alive: checkHolderAlive(holder) }
+      return holder === null ? null : { holder, alive: checkFileHolderAlive(holder) }
     },
   }
 }

@@ -211,8 +211,8 @@ export const readZooKeeperCopy: InputFileReader['readZooKeeperFiles'] = async (p
 }
 
 /** V8's limit for a string. */
-const MAX_FILE_BYTES = 512 * MIB - 24
-const fileTooLargeError = (): RangeError => new RangeError(`it has more than ${formatBytes(MAX_FILE_BYTES)}`)
+const MAX_TEXT_FILE_BYTES = 512 * MIB - 24
+const fileTooLargeError = (): RangeError => new RangeError(`it has more than ${formatBytes(MAX_TEXT_FILE_BYTES)}`)
 
 /**
  * Reads a whole file, or throws `file-unreadable`. The size limit is checked while reading too, because a device or
@@ -220,9 +220,9 @@ const fileTooLargeError = (): RangeError => new RangeError(`it has more than ${f
  */
 const readFileBytes = async (path: string): Promise<Buffer> => {
   try {
-    if ((await stat(path)).size > MAX_FILE_BYTES) throw fileTooLargeError()
-    const bytes = Buffer.concat(await createReadStream(path, { end: MAX_FILE_BYTES }).toArray())
-    if (bytes.length > MAX_FILE_BYTES) throw fileTooLargeError()
+    if ((await stat(path)).size > MAX_TEXT_FILE_BYTES) throw fileTooLargeError()
+    const bytes = Buffer.concat(await createReadStream(path, { end: MAX_TEXT_FILE_BYTES }).toArray())
+    if (bytes.length > MAX_TEXT_FILE_BYTES) throw fileTooLargeError()
     return bytes
   } catch (cause) {
     throw unreadableFileError(path, cause)

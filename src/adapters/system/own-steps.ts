@@ -4,6 +4,7 @@ import { basename, delimiter, dirname, isAbsolute, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorCode, errorMessage, KdrError } from '../../errors.ts'
 import { fillInFacts, type OwnCommand, type OwnRequest, type OwnStepFacts } from '../../model/own-steps.ts'
+import { escapeJson } from '../../model/secret-forms.ts'
 import type { OwnCallOptions, OwnCallResult, OwnStepExecutor } from '../../ports/services.ts'
 import { KIB, seconds } from '../../units.ts'
 import { requestViaProxy } from '../http/proxy.ts'
@@ -69,8 +70,6 @@ const runCommand = async (
   if (child.exitCode === null) return { state: 'unknown', detail: `it was killed by ${child.signalCode}`, output }
   return { state: child.exitCode === 0 ? 'done' : 'failed', detail: `exit code ${child.exitCode}`, output }
 }
-
-const escapeJson = (text: string): string => JSON.stringify(text).slice(1, -1)
 
 /**
  * Returns the headers and body of a request. Without a configured body, the facts are sent as JSON. In a configured

@@ -37,14 +37,18 @@ export const unknownNodeNameError = (
     'no-such-member',
   )
 
-const formatChange = (name: string, was: string | null, current: string | null): string =>
+const describeChangedNode = (name: string, was: string | null, current: string | null): string =>
   `${name} has changed since kdr checked it: it was ${was ?? 'not running'} and is ${current ?? 'not running'}`
 
 /**
  * Builds the refusal for a node that has started or stopped since kdr read it. A uid identifies one start of a node.
  */
 export const nodeUidChangedError = ({ name, uid }: NodeRef, currentUid: string | null): KdrError =>
-  refusedChangeError(formatChange(name, uid, currentUid), advise`Look again: ${kdrNext('diagnose')}`, 'member-changed')
+  refusedChangeError(
+    describeChangedNode(name, uid, currentUid),
+    advise`Look again: ${kdrNext('diagnose')}`,
+    'member-changed',
+  )
 
 export type SurveyedApplication = Pick<KafkaApplication, 'name' | 'version'>
 
@@ -52,7 +56,7 @@ export type SurveyedApplication = Pick<KafkaApplication, 'name' | 'version'>
 export const requireSameAppVersion = ({ name, version }: SurveyedApplication, currentVersion: string): void => {
   if (currentVersion !== version)
     throw refusedChangeError(
-      formatChange(name, version, currentVersion),
+      describeChangedNode(name, version, currentVersion),
       'Look again: run the same command',
       'application-changed',
     )

@@ -3,7 +3,7 @@ import { readFileSync, readlinkSync } from 'node:fs'
 import type { ProcessIdentity, ProcessLiveness } from '../../ports/workers.ts'
 import { getLocalActor, readProcessStart } from './actor.ts'
 
-const readOrEmpty = (read: () => string): string => {
+const readTrimmedOrEmpty = (read: () => string): string => {
   try {
     return read().trim()
   } catch {
@@ -13,9 +13,9 @@ const readOrEmpty = (read: () => string): string => {
 
 const readOwnProcessMark = (): ProcessIdentity => ({
   ...getLocalActor(),
-  machine: readOrEmpty(() => readFileSync('/etc/machine-id', 'utf8')),
-  namespace: readOrEmpty(() => readlinkSync('/proc/self/ns/pid')),
-  boot: readOrEmpty(() => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')),
+  machine: readTrimmedOrEmpty(() => readFileSync('/etc/machine-id', 'utf8')),
+  namespace: readTrimmedOrEmpty(() => readlinkSync('/proc/self/ns/pid')),
+  boot: readTrimmedOrEmpty(() => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')),
   processStart: readProcessStart(process.pid) ?? 'unknown',
 })
 

@@ -92,7 +92,7 @@ export const findProgram = (name: string, folders: readonly string[]): string | 
  * Returns the working folder for a program: kdr's own, or `/` if that cannot be entered. execa always enters it again,
  * which fails in a deleted folder, or in another user's home after `sudo -u`.
  */
-const getWorkingFolder = (): string => {
+const chooseProgramFolder = (): string => {
   try {
     return canExecute(process.cwd()) ? process.cwd() : '/'
   } catch {
@@ -103,7 +103,7 @@ const getWorkingFolder = (): string => {
 const spawnProgram = async (program: string, args: readonly string[], options: Options) => {
   const { execa } = await import('execa')
   const subprocess = execa(program, args, {
-    cwd: getWorkingFolder(),
+    cwd: chooseProgramFolder(),
     extendEnv: false,
     buffer: false,
     reject: false,
@@ -252,7 +252,7 @@ export const stopProcessGroup = async (pid: number): Promise<boolean> => {
 export const startCompanionProgram = (program: string, args: readonly string[], env: ProgramEnv) =>
   spawn(program, args, {
     env: withOriginalVariables(env),
-    cwd: getWorkingFolder(),
+    cwd: chooseProgramFolder(),
     detached: true,
     stdio: ['pipe', 'pipe', 'ignore'],
   })

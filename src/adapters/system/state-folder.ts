@@ -22,12 +22,12 @@ const UNWRITABLE_REASONS: Readonly<Record<string, string>> = {
  */
 export const describeUnwritable = (error: unknown): string | null => UNWRITABLE_REASONS[errorCode(error) ?? ''] ?? null
 
-const findExistingAncestor = (path: string): string =>
-  fs.existsSync(path) || dirname(path) === path ? path : findExistingAncestor(dirname(path))
+const findExistingStateAncestor = (path: string): string =>
+  fs.existsSync(path) || dirname(path) === path ? path : findExistingStateAncestor(dirname(path))
 
 /** Returns the bytes that this user can still write to a folder, or to the parent in which it would be created. */
 export const readFreeBytes = (path: string): number => {
-  const { bavail, bsize } = fs.statfsSync(findExistingAncestor(path))
+  const { bavail, bsize } = fs.statfsSync(findExistingStateAncestor(path))
   return bavail * bsize
 }
 
@@ -37,7 +37,7 @@ const IN_MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]
 /** Returns whether the path is on a file system in memory, which is lost at a reboot. */
 export const isOnMemoryFileSystem = (path: string): boolean => {
   try {
-    return process.platform === 'linux' && IN_MEMORY_FS_TYPES.has(fs.statfsSync(findExistingAncestor(path)).type)
+    return process.platform === 'linux' && IN_MEMORY_FS_TYPES.has(fs.statfsSync(findExistingStateAncestor(path)).type)
   } catch {
     return false
   }
@@ -50,7 +50,7 @@ const MIN_FREE_BYTES = 64 * MIB
  * is none.
  */
 const findOtherDisk = (root: string): string | null => {
-  const rootDevice = fs.statSync(findExistingAncestor(root)).dev
+  const rootDevice = fs.statSync(findExistingStateAncestor(root)).dev
   const fits = (path: string): boolean => {
     try {
       fs.accessSync(path, fs.constants.W_OK | fs.constants.X_OK)
@@ -127,7 +127,7 @@ export const requireJournalReserve = (path: string, bytes: number): void => {
  */
 export const checkStateFolderWritable = (root: string): KdrError | null => {
   try {
-    const trial = fs.mkdtempSync(join(findExistingAncestor(root), '.kdr-trial-'))
+    const trial = fs.mkdtempSync(join(findExistingStateAncestor(root), '.kdr-trial-'))
     try {
       probeJournalSpace(join(trial, 'journal'))
     } finally {

@@ -27,7 +27,7 @@ export const setReferenced = (handle: object | null, isReferenced: boolean): voi
   void (handle as Partial<Pick<Socket, 'ref' | 'unref'>> | null)?.[isReferenced ? 'ref' : 'unref']?.()
 
 /** The timeout for the lookup and the connection together. Callers have shorter deadlines of their own. */
-const CONNECT_TIMEOUT_MS: Millis = 30_000
+const STREAM_CONNECT_TIMEOUT_MS: Millis = 30_000
 
 /**
  * A socket whose target is looked up after it is created. It offers what callers expect of net.Socket: the field
@@ -49,7 +49,7 @@ class DeferredSocket extends Duplex {
   ) {
     super({ allowHalfOpen: true })
     this.#intake = intake
-    resolveTarget(AbortSignal.any([this.#lookup.signal, systemClock.deadline(CONNECT_TIMEOUT_MS)])).then(
+    resolveTarget(AbortSignal.any([this.#lookup.signal, systemClock.deadline(STREAM_CONNECT_TIMEOUT_MS)])).then(
       (target) => this.#attach(target),
       (error: unknown) => this.destroy(error instanceof Error ? error : new Error(String(error))),
     )

@@ -1,8 +1,6 @@
 // A minimal tar reader and writer. The reader streams, so that kdr can get one small file or a list of names from a
 // container's folder without keeping the rest: a broker's disk may hold terabytes.
-import { KIB } from '../../units.ts'
-
-const BLOCK_BYTES = 512
+import { KIB, TAR_BLOCK_BYTES } from '../../units.ts'
 
 export interface TarEntry {
   readonly name: string
@@ -92,12 +90,12 @@ export async function* readTarEntries(
     for (let longName: string | null = null; ; ) {
       // Each entry begins with a header block, and a block of zeros ends the archive. A header has the name at byte 0,
       // the time at 136, the type at 156, the format at 257, and the name's prefix at 345.
-      const block = await take(BLOCK_BYTES, createChunkCollector())
-      if (block.length < BLOCK_BYTES || block[0] === 0) return
+      const block = await take(TAR_BLOCK_BYTES, createChunkCollector())
+      if (block.length < TAR_BLOCK_BYTES || block[0] === 0) return
       const size = readSizeField(block)
       if (readStringField(block, 257, 5) !== 'ustar' || !Number.isSafeInteger(size) || size < 0)
         throw new Error('the archive is not tar')
-      const padding = (BLOCK_BYTES - (size % BLOCK_BYTES)) % BLOCK_BYTES
+      const padding = (TAR_BLOCK_BYTES - (size % TAR_BLOCK_BYTES)) % TAR_BLOCK_BYTES
       const type = String.fromCharCode(block[156] ?? 0)
 
       // These entries (PAX and GNU) only carry the long name of the next entry.
@@ -128,7 +126,7 @@ export async function* readTarEntries(
 
 /** Builds an archive of one file that every user may read. `name` must have at most 100 bytes. */
 export const buildOneFileTar = (name: string, content: Buffer): Buffer => {
-  const header = Buffer.alloc(BLOCK_BYTES)
+  const header = Buffer.alloc(TAR_BLOCK_BYTES)
   const size = content.length.toString(8).padStart(11, '0')
   // The header's fields by their offset: name, mode, size, checksum (blanks while it is computed), type and format.
   const fields = { 0: name, 100: '0000644', 124: size, 148: ' '.repeat(8), 156: '0', 257: 'ustar\u000000' }
@@ -140,6 +138,6 @@ export const buildOneFileTar = (name: string, content: Buffer): Buffer => {
       .padStart(6, '0')}\0`,
     148,
   )
-  const padding = (BLOCK_BYTES - (content.length % BLOCK_BYTES)) % BLOCK_BYTES
-  return Buffer.concat([header, content, Buffer.alloc(padding + 2 * BLOCK_BYTES)])
+  const padding = (TAR_BLOCK_BYTES - (content.length % TAR_BLOCK_BYTES)) % TAR_BLOCK_BYTES
+  return Buffer.concat([header, content, Buffer.alloc(padding + 2 * TAR_BLOCK_BYTES)])
 }

@@ -123,11 +123,11 @@ const sendLoginRequest = (
     pipeline.send(build, settle, reject)
   })
 
-const readToken = (reader: JuteReader): string => reader.buffer().toString('utf8')
+const readSaslToken = (reader: JuteReader): string => reader.buffer().toString('utf8')
 
 const logInBySasl = async (server: string, pipeline: ZkPipeline, credentials: ZooKeeperCredentials): Promise<void> => {
   const exchange = (token: string) =>
-    sendLoginRequest(server, pipeline, (xid) => encodeZkSaslRequest(xid, token), readToken)
+    sendLoginRequest(server, pipeline, (xid) => encodeZkSaslRequest(xid, token), readSaslToken)
   // In DIGEST-MD5 the server speaks first, so an empty token asks for its challenge.
   const challenge = await exchange('')
   const { response, verifyServer } = await Promise.resolve()

@@ -111,7 +111,7 @@ export interface ZooKeeperSettings {
 /** How long kdr waits for one server before it also tries the next. */
 const CONNECT_STAGGER_MS: Millis = 300
 /** kdr closes a session that it has not used for this long. */
-const IDLE_TIMEOUT_MS: Millis = 2000
+const IDLE_SESSION_TIMEOUT_MS: Millis = 2000
 
 interface ZkServerSession {
   readonly server: string
@@ -194,7 +194,7 @@ const createSharedSession = (settings: ZooKeeperSettings) => {
     clearTimeout(idleTimer)
     idleTimer = setTimeout(
       () => (current?.session.busy ? resetIdleTimer() : void current?.session.close()),
-      IDLE_TIMEOUT_MS,
+      IDLE_SESSION_TIMEOUT_MS,
     )
     idleTimer.unref()
   }

@@ -30,7 +30,7 @@ export const ZK_AUTH_FAILED = -115
 export const ZK_LOGIN_REQUIRED = -124
 
 /** A server never sends more than its jute.maxbuffer, 1 MiB by default. A longer frame does not come from ZooKeeper. */
-const MAX_FRAME_BYTES = 64 * MIB
+const MAX_ZOOKEEPER_FRAME_BYTES = 64 * MIB
 
 export const encodeJuteInt = (value: number): Buffer => {
   const buffer = Buffer.alloc(4)
@@ -156,7 +156,7 @@ export const createJuteFrameSplitter = (): ((chunk: Buffer) => readonly Buffer[]
     let at = 0
     while (rest.length - at >= 4) {
       const length = rest.readInt32BE(at)
-      if (length < 0 || length > MAX_FRAME_BYTES)
+      if (length < 0 || length > MAX_ZOOKEEPER_FRAME_BYTES)
         throw new RangeError(`a frame of ${length} bytes: this is not a ZooKeeper server`)
       if (rest.length - at - 4 < length) break
       bodies.push(rest.subarray(at + 4, at + 4 + length))

@@ -69,11 +69,11 @@ export interface ZkSession {
 }
 
 /** The session's timeout on the server. Every request renews it, and kdr closes an idle session long before. */
-const SESSION_TIMEOUT_MS: Millis = 10_000
+const ZOOKEEPER_SESSION_TIMEOUT_MS: Millis = 10_000
 /** kdr sends no new sync before a read if the last one is younger than this. */
 const SYNC_MAX_AGE_MS: Millis = 100
 
-const refusedError = (verb: 'read' | 'delete', path: string, error: number): KdrError =>
+const znodeRefusedError = (verb: 'read' | 'delete', path: string, error: number): KdrError =>
   error === ZK_NO_AUTH
     ? new KdrError(`ZooKeeper does not let kdr ${verb} ${path}`, {
         code: 'zookeeper-no-auth',
@@ -123,7 +123,8 @@ const createZnodeReader = (server: string, pipeline: ZkPipeline) => {
       const settle = (error: number, reader: JuteReader) => {
         unsubscribe()
         if (error === ZK_NO_NODE) return resolve(null)
-        if (error !== 0) return reject(refusedError(encode === encodeDeleteRequest ? 'delete' : 'read', path, error))
+        if (error !== 0)
+          return reject(znodeRefusedError(encode === encodeDeleteRequest ? 'delete' : 'read', path, error))
         try {
           resolve(parse(reader))
         } catch (error) {
@@ -227,5 +228,5 @@ export const openZkSession = (
     )
     if (signal.aborted) return aborted()
     signal.addEventListener('abort', aborted, { once: true })
-    socket.write(encodeConnectRequest(SESSION_TIMEOUT_MS))
+    socket.write(encodeConnectRequest(ZOOKEEPER_SESSION_TIMEOUT_MS))
   })

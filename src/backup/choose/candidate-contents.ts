@@ -1,5 +1,5 @@
-// Reads from the manifests of a chain what the listing of a store cannot tell: whether an incomplete backup lacks records
-// or only metadata, and how many records a restore of it has.
+// Reads from the manifests of a chain what the listing of a store cannot tell: whether an incomplete backup lacks
+// records or only metadata, and how many records a restore of it has.
 import { compact, sumBy } from '../../collections.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -15,7 +15,7 @@ const PARALLEL_MANIFESTS = 8
 export const MAX_CANDIDATE_ROWS = 8
 
 /** For each topic, `lasting` counts the records that the next backup does not read again. */
-const summarize = (manifest: ArchiveManifest) => {
+const summarizeCandidate = (manifest: ArchiveManifest) => {
   const findNextStart = createNextStartFinder(manifest)
   const topics = new Map<string, { readonly all: number; readonly lasting: number }>()
   for (const row of manifest.partitions) {
@@ -31,10 +31,10 @@ const summarize = (manifest: ArchiveManifest) => {
   }
 }
 
-type Summary = ReturnType<typeof summarize>
+type Summary = ReturnType<typeof summarizeCandidate>
 
 /** `chain` has the newest backup first. */
-const countRecords = (chain: readonly Summary[]): number =>
+const countCandidateRecords = (chain: readonly Summary[]): number =>
   sumBy(chain[0]?.topics.keys() ?? [], (topic) => {
     const first = chain.findIndex((one, at) => one.restarted.has(topic) || !chain[at + 1]?.topics.has(topic))
     return sumBy(
@@ -49,7 +49,7 @@ export const createContentsReader = (store: BackupStoreReader, signal: AbortSign
   const read = async (name: string): Promise<Summary | null> => {
     if (!summaries.has(name)) {
       const manifest = await tryReadManifest(store, { name }, signal)
-      summaries.set(name, manifest && summarize(manifest))
+      summaries.set(name, manifest && summarizeCandidate(manifest))
     }
     return summaries.get(name) ?? null
   }
@@ -75,7 +75,7 @@ export const createContentsReader = (store: BackupStoreReader, signal: AbortSign
       const chain = compact(await mapConcurrently(isReadable ? one.links : [], PARALLEL_MANIFESTS, read))
       rows.push({
         ...(await judgeLacks(one)),
-        ...(chain.length === one.links.length && { records: countRecords(chain) }),
+        ...(chain.length === one.links.length && { records: countCandidateRecords(chain) }),
       })
     }
     return [...rows, ...all.slice(MAX_CANDIDATE_ROWS)]

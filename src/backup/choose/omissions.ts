@@ -66,7 +66,7 @@ interface TopicLife extends TopicExtent {
 }
 
 /** Returns the topics of a backup and those that it leaves out, or null if its manifest cannot be read. */
-const readTopics = async (store: BackupStoreReader, backup: BackupManifest, signal: AbortSignal) => {
+const readManifestTopics = async (store: BackupStoreReader, backup: BackupManifest, signal: AbortSignal) => {
   const manifest = await tryReadManifest(store, backup, signal)
   if (manifest === null) return null
   const [extents, deletedDuringRead] = [new Map<string, TopicExtent & { ends: number[] }>(), new Set<string>()]
@@ -97,7 +97,7 @@ const listTopicLives = async (
   const lives = new Map<string, TopicLife & { readonly index: number }>()
   const read = async (index: number): Promise<ExtentsByKey | undefined> => {
     const { backup: last, at } = chain[index] as (typeof chain)[number]
-    const extents = (await readTopics(store, last, signal))?.extents
+    const extents = (await readManifestTopics(store, last, signal))?.extents
     for (const [key, extent] of extents ?? []) {
       const sighting = { ...extent, key, last, at, index }
       const knownLife = lives.get(key) ?? sighting
@@ -158,7 +158,7 @@ const readHistory = async (
  * For a topic that was deleted and created again, counts the records of the deleted topic, which the latest backup
  * lacks. Returns 0 if the present topic was restored from an earlier one, and null if kdr cannot read the backups.
  */
-const countLackingRecords = async (
+const countOmittedRecords = async (
   opened: OpenedStore,
   topic: string,
   latest: BackupManifest,
@@ -218,7 +218,10 @@ const createCopyCheck = (notes: readonly ResetNote[], latest: ExtentsByKey): ((l
 }
 
 /** Returns a single item for the restore's report that names all these topics, or undefined if there are none. */
-const summarize = (lives: readonly TopicLife[], what: (topics: string) => string): NotRestoredItem | undefined =>
+const summarizeOmittedTopics = (
+  lives: readonly TopicLife[],
+  what: (topics: string) => string,
+): NotRestoredItem | undefined =>
   lives[0] && {
     what: what(
       joinTruncated(
@@ -240,7 +243,7 @@ export const findOmittedTopics = async (
   signal: AbortSignal,
 ) => {
   const { lives, end: latestAt, backups } = await readHistory(opened.store, listing, latest, signal)
-  const latestTopics = lives.length === 0 ? null : await readTopics(opened.store, latest, signal)
+  const latestTopics = lives.length === 0 ? null : await readManifestTopics(opened.store, latest, signal)
   const lacks: NotRestoredItem[] = []
   if (latestTopics === null) return { lacks, notes: [] }
 
@@ -293,7 +296,7 @@ export const findOmittedTopics = async (
     else {
       const count =
         lacks.length < MAX_RESTORE_CHECKS
-          ? await countLackingRecords(opened, topic, latest, { earlier, backups }, signal)
+          ? await countOmittedRecords(opened, topic, latest, { earlier, backups }, signal)
           : null
       if (count !== 0) lacks.push(describeRecreated(lostLife, count))
     }
@@ -317,14 +320,14 @@ export const findOmittedTopics = async (
     ? 'that Kafka had deleted before this chain began'
     : 'from the missing start of this chain'
   const notes = compact([
-    summarize(leftOut, (topics) => `${topics}, which ${latest.name} leaves out`),
-    summarize(givenUp, (topics) => `${topics}, which an earlier restore has left out`),
-    summarize(
+    summarizeOmittedTopics(leftOut, (topics) => `${topics}, which ${latest.name} leaves out`),
+    summarizeOmittedTopics(givenUp, (topics) => `${topics}, which an earlier restore has left out`),
+    summarizeOmittedTopics(
       copies,
       (topics) => `${plural(copies.length, 'deleted copy', 'deleted copies')} from a restore (${topics})`,
     ),
-    summarize(old, (topics) => `${plural(old.length, 'topic')} deleted long before (${topics})`),
-    summarize(expired, (topics) => `records of ${topics} ${whyOlder}`),
+    summarizeOmittedTopics(old, (topics) => `${plural(old.length, 'topic')} deleted long before (${topics})`),
+    summarizeOmittedTopics(expired, (topics) => `records of ${topics} ${whyOlder}`),
   ])
   return { lacks, notes }
 }

@@ -15,7 +15,7 @@ import {
   createCatalogCache,
   outlineArchive,
   type ParentBackup,
-  readOutline,
+  readArchiveOutline,
   scanBackupStore,
 } from '../read/catalog.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
@@ -30,7 +30,7 @@ import {
 import { openArchive } from '../read/read-archive.ts'
 import { tryKeys } from '../read/try-keys.ts'
 
-const describeKeys = (keys: string): string =>
+const describeEncryption = (keys: string): string =>
   keys === '' ? 'not encrypted' : `encrypted for ${formatRecipients(keys.split(','))}`
 
 /**
@@ -45,9 +45,9 @@ export const findKeyChange = async (
 ): Promise<string | null> => {
   const present = joinRecipients(encryption)
   for (const archive of archives) {
-    const { keys, identity } = await readOutline(store, archive, cache, signal)
+    const { keys, identity } = await readArchiveOutline(store, archive, cache, signal)
     if (keys !== present)
-      return `${archive.name} is ${describeKeys(keys)}, but new backups are ${describeKeys(present)}`
+      return `${archive.name} is ${describeEncryption(keys)}, but new backups are ${describeEncryption(present)}`
 
     // An archive with a passphrase has a private key of its own (`identity`). Only opening that key shows whether the
     // passphrase is still the same.

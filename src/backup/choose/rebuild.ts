@@ -120,7 +120,7 @@ export const computeBackupLossWindow = (
   { now, toTime }: Pick<BackupCriteria, 'now' | 'toTime'>,
 ): Millis => (Number.isNaN(at) ? Number.NaN : Math.max(0, now - Math.min(at, toTime ?? at)))
 
-const describeNoUsableBackup = (all: readonly BackupCandidate[], unchecked: BackupCandidate | null): string => {
+const describeNoRebuildBackup = (all: readonly BackupCandidate[], unchecked: BackupCandidate | null): string => {
   if (unchecked !== null)
     return (
       `none of the newest ${all.indexOf(unchecked)} can be used; ` +
@@ -154,7 +154,7 @@ export class UnusableBackupError extends KdrError {
       criteria.name === null ? `the newest backup, ${named.name}, ${state}` : `kdr cannot restore ${named.name}`
     const next =
       best === null
-        ? describeNoUsableBackup(all, unchecked)
+        ? describeNoRebuildBackup(all, unchecked)
         : `the next best is ${best.name}; ` +
           `it lacks the records of at most ${formatDuration(computeBackupLossWindow(best, criteria))}`
     const isRestorable = criteria.name === null && RESTORABLE_DEFECTS.includes(named.defect.kind)

@@ -63,7 +63,7 @@ export const findSchemaBackup = async (
 }
 
 /** How many backups kdr opens in search of the ids that records use. */
-const MAX_SEARCHED_BACKUPS = 6
+const MAX_SCHEMA_SEARCH_BACKUPS = 6
 
 /**
  * Names the backups that most likely have the schemas of records from these times, newest first: the cluster's newest
@@ -79,7 +79,7 @@ export const listBackupsAround = (
     const next = own.findIndex(({ date }) => parseInstant(date) >= time)
     return [own[next], own[next - 1]]
   })
-  const chosen = unique(compact([...own.slice(-2), ...neighbours])).slice(0, MAX_SEARCHED_BACKUPS)
+  const chosen = unique(compact([...own.slice(-2), ...neighbours])).slice(0, MAX_SCHEMA_SEARCH_BACKUPS)
   return own
     .filter((one) => chosen.includes(one))
     .map(({ name }) => name)

@@ -1,5 +1,5 @@
-// Chooses the other backups that a restore reads besides the chain of its own: for --to-time the chains on both sides of
-// that moment, and the backups that have metadata which these lack. None is newer than the restored backup.
+// Chooses the other backups that a restore reads besides the chain of its own: for --to-time the chains on both sides
+// of that moment, and the backups that have metadata which these lack. None is newer than the restored backup.
 import { compact, omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, onCode } from '../../errors.ts'
 import { advise } from '../../model/advice.ts'
@@ -32,7 +32,7 @@ interface SourceSearch extends OpenedStore {
   readonly signal: AbortSignal
 }
 
-const getDate = ({ date }: BackupManifest): Instant => parseInstant(date)
+const getSourceDate = ({ date }: BackupManifest): Instant => parseInstant(date)
 
 /** Returns why the chain of a backup cannot be opened, or null. An outage of the store is thrown. */
 const findDefect = async ({ store, keyring, signal }: SourceSearch, { name }: BackupManifest) => {
@@ -79,8 +79,8 @@ const findChainsAround = async (search: SourceSearch, options: RestoreOptions, t
     return (await checkEnd(end)) === null ? end : findNextEnd(later.filter(({ chain }) => chain.id !== end.chain.id))
   }
 
-  const earlier = history.filter((one) => getDate(one) <= time).reverse()
-  const later = history.filter((one) => getDate(one) > time)
+  const earlier = history.filter((one) => getSourceDate(one) <= time).reverse()
+  const later = history.filter((one) => getSourceDate(one) > time)
   let before = await findCovering(earlier)
   // A new chain is not active before it has chosen its end offsets, nor while kdr protect still extends the old one.
   if (before?.type === 'full' && (await checkEnd(before)) === null) {
@@ -94,7 +94,7 @@ const findChainsAround = async (search: SourceSearch, options: RestoreOptions, t
 
   const active = before && findEnd(before)
   const defect = active && (await checkEnd(active))
-  if (active !== undefined && defect === null && (active === named || getDate(active) >= time)) return { active }
+  if (active !== undefined && defect === null && (active === named || getSourceDate(active) >= time)) return { active }
   const others = later.filter(({ chain }) => chain.id !== active?.chain.id)
   const [following, next] = [(await findCovering(others)) ?? named, await findNextEnd(others)]
 
@@ -103,7 +103,7 @@ const findChainsAround = async (search: SourceSearch, options: RestoreOptions, t
     (one) => one.cluster_id === following.cluster_id && getGeneration(one) === getGeneration(following) - 1,
   )
   const isPruned =
-    getGeneration(following) > 1 && !hasChainBefore && getDate(listChain(following, links)[0] ?? following) > time
+    getGeneration(following) > 1 && !hasChainBefore && getSourceDate(listChain(following, links)[0] ?? following) > time
   const older = active === undefined ? '' : `; ${active.name} is older, and may have erased records`
   const unusable =
     defect ?? (isPruned ? `the store no longer has the chain before ${following.name}${older}` : undefined)
@@ -163,7 +163,7 @@ export const withSources = async (
     signal,
   }
   const around = toTime === null ? undefined : await findChainsAround(search, options, toTime)
-  const before = around && listChain(around.active, search.links).findLast((one) => getDate(one) <= (toTime ?? 0))
+  const before = around && listChain(around.active, search.links).findLast((one) => getSourceDate(one) <= (toTime ?? 0))
   const lenders = new Set<BackupManifest>()
   for (const backup of unique(compact([named, before])))
     for (const one of await findLenders(search, backup)) lenders.add(one)

@@ -12,7 +12,7 @@ import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
  * The most manifests that one search reads. After that, kdr accepts an older backup only if the store's listing alone
  * proves that it has every topic.
  */
-const MAX_MANIFEST_READS = 50
+const MAX_WHOLE_CLUSTER_MANIFESTS = 50
 
 /**
  * Returns whether the listing alone proves that a backup has every topic. Its chain must be one of the whole cluster,
@@ -43,7 +43,7 @@ export const findNewestWholeBackup = async (
   let reads = 0
   for (const backup of among.toReversed()) {
     if (isListedAsWhole(backup)) return { whole: backup, partial }
-    if (isSavedCopy(backup) || partialChains.has(backup.chain.id) || ++reads > MAX_MANIFEST_READS) continue
+    if (isSavedCopy(backup) || partialChains.has(backup.chain.id) || ++reads > MAX_WHOLE_CLUSTER_MANIFESTS) continue
     const manifests = await loadManifestPair(store, backup.name, signal).catch(
       onCode(null, 'archive-corrupt', 'no-such-backup'),
     )

@@ -89,7 +89,7 @@ const readEnds = async ({ kafka }: LogPorts, all: readonly LogFindings[], signal
 
   const doubtful = all.filter(({ log, now, epochEnd }) => !now && !(epochEnd.known && epochEnd.value >= log.end))
   for (const chunk of inChunks(doubtful, PARTITIONS_PER_EPOCH_REQUEST)) {
-    const answers = await kafka.offsets({ kind: 'high-watermark' }, chunk.map(toPartition), signal)
+    const answers = await kafka.offsets({ kind: 'high-watermark' }, chunk.map(toLogPartition), signal)
     for (const [at, { offset, leaderEpoch }] of answers.entries())
       Object.assign(
         chunk[at] as LogFindings,
@@ -98,7 +98,10 @@ const readEnds = async ({ kafka }: LogPorts, all: readonly LogFindings[], signal
   }
 }
 
-const toPartition = ({ log: { topic, partition } }: LogFindings): TopicPartition => ({ topic, partition })
+export const toLogPartition = ({ log: { topic, partition } }: { readonly log: TopicPartition }): TopicPartition => ({
+  topic,
+  partition,
+})
 
 /** Returns up to which offset the log can still have its earlier records, or null if its leader has not answered. */
 const getKeptEnd = ({ log, now, epochEnd }: LogFindings): bigint | null => {
@@ -107,7 +110,7 @@ const getKeptEnd = ({ log, now, epochEnd }: LogFindings): bigint | null => {
 }
 
 /** A record that is dated further ahead than this is a producer's error. */
-const MAX_CLOCK_SKEW_MS = minutes(5)
+const MAX_RECORD_TIME_AHEAD_MS = minutes(5)
 
 const findNewerRecords = async (
   { kafka, clock }: LogPorts,
@@ -117,19 +120,19 @@ const findNewerRecords = async (
 ): Promise<void> => {
   const query = { kind: 'since', time: parseInstant(manifest.finished_at ?? manifest.backup_date) + 1 } as const
   for (const chunk of inChunks(all, PARTITIONS_PER_EPOCH_REQUEST)) {
-    const answers = await kafka.offsets(query, chunk.map(toPartition), signal)
+    const answers = await kafka.offsets(query, chunk.map(toLogPartition), signal)
     for (const [at, { offset, timestamp }] of answers.entries()) {
       const one = chunk[at] as LogFindings
       if (!offset.known || timestamp === undefined) continue
       if (offset.value < one.log.logStart || offset.value >= (getKeptEnd(one) ?? 0n)) continue
-      if (timestamp > clock.now() + MAX_CLOCK_SKEW_MS) one.isMasked = true
+      if (timestamp > clock.now() + MAX_RECORD_TIME_AHEAD_MS) one.isMasked = true
       else one.newer = { offset: offset.value, timestamp: Math.floor(timestamp) }
     }
   }
 }
 
 const toQuery = (one: LogFindings, offset: bigint): SegmentQuery & { readonly one: LogFindings } => ({
-  ...toPartition(one),
+  ...toLogPartition(one),
   topicId: one.log.topicId,
   logStart: one.log.logStart,
   offset,

@@ -1,6 +1,6 @@
-// Compares the records of a log with those that a chain has at the same offsets. A node that starts from an old snapshot
-// of its disk repeats its leader epochs, so neither the epoch nor the end offset shows that its log has grown again.
-// The comparison needs only manifests, because the process that makes backups may have no private key.
+// Compares the records of a log with those that a chain has at the same offsets. A node that starts from an old
+// snapshot of its disk repeats its leader epochs, so neither the epoch nor the end offset shows that its log has grown
+// again. The comparison needs only manifests, because the process that makes backups may have no private key.
 import { onCode, onKdrError } from '../../errors.ts'
 import {
   BATCH_ATTRIBUTE,
@@ -28,7 +28,7 @@ import { maxOffset, minOffset } from '../offsets.ts'
 import { openArchive, readManifestPair } from '../read/read-archive.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 
-const PARALLEL_READS = 16
+const PARALLEL_STORED_BATCH_READS = 16
 
 /** The chain of a backup, oldest archive first, and the manifest of that backup. */
 export interface StoredLogs {
@@ -81,7 +81,7 @@ export const visitSegments = async <Query extends SegmentQuery>(
     const findRow = createPartitionFinder(manifest.partitions)
     const restarted = new Set(manifest.restarts?.map(({ topic }) => topic))
     const earlier: Query[] = []
-    await forEachConcurrently(pending, PARALLEL_READS, async (query) => {
+    await forEachConcurrently(pending, PARALLEL_STORED_BATCH_READS, async (query) => {
       if (stored.isLate?.()) return
       const row = findRow(query)
       if (row?.topicId !== query.topicId) return visit(query, null)
@@ -96,16 +96,20 @@ export const visitSegments = async <Query extends SegmentQuery>(
 }
 
 /** Whether each offset of the segment has a record. Any other offset may have a marker or an aborted record. */
-const isDense = ({ baseOffset, lastOffset, records }: ArchiveSegment): boolean =>
+const isDenseSegment = ({ baseOffset, lastOffset, records }: ArchiveSegment): boolean =>
   BigInt(records) === BigInt(lastOffset) - BigInt(baseOffset) + 1n
 
-/** Judges the record that ListOffsets has found by its time. It is `unclear` if the backup need not have that offset. */
+/**
+ * Judges the record that ListOffsets has found by its time. It is `unclear` if the backup need not have that offset.
+ */
 export const judgeNewerRecord = (
   { offset, timestamp }: { readonly offset: bigint; readonly timestamp: Instant },
   segment: ArchiveSegment,
 ): 'differs' | 'stored' | 'unclear' => {
   if (timestamp <= segment.maxTimestamp) return 'stored'
-  return offset <= BigInt(segment.lastOffset) && isDense(segment) && segment.maxTimestamp >= 0 ? 'differs' : 'unclear'
+  return offset <= BigInt(segment.lastOffset) && isDenseSegment(segment) && segment.maxTimestamp >= 0
+    ? 'differs'
+    : 'unclear'
 }
 
 /** `same` also stands for records that have expired. */
@@ -118,7 +122,7 @@ const judgeBatch = (batch: BatchView, offset: bigint, segment: ArchiveSegment, l
   const { max } = getBatchTimeRange(batch)
   const hasOtherTime = max > segment.maxTimestamp || (max >= 0 && max < segment.minTimestamp)
   if (offset < BigInt(segment.lastOffset)) {
-    const mayBeLeftOut = (batch.control || batch.transactional) && !isDense(segment)
+    const mayBeLeftOut = (batch.control || batch.transactional) && !isDenseSegment(segment)
     return hasOtherTime && !mayBeLeftOut ? 'differs' : 'none'
   }
   if (batch.control || batch.lastOffset !== offset || hasOtherTime) return 'differs'

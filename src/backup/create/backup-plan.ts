@@ -2,6 +2,7 @@
 // the chain to continue. Each part that kdr cannot read makes the backup incomplete, with a reason.
 import { omitUndefined } from '../../collections.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
+import { TRANSACTION_STATE_TOPIC } from '../../model/partitions.ts'
 import type { GroupOffsets, TopicListing } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
 import { formatInstant, seconds } from '../../units.ts'
@@ -23,7 +24,7 @@ import {
 import { type BackupTypeChoice, chooseBackupType } from './choose-parent.ts'
 import { captureClusterMetadata } from './cluster-metadata.ts'
 import { formatHangingReason, type PartitionReadPlan } from './end-offsets.ts'
-import { type BackupCut, findBackupCut, lacksTransactions, TRANSACTION_STATE_TOPIC } from './find-cut.ts'
+import { type BackupCut, findBackupCut, lacksTransactions } from './find-cut.ts'
 import { describeLoadingTopic, findLoadingTopics } from './loading-topics.ts'
 import type { CreateBackupOptions, CreateBackupPorts } from './options.ts'
 
@@ -74,7 +75,7 @@ const findNewTopics = async (
 const MAX_PLAN_ATTEMPTS = 3
 
 /** Reads the topics, the metadata and the consistent cut (see find-cut.ts) of the cluster once. */
-const inspectCluster = async (options: CreateBackupOptions, ports: CreateBackupPorts, signal: AbortSignal) => {
+const readClusterForBackup = async (options: CreateBackupOptions, ports: CreateBackupPorts, signal: AbortSignal) => {
   const incomplete: string[] = []
   const cluster = await ports.backup.topics(null, signal)
   const { kept, excluded, leftOut } = selectTopicsToBackUp(
@@ -108,12 +109,16 @@ export const planBackup = async (
   ports: CreateBackupPorts,
   signal: AbortSignal,
 ): Promise<BackupPlan> => {
-  const { cluster, cut, added, ...inspection } = await poll(ports.clock, () => inspectCluster(options, ports, signal), {
-    until: (one) => one.added.length === 0,
-    every: 0,
-    attempts: MAX_PLAN_ATTEMPTS,
-    signal,
-  })
+  const { cluster, cut, added, ...inspection } = await poll(
+    ports.clock,
+    () => readClusterForBackup(options, ports, signal),
+    {
+      until: (one) => one.added.length === 0,
+      every: 0,
+      attempts: MAX_PLAN_ATTEMPTS,
+      signal,
+    },
+  )
   const { clusterId, brokers, topics } = cluster
   const { groups, open } = cut
   const { startAt } = options

@@ -94,7 +94,7 @@ export const validateFetchedBatches = (bytes: Buffer, position: bigint, highWate
 // it. The whole batch would bring back deleted records, or would be in a chain twice.
 
 /** The largest rewritten batch, which is below Kafka's default max.message.bytes. */
-const MAX_BATCH_BYTES = 1_000_000
+const MAX_REWRITTEN_BATCH_BYTES = 1_000_000
 
 /** Returns the records in batches at their own offsets, without compression. A batch must have consecutive offsets. */
 export const encodeAtOwnOffsets = (records: readonly DecodedRecord[], maxBytes: number): readonly Buffer[] => {
@@ -115,7 +115,7 @@ export const encodeAtOwnOffsets = (records: readonly DecodedRecord[], maxBytes: 
  */
 export const trimBatch = (batch: BatchView, from: bigint, to: bigint): readonly BatchView[] => {
   const records = decodeRecords(batch).filter(({ offset }) => offset >= from && offset < to)
-  return encodeAtOwnOffsets(records, MAX_BATCH_BYTES).flatMap((bytes) => {
+  return encodeAtOwnOffsets(records, MAX_REWRITTEN_BATCH_BYTES).flatMap((bytes) => {
     bytes.writeInt32BE(batch.leaderEpoch, BATCH_FIELD_OFFSET.leaderEpoch)
     return [...walkBatches(bytes)]
   })

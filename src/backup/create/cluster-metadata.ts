@@ -14,7 +14,11 @@ import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 
 type MetadataPorts = Pick<CreateBackupPorts, 'backup' | 'kafka' | 'schemas' | 'deployment' | 'runningServices'>
 
-const readTopicOverrides = async ({ backup }: MetadataPorts, topics: readonly TopicMetadata[], signal: AbortSignal) => {
+const readTopicOverridesInChunks = async (
+  { backup }: MetadataPorts,
+  topics: readonly TopicMetadata[],
+  signal: AbortSignal,
+) => {
   const all = new Map<string, Known<ConfigValues>>()
   for (const chunk of inChunks(topics, TOPICS_PER_CONFIG_REQUEST)) {
     const names = chunk.map(({ name }) => name)
@@ -134,7 +138,7 @@ export const captureClusterMetadata = async (
   const asUnknown = (by: string) => unlessAborted(signal, (error) => unknown(errorMessage(error), by))
   const [overrides, acls, quotas, users, settings, schemas, shareGroups, clientSettings, tokens, features] =
     await Promise.all([
-      readTopicOverrides(ports, [...topics, ...excluded], signal),
+      readTopicOverridesInChunks(ports, [...topics, ...excluded], signal),
       backup.acls(signal).catch(asUnknown('DescribeAcls')),
       backup.quotas(signal).catch(asUnknown('DescribeClientQuotas')),
       backup.scramUsers(signal).catch(asUnknown('DescribeUserScramCredentials')),

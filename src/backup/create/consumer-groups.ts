@@ -264,7 +264,7 @@ export function* buildGroupBackups(
   }
 }
 
-const ROWS_PER_CHUNK = 1000
+const GROUP_ROWS_PER_CHUNK = 1000
 
 /**
  * Yields the JSON of the groups in pieces: one group may have 200,000 offsets. Each group is printed with an empty list
@@ -275,8 +275,11 @@ export function* serializeGroupBackups(groups: Iterable<GroupBackup>): Generator
   for (const { offsets, ...group } of groups) {
     const head = JSON.stringify({ ...group, offsets: [] }, null, 1).replaceAll('\n', '\n ')
     yield Buffer.from(`${before}\n ${offsets.length === 0 ? head : head.slice(0, -']\n }'.length)}`)
-    for (let at = 0; at < offsets.length; at += ROWS_PER_CHUNK) {
-      const rows = JSON.stringify(offsets.slice(at, at + ROWS_PER_CHUNK), null, 1).slice('['.length, -'\n]'.length)
+    for (let at = 0; at < offsets.length; at += GROUP_ROWS_PER_CHUNK) {
+      const rows = JSON.stringify(offsets.slice(at, at + GROUP_ROWS_PER_CHUNK), null, 1).slice(
+        '['.length,
+        -'\n]'.length,
+      )
       yield Buffer.from(`${at === 0 ? '' : ','}${rows.replaceAll('\n', '\n  ')}`)
     }
     if (offsets.length > 0) yield Buffer.from('\n  ]\n }')

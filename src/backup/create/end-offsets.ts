@@ -92,12 +92,12 @@ type OffsetRequester = ReturnType<typeof createLeaderOffsetReader>
  * The most attempts to read offsets. Busy brokers and new leaders answer late, and a partition without an answer would
  * make the backup incomplete.
  */
-const MAX_ATTEMPTS = 3
-const RETRY_DELAY_MS = seconds(1)
+const MAX_END_OFFSET_ATTEMPTS = 3
+const END_OFFSET_RETRY_DELAY_MS = seconds(1)
 
 /**
  * Returns an offset reader that retries the partitions that have not answered. Each attempt waits only once for an
- * unresponsive broker. An attempt counts towards `MAX_ATTEMPTS` only if it brings no new answer.
+ * unresponsive broker. An attempt counts towards `MAX_END_OFFSET_ATTEMPTS` only if it brings no new answer.
  */
 const createRetryingRequester =
   ({ kafka, clock }: EndOffsetPorts, signal: AbortSignal): OffsetRequester =>
@@ -118,8 +118,8 @@ const createRetryingRequester =
     }
 
     await poll(clock, requestUnanswered, {
-      until: () => unanswered.length === 0 || failedAttempts >= MAX_ATTEMPTS,
-      every: RETRY_DELAY_MS,
+      until: () => unanswered.length === 0 || failedAttempts >= MAX_END_OFFSET_ATTEMPTS,
+      every: END_OFFSET_RETRY_DELAY_MS,
       signal,
     })
     return answers
@@ -262,7 +262,7 @@ const toOpenTransaction = (
  * Lists the producers with an open transaction in the partition. If the leader has not named its producers, the one
  * item null stands for the unknown producer.
  */
-const listOpenProducers = (
+const listProducersInTransaction = (
   { producers }: ProducersResult,
   plan: PartitionReadPlan,
 ): readonly (ProducerState | null)[] => {
@@ -295,7 +295,9 @@ const describeOpenTransactions = async (
     const plan = byPartition.get(formatPartition(answer))
     return plan === undefined
       ? []
-      : listOpenProducers(answer, plan).map((producer) => toOpenTransaction(plan, producer, transactions, clock.now()))
+      : listProducersInTransaction(answer, plan).map((producer) =>
+          toOpenTransaction(plan, producer, transactions, clock.now()),
+        )
   })
 }
 

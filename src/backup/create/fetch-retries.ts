@@ -10,12 +10,13 @@ const REFUSED_TIMEOUT_MS = seconds(30)
 
 type FailureKind = 'unanswered' | 'refused'
 
-const isUnanswered = (error: unknown): boolean =>
-  error instanceof Error && (hasCode(error, 'broker-silent', 'broker-unreachable') || isUnanswered(error.cause))
+const isUnansweredError = (error: unknown): boolean =>
+  error instanceof Error && (hasCode(error, 'broker-silent', 'broker-unreachable') || isUnansweredError(error.cause))
 
 /**
  * The time that is left for retries. All partitions share it, so that a broker that stays down does not delay thousands
- * of them one by one. For the same reason, only a retry that succeeds renews it, and not the fetches from other brokers.
+ * of them one by one. For the same reason, only a retry that succeeds renews it, and not the fetches from other
+ * brokers.
  */
 export class FetchRetryBudget {
   readonly #clock: Clock
@@ -37,7 +38,7 @@ export class FetchRetryBudget {
     return {
       /** Counts a failed attempt, and returns whether there is time for another. */
       spend: (error: KdrError): boolean => {
-        const kind = isUnanswered(error) ? 'unanswered' : 'refused'
+        const kind = isUnansweredError(error) ? 'unanswered' : 'refused'
         const now = this.#clock.monotonic()
         const own = (ownSpent.get(kind) ?? 0) + now - since
         ownSpent.set(kind, own)

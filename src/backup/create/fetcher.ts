@@ -184,7 +184,7 @@ export const createRateLimiter = (
   }
 }
 
-const RETRY_DELAY_MS: Millis = 1000
+const FETCHER_RETRY_DELAY_MS: Millis = 1000
 
 /** The error code for a damaged batch. The fetcher does not retry this error, because waiting does not help. */
 export const CORRUPT_BATCH_CODE = 'corrupt-batch'
@@ -269,7 +269,7 @@ const fetchWithRetry = async (
   const onWait = firstTimeOnly((error: unknown) =>
     report({ type: 'note', text: `kdr cannot read offset ${from.offset} and tries again: ${errorMessage(error)}` }),
   )
-  const fetched = await retry(clock, fetch, { when: shouldRetry, every: RETRY_DELAY_MS, signal, onWait })
+  const fetched = await retry(clock, fetch, { when: shouldRetry, every: FETCHER_RETRY_DELAY_MS, signal, onWait })
   attempts.renew()
   return fetched
 }

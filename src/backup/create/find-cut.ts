@@ -13,7 +13,7 @@
 // which offsets of one partition the backup reads.
 import { groupBy, unique } from '../../collections.ts'
 import { isGroupRunning, OFFSETS_TOPIC } from '../../model/contents.ts'
-import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import { formatPartition, PartitionMap, TRANSACTION_STATE_TOPIC } from '../../model/partitions.ts'
 import type { GroupOffsets, TopicListing, TopicMetadata } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
@@ -33,15 +33,13 @@ import type { CreateBackupPorts } from './options.ts'
 import type { PartitionTransactionScan } from './scan-transactions.ts'
 import { isTransactionalProducer, LogEndWatcher } from './watch-logs.ts'
 
-export const TRANSACTION_STATE_TOPIC = '__transaction_state'
-
 const CUT_TIMEOUT_MS = seconds(10)
 /**
  * How many quick rounds, which ask only for high watermarks, run between two readings of the logs. More rounds let kdr
  * order the writes more finely, and so tell more transactions apart.
  */
 const ROUNDS_PER_PASS = 10
-const ROUND_PAUSE_MS: Millis = 5
+const CUT_ROUND_PAUSE_MS: Millis = 5
 
 export interface BackupCut {
   readonly plans: readonly PartitionReadPlan[]
@@ -74,7 +72,7 @@ const watchUntilProven = async ({ ports: { clock }, watcher, signal }: CutContex
   const runPass = async (pass: number): Promise<TransactionCut> => {
     if (pass > 1) {
       await watcher.askCoordinators()
-      const rounds = { until: () => false, attempts: ROUNDS_PER_PASS, every: ROUND_PAUSE_MS, signal }
+      const rounds = { until: () => false, attempts: ROUNDS_PER_PASS, every: CUT_ROUND_PAUSE_MS, signal }
       await poll(clock, () => watcher.sampleTransactional(), rounds)
     }
     // If no log has changed since the start round, the first pass needs no further round.
@@ -83,7 +81,7 @@ const watchUntilProven = async ({ ports: { clock }, watcher, signal }: CutContex
   }
   return poll(clock, runPass, {
     until: ({ pending }) => pending.length === 0 && ![...watcher.listUnread()].some(({ transient }) => transient),
-    every: (pass) => (pass - 1) * ROUND_PAUSE_MS,
+    every: (pass) => (pass - 1) * CUT_ROUND_PAUSE_MS,
     timeout: CUT_TIMEOUT_MS,
     signal,
   })

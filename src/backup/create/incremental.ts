@@ -93,7 +93,7 @@ const describeBreak = (
     : `${truncated}: it now has other records before offset ${end}`
 }
 
-const MAX_CLOCK_SKEW_MS = minutes(5)
+const MAX_PARENT_TIME_AHEAD_MS = minutes(5)
 
 /** Returns why Kafka may have deleted tombstones before any backup has read them, or null if that is impossible. */
 export const findTombstoneRisk = (
@@ -108,7 +108,7 @@ export const findTombstoneRisk = (
 
   const { compacted, deleteRetention } = cleaning.value
   const age = now - parseInstant(getLastReadDate(parent, before))
-  if (compacted && age < -MAX_CLOCK_SKEW_MS)
+  if (compacted && age < -MAX_PARENT_TIME_AHEAD_MS)
     return `${topic} is compacted and the last backup is dated in the future: deletes may be missing`
   if (!compacted || age < (continuous === true ? getTombstoneLife(deleteRetention) : deleteRetention)) return null
 

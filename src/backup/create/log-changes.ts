@@ -18,8 +18,8 @@ const UNKNOWN_TOPIC_ERROR = 'UNKNOWN_TOPIC_OR_PARTITION'
 
 const EPOCH_API_NAME = 'OffsetForLeaderEpoch'
 /** Time for the election of a new leader, if the old one has just died. */
-const ELECTION_TIMEOUT_MS = seconds(30)
-const RETRY_DELAY_MS = seconds(1)
+const NEW_LEADER_TIMEOUT_MS = seconds(30)
+const LOG_CHANGE_RETRY_DELAY_MS = seconds(1)
 
 const isFinalAnswer = (end: Known<bigint> | undefined): boolean =>
   end !== undefined && (end.known || end.why === UNKNOWN_TOPIC_ERROR)
@@ -47,7 +47,7 @@ const readEpochEnds = async (
 
   await poll(clock, requestUnanswered, {
     until: () => unanswered.length === 0,
-    every: RETRY_DELAY_MS,
+    every: LOG_CHANGE_RETRY_DELAY_MS,
     timeout: deadline - clock.monotonic(),
     signal,
   })
@@ -80,7 +80,7 @@ export const markTruncatedPartitions = async (
   partitions: PartitionBackupRows,
   signal: AbortSignal,
 ): Promise<void> => {
-  const deadline = ports.clock.monotonic() + ELECTION_TIMEOUT_MS
+  const deadline = ports.clock.monotonic() + NEW_LEADER_TIMEOUT_MS
   const gaps = new Map<string, OffsetGap>()
   for (const chunk of inChunks(filterWithRecords(partitions), PARTITIONS_PER_EPOCH_REQUEST)) {
     const ends = await readEpochEnds(ports, chunk, deadline, signal)
@@ -123,7 +123,7 @@ const relabelDeletedGaps = (one: PartitionBackup): PartitionBackup => ({
 })
 
 /** The most topics in one metadata request. Several brokers each answer with all partitions of these topics. */
-const TOPICS_PER_REQUEST = 1000
+const TOPIC_IDS_PER_REQUEST = 1000
 
 /** Describes the records to read, for a whole backup or for one shard. */
 export interface RecordReadJob {
@@ -140,14 +140,14 @@ export interface RecordReadJob {
 }
 
 /** Returns the current id of each topic that still exists. If kdr could not describe a topic, its id is null. */
-const readTopicIds = async (
+const readCurrentTopicIds = async (
   { backup }: CreateBackupPorts,
   { topics: all, incomplete }: RecordReadJob,
   signal: AbortSignal,
 ) => {
   const ids = new Map<string, string | null>()
   try {
-    for (const names of inChunks(all, TOPICS_PER_REQUEST)) {
+    for (const names of inChunks(all, TOPIC_IDS_PER_REQUEST)) {
       const { topics, missing } = await backup.topics(names, signal)
       for (const { topic, error } of missing) if (error !== UNKNOWN_TOPIC_ERROR) ids.set(topic, null)
       for (const { name, id } of topics) ids.set(name, id)
@@ -167,7 +167,7 @@ export const discardRecreatedTopics = async (
   partitions: PartitionBackupRows,
   signal: AbortSignal,
 ) => {
-  const currentIds = await readTopicIds(ports, job, signal)
+  const currentIds = await readCurrentTopicIds(ports, job, signal)
   partitions.change((one) => {
     const id = currentIds.get(one.topic) ?? null
     if (id === null || one.topicId === null || id === one.topicId)

@@ -6,7 +6,7 @@ import { type Millis, seconds } from '../../units.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
 import type { BackupEventListener } from './options.ts'
 
-const REPORT_INTERVAL_MS: Millis = 500
+const BACKUP_PROGRESS_INTERVAL_MS: Millis = 500
 const RATE_WINDOW_MS: Millis = seconds(10)
 
 interface ThroughputSample {
@@ -40,7 +40,7 @@ export const createProgressTracker = (
   }
 
   const reportIfDue = (): void => {
-    if (clock.monotonic() - latest.at >= REPORT_INTERVAL_MS) reportNow()
+    if (clock.monotonic() - latest.at >= BACKUP_PROGRESS_INTERVAL_MS) reportNow()
   }
 
   return {

@@ -46,7 +46,7 @@ type RecordReadOptions = Pick<
 >
 
 /** Reads the partitions in parallel. The results are in the order of `plans`. The first error stops all partitions. */
-const readPartitions = async (
+const readPlannedPartitions = async (
   context: PartitionReadContext,
   { plans, counters }: RecordReadJob,
   options: RecordReadOptions,
@@ -82,7 +82,7 @@ const readPartitions = async (
   return results
 }
 
-const MAX_FETCH_BYTES = 4 * MIB
+const MAX_BACKUP_FETCH_BYTES = 4 * MIB
 
 /**
  * Reads the records into the archive, and returns the partitions for the manifest. Afterwards it checks whether a topic
@@ -106,7 +106,7 @@ export const readRecordsIntoArchive = async (
     report,
     onCutLost: job.onCutLost,
     progress,
-    throttle: createRateLimiter(bytesPerSecond, { fetchBytes: MAX_FETCH_BYTES, parallel }, clock),
+    throttle: createRateLimiter(bytesPerSecond, { fetchBytes: MAX_BACKUP_FETCH_BYTES, parallel }, clock),
     memory: new FetchMemoryLimiter(MAX_BUFFERED_FETCH_BYTES),
     sizeEstimator: await createFetchSizeEstimator(ports, job.plans, signal),
     retryBudget: new FetchRetryBudget(clock, options.stallTimeout),
@@ -117,7 +117,7 @@ export const readRecordsIntoArchive = async (
     },
   }
 
-  const partitions = await readPartitions(context, job, options, signal)
+  const partitions = await readPlannedPartitions(context, job, options, signal)
   progress.reportNow()
   await discardRecreatedTopics(ports, job, partitions, signal)
   await markTruncatedPartitions(ports, partitions, signal)

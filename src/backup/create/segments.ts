@@ -41,12 +41,12 @@ export class PartitionTally {
  * The size of a segment at the start of a backup. It is just below the size of a fetch, so one full fetch fills a
  * segment.
  */
-const MIN_SEGMENT_BYTES = 3.5 * MIB
+const FIRST_SEGMENT_BYTES = 3.5 * MIB
 /**
  * The largest segment size that kdr aims for. A segment may exceed it by one fetch, and then still fits in the 16 MiB
  * that a reader reserves.
  */
-const MAX_SEGMENT_BYTES = 11 * MIB
+const MAX_TARGET_SEGMENT_BYTES = 11 * MIB
 const SEGMENTS_PER_DOUBLING = 25_000
 
 /**
@@ -57,7 +57,10 @@ export class SegmentSizePolicy {
   #begun = 0
 
   get bytes(): number {
-    return Math.min(MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES * 2 ** Math.floor(this.#begun / SEGMENTS_PER_DOUBLING))
+    return Math.min(
+      MAX_TARGET_SEGMENT_BYTES,
+      FIRST_SEGMENT_BYTES * 2 ** Math.floor(this.#begun / SEGMENTS_PER_DOUBLING),
+    )
   }
 
   begin(): void {

@@ -44,7 +44,7 @@ export const isTransactionalProducer = ({ openSince, coordinatorEpoch }: Produce
   openSince !== null || coordinatorEpoch !== -1
 
 /** Lists the partitions of all topics as a lazy array, which needs little memory even for a very large cluster. */
-const listPartitions = (topics: readonly TopicMetadata[]): readonly PartitionWithLeader[] => {
+const listPartitionsLazily = (topics: readonly TopicMetadata[]): readonly PartitionWithLeader[] => {
   const topicIndexes = Uint32Array.from(topics.flatMap(({ partitions }, at) => partitions.map(() => at)))
   const positions = Uint32Array.from(topics.flatMap(({ partitions }) => [...partitions.keys()]))
   return createLazyArray(positions.length, (at) => {
@@ -80,7 +80,7 @@ export class LogEndWatcher {
   constructor(ports: CreateBackupPorts, topics: readonly TopicMetadata[], signal: AbortSignal) {
     this.#ports = ports
     this.#signal = signal
-    this.#partitions = listPartitions(topics)
+    this.#partitions = listPartitionsLazily(topics)
     this.#stable = new BigInt64Array(this.#partitions.length).fill(UNKNOWN_OFFSET)
     this.#answered = new Uint16Array(this.#partitions.length)
   }

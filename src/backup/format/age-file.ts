@@ -4,10 +4,10 @@
 import { hkdfSync, randomBytes } from 'node:crypto'
 import { buffer as readToEnd } from 'node:stream/consumers'
 import type { Decrypter, Encrypter } from 'age-encryption'
+import { countBytes } from '../../collections.ts'
 import { KIB } from '../../units.ts'
 import { computePayloadBytes, decryptPayload, encryptPayload } from './crypto-threads.ts'
 import { ArchiveDamageError } from './errors.ts'
-import { countBytes } from './gzip-member.ts'
 
 /** The largest header that kdr reads. A header has one or two lines for each recipient. */
 const MAX_HEADER_BYTES = 64 * KIB

@@ -93,7 +93,7 @@ const findContradiction = ({ name, type, chain, parts, bytes, manifest, merged }
   return null
 }
 
-const invalidManifestError = (where: string, why: string): KdrError =>
+const invalidBackupManifestError = (where: string, why: string): KdrError =>
   new KdrError(`${where} is not a valid backup manifest: ${why}`, {
     code: 'archive-corrupt',
     file: where,
@@ -108,10 +108,10 @@ const invalidManifestError = (where: string, why: string): KdrError =>
  */
 export const parseBackupManifest = (text: string, where: string): BackupManifest => {
   const backupManifest: BackupManifest = parseChecksummedJson(backupManifestSchema, text, (why) =>
-    invalidManifestError(where, why),
+    invalidBackupManifestError(where, why),
   )
   const why = findContradiction(backupManifest)
-  if (why !== null) throw invalidManifestError(where, why)
+  if (why !== null) throw invalidBackupManifestError(where, why)
   return backupManifest
 }
 

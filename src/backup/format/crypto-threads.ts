@@ -3,10 +3,10 @@
 // first, because copies that are sent to a thread would pile up there. The main thread does small jobs itself.
 import crypto from 'node:crypto'
 import { Worker } from 'node:worker_threads'
+import { countBytes } from '../../collections.ts'
 import { copyIntoShared, SlabPool } from '../../model/memory.ts'
 import { KIB, MIB } from '../../units.ts'
 import { createCryptoJobs } from './crypto-jobs.ts'
-import { countBytes } from './gzip-member.ts'
 import { countUsableCores, type PoolThread, ThreadPool } from './thread-pool.ts'
 
 export const MAX_INLINE_CRYPTO_BYTES = 256 * KIB
@@ -48,7 +48,7 @@ const chooseThread = (bytes: number): PoolThread | null => {
 }
 
 /** Runs a job in a thread. Rejects if the thread dies: the caller then repeats the job in the main thread. */
-const runJob = <Name extends keyof CryptoJobs>(
+const runCryptoJob = <Name extends keyof CryptoJobs>(
   thread: PoolThread,
   name: Name,
   ...args: Parameters<CryptoJobs[Name]>
@@ -80,7 +80,7 @@ export const computeSha256InWorker = async (pieces: readonly Uint8Array[]): Prom
   const thread = chooseThread(countBytes(pieces))
   const inline = () => inlineJobs.sha256(pieces)
   if (thread === null) return inline()
-  return withSharedPieces(pieces, (shared) => runJob(thread, 'sha256', shared).catch(inline))
+  return withSharedPieces(pieces, (shared) => runCryptoJob(thread, 'sha256', shared).catch(inline))
 }
 
 export const { computePayloadBytes } = inlineJobs
@@ -93,7 +93,7 @@ export const encryptPayload = async (key: Uint8Array, pieces: readonly Uint8Arra
   const thread = isShared(into) ? chooseThread(into.length) : null
   const inline = () => inlineJobs.encrypt(key, pieces, into)
   if (thread === null) return inline()
-  return withSharedPieces(pieces, (shared) => runJob(thread, 'encrypt', key, shared, into).catch(inline))
+  return withSharedPieces(pieces, (shared) => runCryptoJob(thread, 'encrypt', key, shared, into).catch(inline))
 }
 
 /**
@@ -105,6 +105,6 @@ export const decryptPayload = async (key: Uint8Array, payload: Buffer): Promise<
   // If the thread dies, the main thread repeats the job. The dead thread may have overwritten a part of the payload, so
   // a failure of the repetition does not prove damage, and the thread's error is thrown instead.
   const repeat = (error: unknown) => inline() ?? Promise.reject(error)
-  const bytes = thread === null ? inline() : await runJob(thread, 'decrypt', key, payload).catch(repeat)
+  const bytes = thread === null ? inline() : await runCryptoJob(thread, 'decrypt', key, payload).catch(repeat)
   return bytes === null ? null : payload.subarray(0, bytes)
 }

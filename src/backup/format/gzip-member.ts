@@ -8,7 +8,7 @@
 //
 // The manifest is the archive's table of contents, and gives the position and size of each member.
 import { constants, createDeflateRaw, createInflateRaw, deflateRaw, inflateRaw, inflateRawSync } from 'node:zlib'
-import { sumBy } from '../../collections.ts'
+import { countBytes } from '../../collections.ts'
 import { errorCode } from '../../errors.ts'
 import { crc32 } from '../../model/batches/batch.ts'
 import { copyIntoShared, freeBuffer, transformJoined } from '../../model/memory.ts'
@@ -30,8 +30,6 @@ const STORED_HEADER = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff])
 const DEFLATED_HEADER_PREFIX = Buffer.from([0x1f, 0x8b, 8, 4, 0, 0, 0, 0, 0, 0xff, 8, 0, 0x4b, 0x44, 4, 0])
 export const DEFLATED_HEADER_BYTES = DEFLATED_HEADER_PREFIX.length + 4
 const GZIP_TRAILER_BYTES = 8
-
-export const countBytes = (pieces: readonly Uint8Array[]): number => sumBy(pieces, ({ length }) => length)
 
 const computeCrc = (pieces: readonly Buffer[]): number => pieces.reduce((before, piece) => crc32(piece, before), 0)
 

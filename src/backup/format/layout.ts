@@ -3,7 +3,7 @@
 //
 // An entry is one file inside the tar archive of a backup. A segment is an entry of the archive with a few MiB of one
 // partition's record batches.
-import { parseInstant } from '../../units.ts'
+import { parseInstant, TAR_BLOCK_BYTES } from '../../units.ts'
 import type { BackupMetadata } from './manifest.ts'
 
 /** Returns the file name of a part. Parts count from 1: `<name>.tar.gz`, `<name>.part-2.tar.gz`. */
@@ -109,7 +109,6 @@ export const isArchiveEntryPath = (path: string): boolean =>
 // The tar header of an entry: one ustar header, with a pax header before it if the path is too long. kdr writes it in
 // only one way, so that a reader can compare bytes and does not have to trust parsed values.
 
-export const TAR_BLOCK_BYTES = 512
 const NAME_FIELD_BYTES = 100
 const PREFIX_FIELD_BYTES = 155
 

@@ -27,7 +27,7 @@ export interface ManifestRowVisitor {
   segment(segment: ArchiveSegment, entry: ManifestEntry, at: number): void
 }
 
-const MAX_REPORTED_PROBLEMS = 100
+const MAX_INDEX_PROBLEMS = 100
 /** The most partitions whose segment lists stay cached. kdr reads only a few partitions at a time. */
 const MAX_CACHED_PARTITIONS = 64
 
@@ -90,7 +90,7 @@ export const buildPartitionIndex = (partitions: Iterable<TopicPartition>): Parti
     return slot < (firstSlots[topicNumber + 1] as number) ? slot : -1
   }
 
-  const problems = createProblemList(MAX_REPORTED_PROBLEMS)
+  const problems = createProblemList(MAX_INDEX_PROBLEMS)
   let index = 0
   for (const row of partitions) {
     index += 1
@@ -120,7 +120,7 @@ export const buildManifestIndex = (
   visitor: ManifestRowVisitor,
 ): ManifestIndex => {
   const partitionIndex = buildPartitionIndex(partitions)
-  const problems = createProblemList(MAX_REPORTED_PROBLEMS)
+  const problems = createProblemList(MAX_INDEX_PROBLEMS)
   /** For each partition, the number of segments in all partitions before it. */
   const segmentsBefore = new Float64Array(partitions.length + 1)
   /** For each partition, how many of its segments have been matched with an entry so far. */

@@ -374,14 +374,14 @@ export const parseArchiveManifest = (text: Buffer, where: string): ArchiveManife
   }
 }
 
-const ROWS_PER_CHUNK = 1000
-const CHUNK_BYTES = MIB
+const MANIFEST_ROWS_PER_CHUNK = 1000
+const MANIFEST_CHUNK_BYTES = MIB
 
 function* stringifyArray(items: readonly unknown[]): Generator<string> {
   const { length } = items
   yield '['
-  for (let at = 0; at < length; at += ROWS_PER_CHUNK)
-    yield `${at === 0 ? '' : ','}${JSON.stringify(items.slice(at, at + ROWS_PER_CHUNK)).slice(1, -1)}`
+  for (let at = 0; at < length; at += MANIFEST_ROWS_PER_CHUNK)
+    yield `${at === 0 ? '' : ','}${JSON.stringify(items.slice(at, at + MANIFEST_ROWS_PER_CHUNK)).slice(1, -1)}`
   yield ']'
 }
 
@@ -407,7 +407,7 @@ function* stringifyPartitions(partitions: ArchiveManifest['partitions']): Genera
   for (const partition of partitions) {
     yield separator
     separator = ','
-    if (partition.segments.length <= ROWS_PER_CHUNK) yield JSON.stringify(partition)
+    if (partition.segments.length <= MANIFEST_ROWS_PER_CHUNK) yield JSON.stringify(partition)
     else yield* stringifyObject(partition, { segments: () => stringifyArray(partition.segments) })
   }
   yield partitions.length === 0 ? '[]' : ']'
@@ -418,12 +418,12 @@ function* stringifyPartitions(partitions: ArchiveManifest['partitions']): Genera
  * major garbage collection.
  */
 function* encodeInChunks(texts: Iterable<string>): Generator<Buffer> {
-  let [piece, used] = [Buffer.allocUnsafe(CHUNK_BYTES), 0]
+  let [piece, used] = [Buffer.allocUnsafe(MANIFEST_CHUNK_BYTES), 0]
   for (const text of texts) {
     const bytes = Buffer.byteLength(text)
     if (used + bytes > piece.length) {
       if (used > 0) yield piece.subarray(0, used)
-      ;[piece, used] = [Buffer.allocUnsafe(Math.max(CHUNK_BYTES, bytes)), 0]
+      ;[piece, used] = [Buffer.allocUnsafe(Math.max(MANIFEST_CHUNK_BYTES, bytes)), 0]
     }
     used += piece.write(text, used)
   }

@@ -45,7 +45,7 @@ const manifestSchema = v.strictObject({
   missing: v.array(v.string()),
 })
 
-const invalidManifestError = (path: string, why: string, hint?: string): KdrError =>
+const invalidSchemaManifestError = (path: string, why: string, hint?: string): KdrError =>
   new KdrError(`${path} is not a schema manifest: ${why}`, {
     code: 'bad-manifest',
     exit: 'corrupt',
@@ -54,9 +54,11 @@ const invalidManifestError = (path: string, why: string, hint?: string): KdrErro
 
 /** Parses and validates an export of schemas. Throws `bad-manifest` (exit 21) if it is invalid or damaged. */
 export const parseSchemaManifest = (text: string, path: string): SchemaManifest => {
-  const manifest = parseChecksummedJson(manifestSchema, text, (why, hint) => invalidManifestError(path, why, hint))
+  const manifest = parseChecksummedJson(manifestSchema, text, (why, hint) =>
+    invalidSchemaManifestError(path, why, hint),
+  )
   if (new Set(manifest.versions.map(toVersionKey)).size < manifest.versions.length)
-    throw invalidManifestError(path, 'it has a version twice')
+    throw invalidSchemaManifestError(path, 'it has a version twice')
   return manifest
 }
 
@@ -81,7 +83,7 @@ export const sortSchemasForImport = (versions: readonly SchemaVersion[], path: s
     if (state.get(name) === 'done') return
     // A version is 'open' while its references are being visited, so meeting it again means a cycle.
     if (state.get(name) === 'open')
-      throw invalidManifestError(path, `${version.subject} ${version.version} refers to itself`)
+      throw invalidSchemaManifestError(path, `${version.subject} ${version.version} refers to itself`)
 
     state.set(name, 'open')
     for (const reference of version.references) {
@@ -90,7 +92,7 @@ export const sortSchemasForImport = (versions: readonly SchemaVersion[], path: s
         byName.get(toVersionKey({ ...reference, subject: qualifyReference(reference.subject, version.subject) })) ??
         byName.get(toVersionKey(reference))
       if (found === undefined)
-        throw invalidManifestError(
+        throw invalidSchemaManifestError(
           path,
           `${version.subject} ${version.version} refers to ${reference.subject} ${reference.version}, which is missing`,
         )

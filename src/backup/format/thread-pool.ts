@@ -30,11 +30,11 @@ export interface PoolThread {
   readonly jobs: readonly unknown[]
 }
 
-let reportFailure: (text: string) => void = () => {}
+let reportThreadFailure: (text: string) => void = () => {}
 
 /** Sets the function that tells the operator of a failed thread, once for each pool. */
-export const onThreadFailure = (report: typeof reportFailure): void => {
-  reportFailure = report
+export const onThreadFailure = (report: typeof reportThreadFailure): void => {
+  reportThreadFailure = report
 }
 
 export class ThreadPool {
@@ -65,7 +65,7 @@ export class ThreadPool {
 
   #giveUp(cause: unknown): void {
     if (this.#isUsable)
-      reportFailure(
+      reportThreadFailure(
         `a worker thread has failed, so kdr continues more slowly in its main thread: ${errorMessage(cause)}`,
       )
     this.#isUsable = false

@@ -41,7 +41,8 @@ interface LegacySegment {
   readonly bytes: Buffer
 }
 
-const estimateRecordBytes = ({ key, value }: DecodedRecord): number => 32 + (key?.length ?? 0) + (value?.length ?? 0)
+const estimateLegacyRecordBytes = ({ key, value }: DecodedRecord): number =>
+  32 + (key?.length ?? 0) + (value?.length ?? 0)
 
 const buildSegment = (topic: string, partition: number, records: readonly DecodedRecord[]): LegacySegment => {
   const batches = encodeAtOwnOffsets(records, SEGMENT_BYTES)
@@ -77,7 +78,7 @@ async function* buildSegments(
     }
     const stored: DecodedRecord = { ...record, headers: [] }
     pending.records.push(stored)
-    pending.bytes += estimateRecordBytes(stored)
+    pending.bytes += estimateLegacyRecordBytes(stored)
     pending.last = record.offset
     if (pending.bytes < SEGMENT_BYTES) continue
     yield buildSegment(topic, partition, pending.records)

@@ -1,7 +1,7 @@
 // Reads the archives of kafka-backup-script.sh, the old script that kdr replaces. They have the records only as text,
 // so a restore loses data, which the operator must accept first. One gzip stream covers the whole tar, so kdr cannot
-// jump to an entry, and reads the archive as a stream. It accepts only folders and regular files below one folder, which
-// has the name that the script gave to the backup.
+// jump to an entry, and reads the archive as a stream. It accepts only folders and regular files below one folder,
+// which has the name that the script gave to the backup.
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import * as v from 'valibot'
@@ -9,10 +9,10 @@ import { compact, unique } from '../../collections.ts'
 import { errorCode, KdrError } from '../../errors.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
-import { formatInstant, MIB, parseInstant } from '../../units.ts'
+import { formatInstant, MIB, parseInstant, TAR_BLOCK_BYTES } from '../../units.ts'
 import { parseBackupNameTime } from '../choose/history.ts'
 import { ArchiveDamageError, addDamageLocation } from '../format/errors.ts'
-import { ARCHIVE_TOPIC_PATTERN, computeTarPadding, TAR_BLOCK_BYTES } from '../format/layout.ts'
+import { ARCHIVE_TOPIC_PATTERN, computeTarPadding } from '../format/layout.ts'
 import type { GroupBackup, TopicBackup } from '../format/manifest.ts'
 import { findLegacyFile } from './find-archives.ts'
 import { type LegacyRecord, parseConsoleRecords, parseLegacyGroup, parseLegacyTopic } from './tool-output.ts'
@@ -141,7 +141,7 @@ const parseTarHeader = (
  * Yields the files, in the order of the tar. The caller must read each one before it asks for the next. Throws
  * ArchiveDamageError.
  */
-async function* readTarEntries(
+async function* readLegacyTarFiles(
   store: BackupStoreReader,
   file: string,
   signal: AbortSignal,
@@ -187,7 +187,7 @@ export const LEGACY_LOSS_WARNING =
   'text "null", values cut at line ends, and at most 100,000 records of each topic'
 
 /** The size limit for a text file that describes a topic or a group. */
-const MAX_TEXT_BYTES = 16 * MIB
+const MAX_LEGACY_TEXT_BYTES = 16 * MIB
 /**
  * Returns whether the size that a tar header claims for a file of records is plausible for an archive of this size. The
  * file is already compressed, so the archive cannot have shrunk it much. A far larger size would be an attempt to fill
@@ -220,8 +220,8 @@ export interface LegacyBackup {
   readonly unreadable: readonly string[]
 }
 
-const readText = async (content: AsyncIterable<Buffer>, size: number): Promise<string> => {
-  if (size > MAX_TEXT_BYTES) throw new ArchiveDamageError(`it has a text of ${size} bytes`)
+const readLegacyText = async (content: AsyncIterable<Buffer>, size: number): Promise<string> => {
+  if (size > MAX_LEGACY_TEXT_BYTES) throw new ArchiveDamageError(`it has a text of ${size} bytes`)
   return (await concatStream(content)).toString('utf8')
 }
 
@@ -271,12 +271,12 @@ export const summarizeLegacyFile = async (
   let bytesLeft = searchBytes
   try {
     // The reader accepts only files below the script's folder, so one file is proof enough.
-    for await (const { folder, path, size, content } of readTarEntries(store, name, signal)) {
+    for await (const { folder, path, size, content } of readLegacyTarFiles(store, name, signal)) {
       summary = { type: folder.startsWith('full') ? 'full' : 'incremental', date: formatListedDate(folder.slice(-15)) }
       bytesLeft -= TAR_BLOCK_BYTES + size
       if (bytesLeft < 0) break
       if (!isManifestPath(path)) continue
-      const manifest = parseLegacyManifest(await readText(content(), size))
+      const manifest = parseLegacyManifest(await readLegacyText(content(), size))
       return { type: manifest.backup_type, date: formatListedDate(manifest.backup_date) }
     }
   } catch (error) {
@@ -319,9 +319,9 @@ const collectEntry = async (
   { path, size, content }: LegacyTarEntry,
   archive: number,
 ): Promise<void> => {
-  if (isManifestPath(path)) texts.manifest = parseLegacyManifest(await readText(content(), size))
+  if (isManifestPath(path)) texts.manifest = parseLegacyManifest(await readLegacyText(content(), size))
   const group = /^([^/]+)-offsets\.txt$/.exec(path)?.[1]
-  if (group !== undefined) texts.groups.push(parseLegacyGroup(group, await readText(content(), size)))
+  if (group !== undefined) texts.groups.push(parseLegacyGroup(group, await readLegacyText(content(), size)))
   const { topic = '', part } = parseTopicFilePath(path) ?? {}
 
   if (part === 'data.jsonl.gz') {
@@ -332,7 +332,7 @@ const collectEntry = async (
   if (part !== 'metadata.txt' && part !== 'config.txt') return
 
   const known = texts.topics.get(topic) ?? { description: null, configs: null }
-  const text = await readText(content(), size)
+  const text = await readLegacyText(content(), size)
   texts.topics.set(topic, part === 'config.txt' ? { ...known, configs: text } : { ...known, description: text })
 }
 
@@ -352,7 +352,7 @@ export const readLegacyBackup = async (
   const { name: file, bytes } = stored
   const texts: LegacyContents = { manifest: null, topics: new Map(), groups: [], withRecords: [] }
   try {
-    for await (const entry of readTarEntries(store, file, signal)) await collectEntry(texts, entry, bytes)
+    for await (const entry of readLegacyTarFiles(store, file, signal)) await collectEntry(texts, entry, bytes)
     if (texts.manifest === null) throw new ArchiveDamageError('it has no manifest')
   } catch (error) {
     throw addDamageLocation(error, file)
@@ -391,7 +391,7 @@ export async function* streamLegacyTopics(
   const yieldedTopics = new Set<string>()
   let where = file
   try {
-    for await (const { path, content } of readTarEntries(store, file, signal)) {
+    for await (const { path, content } of readLegacyTarFiles(store, file, signal)) {
       const { topic = '', part } = parseTopicFilePath(path) ?? {}
       if (part !== 'data.jsonl.gz' || yieldedTopics.has(topic)) continue
       yieldedTopics.add(topic)

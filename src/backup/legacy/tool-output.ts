@@ -22,7 +22,7 @@ const TAB = 0x09
 export const MAX_LEGACY_PARTITIONS = 250_000
 
 const RECORD_PREFIX_PATTERN = /^(?:CreateTime|LogAppendTime):(\d{1,16})\tPartition:(\d{1,9})\tOffset:(\d{1,18})\t/
-const MAX_PREFIX_BYTES = 96
+const MAX_LINE_PREFIX_BYTES = 96
 /** The length of a record with an empty key and an empty value. */
 const MIN_RECORD_BYTES = 'CreateTime:0\tPartition:0\tOffset:0\t\t'.length
 /** Returns whether a line with this first byte can be a record, which begins with `CreateTime` or `LogAppendTime`. */
@@ -34,7 +34,7 @@ const parseNullableField = (bytes: Buffer): Buffer | null =>
 
 /** Returns the record in a line, or null for other lines: the rest of a value with a line end, or damage. */
 const parseRecordLine = (line: Buffer): LegacyRecord | null => {
-  const head = RECORD_PREFIX_PATTERN.exec(line.toString('latin1', 0, MAX_PREFIX_BYTES))
+  const head = RECORD_PREFIX_PATTERN.exec(line.toString('latin1', 0, MAX_LINE_PREFIX_BYTES))
   if (head === null || Number(head[2]) >= MAX_LEGACY_PARTITIONS) return null
 
   const body = line.subarray(head[0].length)
@@ -55,7 +55,7 @@ const parseRecordLine = (line: Buffer): LegacyRecord | null => {
  * those a loop is faster than `indexOf`.
  */
 const findLineEnd = (chunk: Buffer, from: number): number => {
-  const near = Math.min(chunk.length, from + MAX_PREFIX_BYTES)
+  const near = Math.min(chunk.length, from + MAX_LINE_PREFIX_BYTES)
   for (let at = from; at < near; at += 1) if (chunk[at] === NEWLINE) return at
   return near === chunk.length ? -1 : chunk.indexOf(NEWLINE, near)
 }

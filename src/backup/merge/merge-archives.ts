@@ -67,12 +67,12 @@ interface MergeContext extends MergePorts {
 
 const MERGE_LOCK_KEY = 'merges'
 /** The locks of a killed merge are free after this time, also on another machine. */
-const LEASE_MS = minutes(1)
-const STORE_LOCK_TIMEOUT_MS = hours(1)
+const MERGE_LEASE_MS = minutes(1)
+const MERGE_LOCK_TIMEOUT_MS = hours(1)
 
 const underStoreLock = <T>({ store, clock, options, signal }: MergeContext, work: () => Promise<T>): Promise<T> => {
-  const wait = { clock, report: () => {}, timeout: STORE_LOCK_TIMEOUT_MS }
-  return withStoreLock(store, { holder: options.holder, lease: LEASE_MS, wait }, signal, work)
+  const wait = { clock, report: () => {}, timeout: MERGE_LOCK_TIMEOUT_MS }
+  return withStoreLock(store, { holder: options.holder, lease: MERGE_LEASE_MS, wait }, signal, work)
 }
 
 /** Returns the first problem of an archive that has no manifest file yet, or null if it has none. */
@@ -172,7 +172,7 @@ const requireOneIdentity = (members: readonly IndexedArchive[]): void => {
  * Builds the manifest with which the merged archive begins. It is that of the last member, except for the fields about
  * the parent, which come from the first. It has no partitions or entries yet.
  */
-const buildProvisionalManifest = async (
+const buildProvisionalMergeManifest = async (
   context: MergeContext,
   plan: MergePlan,
   members: readonly IndexedArchive[],
@@ -196,7 +196,7 @@ const buildProvisionalManifest = async (
 }
 
 /** Completes the provisional manifest with the merged partitions, and with the record of what was merged. */
-const buildFinalManifest = (
+const buildFinalMergeManifest = (
   provisional: ArchiveManifest,
   { members }: MergePlan,
   { partitions, earlierGaps }: Awaited<ReturnType<typeof mergePartitions>>,
@@ -225,7 +225,7 @@ const buildFinalManifest = (
 }
 
 /** Verifies the stored archive, then writes its manifest file. */
-const publish = async (
+const publishMergedArchive = async (
   context: MergeContext,
   { members }: MergePlan,
   file: { readonly name: string; readonly text: Buffer },
@@ -270,7 +270,7 @@ const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promi
   const encryption = await chooseEncryption(context, last)
   const copiesEntries = encryption === 'copy'
   if (copiesEntries) requireOneIdentity(members)
-  const provisional = await buildProvisionalManifest(context, plan, members)
+  const provisional = await buildProvisionalMergeManifest(context, plan, members)
   const { name } = provisional
   const writer = openArchiveWriter({ store, name, provisional, encryption: copiesEntries ? null : encryption }, signal)
 
@@ -288,8 +288,8 @@ const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promi
       compression: copiesEntries ? null : createCompressionPolicy(options.compression),
       signal,
     })
-    return await writer.finish(buildFinalManifest(provisional, plan, written, clock.now()), (text) =>
-      publish(context, plan, { name, text: Buffer.from(text) }, copiesEntries ? null : options.keyring),
+    return await writer.finish(buildFinalMergeManifest(provisional, plan, written, clock.now()), (text) =>
+      publishMergedArchive(context, plan, { name, text: Buffer.from(text) }, copiesEntries ? null : options.keyring),
     )
   } catch (error) {
     await writer.abandon(error).catch(() => {})
@@ -338,7 +338,7 @@ export const withMerger = <T>(
   const context = { ...ports, options, signal }
   return withStoreLock(
     ports.store,
-    { holder: options.holder, key: MERGE_LOCK_KEY, lease: LEASE_MS },
+    { holder: options.holder, key: MERGE_LOCK_KEY, lease: MERGE_LEASE_MS },
     signal,
     async () => {
       await finishKilledMerges(context)

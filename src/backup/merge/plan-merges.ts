@@ -65,7 +65,8 @@ const isLargeIncrement = ({ type, merged, bytes, manifest }: BackupManifest): bo
   manifest.bytes < bytes * MAX_MANIFEST_SHARE
 
 const getTime = ({ backupManifest }: MergeCandidate): Instant => parseInstant(backupManifest.date)
-const sumBytes = (archives: readonly MergeCandidate[]): number => sumBy(archives, (one) => one.backupManifest.bytes)
+const sumArchiveBytes = (archives: readonly MergeCandidate[]): number =>
+  sumBy(archives, (one) => one.backupManifest.bytes)
 
 /**
  * Returns a key for the widest time window that contains the archive and is, as a whole, old enough to be merged.
@@ -124,7 +125,7 @@ const listRuns = (backups: readonly MergeCandidate[], children: ChildrenByName, 
       previous.keys === archive.keys &&
       !isLastBackupOfTopic(previous, archive) &&
       run.length < MAX_MEMBERS &&
-      sumBytes([...run, archive]) <= MAX_MERGE_BYTES
+      sumArchiveBytes([...run, archive]) <= MAX_MERGE_BYTES
     const ownRun = continues ? run : []
     // A run with just this archive is a new one.
     if (ownRun.push(archive) === 1) runs.push(ownRun)

@@ -13,7 +13,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import type { BackupRemoval } from '../prune/inventory.ts'
 import { toBackupRemoval } from '../prune/remove.ts'
 import type { BackupInUse } from '../prune/retention-rules.ts'
-import { type CatalogCache, readOutline, scanBackupStore } from '../read/catalog.ts'
+import { type CatalogCache, readArchiveOutline, scanBackupStore } from '../read/catalog.ts'
 import {
   type BackupListing,
   type ChainLinks,
@@ -76,7 +76,7 @@ export const listMergeCandidates = async (
   for (const backupManifest of listing.backups) {
     const { name, cluster_id: cluster } = backupManifest
     if (cluster !== clusterId || replaced.has(name) || !links.isUsable(name)) continue
-    const outline = await readOutline(store, backupManifest, cache, signal).catch(ignoreUnreadable)
+    const outline = await readArchiveOutline(store, backupManifest, cache, signal).catch(ignoreUnreadable)
     const parent = links.parents.get(name)?.name ?? null
     if (outline !== null) candidates.push({ ...outline, backupManifest, parent, incompleteChain: incomplete.has(name) })
   }

@@ -24,15 +24,15 @@ type MomentOptions = RestoreOptions & { readonly toTime: Instant; readonly sourc
 const GROUP_PARTS: readonly (MetadataPart | undefined)[] = ['groups', 'shareGroups']
 const SETTING_PARTS: readonly MetadataPart[] = ['settings', 'inheritedSettings']
 
-const getDate = ({ manifest }: RestoreArchive): Instant => parseInstant(manifest.backup_date)
+const getArchiveDate = ({ manifest }: RestoreArchive): Instant => parseInstant(manifest.backup_date)
 
 /** Reads the metadata of the archive `at`, with its missing parts from earlier backups. */
 const readMetadataAt = (archives: Archives, lenders: Archives, at: number, signal: AbortSignal) => {
   const archive = archives[at] as RestoreArchive
-  const earlier = [...lenders.filter((one) => getDate(one) <= getDate(archive)), ...archives.slice(0, at)]
+  const earlier = [...lenders.filter((one) => getArchiveDate(one) <= getArchiveDate(archive)), ...archives.slice(0, at)]
   return readCompletedMetadata(
     archive,
-    earlier.sort((one, other) => getDate(one) - getDate(other)),
+    earlier.sort((one, other) => getArchiveDate(one) - getArchiveDate(other)),
     signal,
   )
 }
@@ -112,7 +112,7 @@ const isTrueState = ({ mended = [] }: RestoreArchive): boolean =>
   mended.map(decodeMetadataLack).every((lack) => lack !== null && !GROUP_PARTS.includes(lack.part))
 
 /** Ends the rewound topics at the archive `at`. A topic that is younger than that archive becomes empty. */
-const applyRewind = (
+const applyTopicRewind = (
   { getRows, findSpan }: ArchiveIndex,
   topics: ClusterAtMoment['topics'],
   { at, ...rewind }: Awaited<ReturnType<typeof planRewind>>,
@@ -176,7 +176,7 @@ export const openStateAtMoment = async (
     },
     signal,
   )
-  const decided = applyRewind(index, candidates, rewind)
+  const decided = applyTopicRewind(index, candidates, rewind)
   const existing = new Map(decided.flatMap((one) => (one.existed ? [[one.topic, one] as const] : [])))
   // The newest schemas need their topic, even if it is younger than the moment.
   const added = newest.metadata.topics.filter(({ name, internal }) => internal && !existing.has(name))

@@ -29,7 +29,7 @@ const raiseRow = (row: PartitionBackup, floor: bigint, beginsLog: boolean): Part
 /** Returns the rows of a topic in the archive `at`, whose span continues the archive `after` of another span. */
 const joinRows = (index: ArchiveIndex, { topic, partitions }: TopicRecords, at: number, after: number) => {
   const floors = index.mapNextStarts(topic, after)
-  const logStarts = new Map(index.getRows(topic, after).map((row) => [row.partition, getLogStart(row)]))
+  const logStarts = new Map(index.getRows(topic, after).map((row) => [row.partition, getAnsweredLogStart(row)]))
   const beginsLog = index.findSpan(topic, at).from === at
   return index
     .getRows(topic, at)
@@ -42,7 +42,8 @@ const joinRows = (index: ArchiveIndex, { topic, partitions }: TopicRecords, at: 
 }
 
 /** Returns the log start of a row, or 0 for a partition that did not answer. */
-const getLogStart = ({ gaps, logStart }: PartitionBackup): string => (gaps.some(isGapBackupFault) ? '0' : logStart)
+const getAnsweredLogStart = ({ gaps, logStart }: PartitionBackup): string =>
+  gaps.some(isGapBackupFault) ? '0' : logStart
 
 /** Returns an empty row for each partition, at the end of the first `count` spans. */
 const buildEmptyRows = (index: ArchiveIndex, records: TopicRecords, count: number): readonly PartitionBackup[] => {
@@ -54,7 +55,12 @@ const buildEmptyRows = (index: ArchiveIndex, records: TopicRecords, count: numbe
   return Array.from({ length: partitions }, (_, partition) => {
     const row = byNumber.get(partition)
     const end = String(floors?.get(partition) ?? row?.end ?? 0)
-    const offsets = { logStart: row === undefined ? '0' : getLogStart(row), start: end, end, highWatermark: end }
+    const offsets = {
+      logStart: row === undefined ? '0' : getAnsweredLogStart(row),
+      start: end,
+      end,
+      highWatermark: end,
+    }
     return { leaderEpoch: -1, largestBatch: 0, ...row, ...NO_RECORDS, ...offsets, topic, partition, topicId }
   })
 }

@@ -30,7 +30,7 @@ import { type ClusterExtent, measureCluster, toClusterIds } from './lost-cluster
 import type { OpenedTopics } from './opened-topics.ts'
 import { describeNewIds, LossPause } from './pause.ts'
 import { ResetWatch } from './reset-watch.ts'
-import { hasElapsed, MAX_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
+import { hasElapsed, MAX_PROTECT_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
 /** How often kdr makes a new backup of an idle cluster if the last one is incomplete or inconsistent. */
@@ -158,7 +158,7 @@ export class BackupRounds {
     // chain is ordered by its date, so a wrong date matters only there.
     return latest !== null &&
       getGeneration(latest) === 0 &&
-      parseInstant(latest.date) > ports.clock.now() + MAX_CLOCK_SKEW_MS
+      parseInstant(latest.date) > ports.clock.now() + MAX_PROTECT_CLOCK_SKEW_MS
       ? `${latest.name} is dated in the future, so a restore takes it for the latest backup; move its files away`
       : null
   }
@@ -405,7 +405,9 @@ export class BackupRounds {
       await this.#resets.check(`${name} ${isLost} ${chosen.type} ${truncated}`, signal, name)
   }
 
-  /** Describes a reset under the same ids since this backup, as the leaders or a note show it. Otherwise returns null. */
+  /**
+   * Describes a reset under the same ids since this backup, as the leaders or a note show it. Otherwise returns null.
+   */
   async #describeShrunkenCluster(
     backup: BackupManifest,
     extent: ClusterExtent,

@@ -12,7 +12,7 @@ import { hasElapsed } from './status.ts'
 
 const LISTING_MAX_AGE_MS = minutes(1)
 const MAX_OBJECT_BYTES = 4 * MIB
-const MAX_CACHED_BYTES = 32 * MIB
+const MAX_STORE_CACHE_BYTES = 32 * MIB
 
 /**
  * Matches the manifest files of kdr protect's incremental backups, which are cached as they are written. A merge
@@ -53,7 +53,7 @@ const createContentCache = () => {
     drop(name)
     contents.set(name, content)
     bytes += content.length
-    shrinkTo(MAX_CACHED_BYTES)
+    shrinkTo(MAX_STORE_CACHE_BYTES)
     return content
   }
   return { get: (name: string) => contents.get(name), add, drop, clear: () => shrinkTo(0) }

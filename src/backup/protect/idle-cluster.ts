@@ -83,7 +83,7 @@ export const fingerprintPlan = (plan: BackupPlan, backup: KafkaBackupReader): Cl
   return { logs: logs.end(), contents: digestContents(plan), maxAge: computeMaxAge(plan) }
 }
 
-function* listPartitions(topics: readonly TopicMetadata[]) {
+function* iterateLedPartitions(topics: readonly TopicMetadata[]) {
   for (const { name: topic, id: topicId, partitions } of topics)
     for (const { partition, leader, leaderEpoch } of partitions)
       yield { topic, topicId, partition, leader, leaderEpoch }
@@ -112,7 +112,7 @@ export const isClusterUnchanged = async (
     createLeaderOffsetReader(ports.kafka, signal),
   ]
 
-  for (const rows of inChunks(listPartitions(kept), LIST_OFFSETS_CHUNK_SIZE)) {
+  for (const rows of inChunks(iterateLedPartitions(kept), LIST_OFFSETS_CHUNK_SIZE)) {
     const answers = await request('high-watermark', rows)
     logs.add(
       rows.map(({ topic, topicId, partition, leaderEpoch }, at) => {

@@ -22,7 +22,7 @@ export interface ProtectedPair {
   open(): Promise<{ readonly ports: PairPorts; readonly write: Readonly<Record<string, BookmarkWritePorts>> | null }>
 }
 
-const SIDE_TIMEOUT_MS = seconds(15)
+const PROTECT_SIDE_TIMEOUT_MS = seconds(15)
 const ROUND_TIMEOUT_MS = minutes(2)
 /** How often kdr reads the mirror's configuration. */
 const LINK_REFRESH_MS = minutes(1)
@@ -42,7 +42,7 @@ const createPairRound = (pair: ProtectedPair, protection: PairProtection, status
       record,
       direction,
       unread: unansweredClusters,
-    } = await readActiveSide(opened.ports, SIDE_TIMEOUT_MS, signal)
+    } = await readActiveSide(opened.ports, PROTECT_SIDE_TIMEOUT_MS, signal)
     const { source, target } = direction
     // `record` is the state of the pair, which kdr keeps on both clusters. `movingTo` is set during a failover or
     // failback.

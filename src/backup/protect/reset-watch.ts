@@ -5,7 +5,7 @@ import { formatBoundedLoss } from '../../model/loss.ts'
 import { type Instant, minutes } from '../../units.ts'
 import { hasElapsed, type ProtectSetup, type ProtectStatus } from './status.ts'
 
-const RECHECK_INTERVAL_MS = minutes(1)
+const RESET_RECHECK_INTERVAL_MS = minutes(1)
 
 export class ResetWatch {
   readonly #setup: ProtectSetup
@@ -27,7 +27,7 @@ export class ResetWatch {
   /** Compares at once for a new `reason`, and at most once a minute for the same one. */
   async check(reason: string, signal: AbortSignal, lastBackup?: string): Promise<void> {
     const [{ noteLosses, ports }, status] = [this.#setup, this.#status]
-    if (this.#last?.reason === reason && !hasElapsed(ports.clock, this.#last.at, RECHECK_INTERVAL_MS)) return
+    if (this.#last?.reason === reason && !hasElapsed(ports.clock, this.#last.at, RESET_RECHECK_INTERVAL_MS)) return
     const found = await noteLosses?.(signal, this.#uncompared)
     const hasFailed = found?.isComplete !== true
     this.#last = { reason, at: ports.clock.now(), hasFailed }

@@ -181,7 +181,7 @@ export interface ProtectHealth {
 }
 
 /** How much the clocks of two machines may differ. A moment further in the future has no known age. */
-export const MAX_CLOCK_SKEW_MS = seconds(5)
+export const MAX_PROTECT_CLOCK_SKEW_MS = seconds(5)
 
 /** Returns a suffix for the health message that says what keeps the restorable moment old. It may be empty. */
 const describeObstacle = ({ problems, runningFull, state, inconsistent }: ProtectStatus): Message => {
@@ -199,7 +199,7 @@ export const judgeProtection = (status: ProtectStatus, now: Instant, maxAge: Mil
 
   // `healthy` needs evidence, here one backup that is not dated in the future. `toEvidence` returns null for a count of
   // 0.
-  const evidence = toEvidence(moment !== null && moment.at <= now + MAX_CLOCK_SKEW_MS ? 1 : 0, 'backup')
+  const evidence = toEvidence(moment !== null && moment.at <= now + MAX_PROTECT_CLOCK_SKEW_MS ? 1 : 0, 'backup')
   if (moment === null || evidence === null)
     return { status: 'unhealthy', age: null, why: advise`no restorable moment is known${describeObstacle(status)}` }
   const age = Math.max(0, now - moment.at)

@@ -11,7 +11,7 @@ import type { ProtectStatus } from './status.ts'
 
 /** A backup is late this long after it was due. */
 const LATE_AFTER_MS = seconds(5)
-const ANSWER_TIMEOUT_MS = seconds(10)
+const STORE_ANSWER_TIMEOUT_MS = seconds(10)
 /** No object has this name. */
 const PROBE_NAME = 'kdr-protect-probe'
 
@@ -23,7 +23,7 @@ interface StoreWatchSetup {
 }
 
 /** Asks the store once, and calls `onSilence` now and then until it answers. Returns the request's error, or null. */
-const probeStore = async (
+const pingStore = async (
   { store, clock }: StoreWatchSetup,
   onSilence: (text: Message) => void,
   ended: AbortController,
@@ -37,8 +37,8 @@ const probeStore = async (
     })
     .finally(() => ended.abort())
 
-  for (let waited = ANSWER_TIMEOUT_MS; ; waited += ANSWER_TIMEOUT_MS) {
-    await clock.sleep(ANSWER_TIMEOUT_MS, signal).catch(() => {})
+  for (let waited = STORE_ANSWER_TIMEOUT_MS; ; waited += STORE_ANSWER_TIMEOUT_MS) {
+    await clock.sleep(STORE_ANSWER_TIMEOUT_MS, signal).catch(() => {})
     if (signal.aborted) return failure
     onSilence(`${store.location} has not answered for ${formatDuration(waited)}`)
   }
@@ -60,12 +60,12 @@ export const watchStore = async (setup: StoreWatchSetup, status: ProtectStatus, 
 
   // Only a request that has worked, or a new backup, shows that the store works again.
   const check = async (): Promise<void> => {
-    const failure = isLate() ? await withOwnSignal(signal, (own) => probeStore(setup, report, own)) : null
+    const failure = isLate() ? await withOwnSignal(signal, (own) => pingStore(setup, report, own)) : null
     if (signal.aborted || !hasOwnProblem()) return
     if (failure === null) status.clearProblem('store')
     else report(failure)
   }
-  await repeatEvery(clock, ANSWER_TIMEOUT_MS, check, signal, () => isLate() || hasOwnProblem()).catch(
+  await repeatEvery(clock, STORE_ANSWER_TIMEOUT_MS, check, signal, () => isLate() || hasOwnProblem()).catch(
     (error: unknown) => {
       if (!signal.aborted) throw error
     },

@@ -12,7 +12,7 @@ import { listChain } from '../read/links.ts'
 import { hasObject, removeIfPermitted } from '../small-objects.ts'
 import { listVerifications, recordVerification, toVerificationFileName } from '../verify/results.ts'
 import { verifyArchiveFiles } from '../verify/verify-file.ts'
-import { hasElapsed, MAX_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
+import { hasElapsed, MAX_PROTECT_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
 const RESULT_SCHEMA = 'kdr/backup-verification/1'
@@ -72,7 +72,7 @@ export class ChainVerifier {
       const mergedAt = merged === undefined ? lastResultAt : parseInstant(merged.at)
       // A time in the future comes from a wrong clock, and does not count. With no time left, the result is -Infinity.
       const times = [lastResultAt, mergedAt, this.#readAt.get(manifest.sha256) ?? lastResultAt]
-      readAt.set(manifest.sha256, Math.max(...times.filter((at) => at <= clock.now() + MAX_CLOCK_SKEW_MS)))
+      readAt.set(manifest.sha256, Math.max(...times.filter((at) => at <= clock.now() + MAX_PROTECT_CLOCK_SKEW_MS)))
     }
 
     this.#readAt = readAt

@@ -9,7 +9,7 @@ export const listTopicsLosingLastCopy = ({ forgotten }: PrunePlan): readonly str
 export const listChainsBeforeOpenReset = ({ chains }: PrunePlan): readonly string[] =>
   chains.filter(({ isOpenReset }) => isOpenReset).map(({ name }) => name)
 
-const listConsequences = (plan: PrunePlan): readonly string[] => [
+const listPruneConsequences = (plan: PrunePlan): readonly string[] => [
   ...listBackupRemovals(plan).map((removal) => JSON.stringify(removal)),
   ...listTopicsLosingLastCopy(plan).map((topic) => `last copy ${topic}`),
   ...listChainsBeforeOpenReset(plan).map((chain) => `open reset ${chain}`),
@@ -20,6 +20,6 @@ const listConsequences = (plan: PrunePlan): readonly string[] => [
  * not delete another file, or have a danger that the operator was not asked about.
  */
 export const isCoveredByApproval = (current: PrunePlan, approved: PrunePlan): boolean => {
-  const covered = new Set(listConsequences(approved))
-  return listConsequences(current).every((each) => covered.has(each))
+  const covered = new Set(listPruneConsequences(approved))
+  return listPruneConsequences(current).every((each) => covered.has(each))
 }

@@ -231,7 +231,7 @@ const buildFormerTopicNotes = (
   ]
 }
 
-const describeKeys = (recipients: string): string =>
+const describeChainKeys = (recipients: string): string =>
   recipients === '' ? 'without a key' : `with the key of ${recipients}`
 
 /**
@@ -247,8 +247,8 @@ const buildKeyNotes = (chains: readonly StoredChain[], kept: KeepReasons): reado
   // The empty text stands for a backup without encryption, which the operator can always open.
   if (gone === undefined || other === undefined || remainingKeys.has('')) return []
   return [
-    advise`after this, no backup can be opened ${describeKeys(gone)}:
-      first check that you can open the others ${describeKeys(other)} (${kdr('backup', 'verify', 'latest', '--level', 'record')})`,
+    advise`after this, no backup can be opened ${describeChainKeys(gone)}:
+      first check that you can open the others ${describeChainKeys(other)} (${kdr('backup', 'verify', 'latest', '--level', 'record')})`,
   ]
 }
 

@@ -156,7 +156,7 @@ const findChainsWithUniqueOffsets = (
 }
 
 /** Lists the partitions of a topic that have gaps in its newest copy, or that only an older copy has. */
-const listIncompletePartitions = (copies: readonly StoredChain[], key: string): readonly number[] => {
+const listPartitionsWithGaps = (copies: readonly StoredChain[], key: string): readonly number[] => {
   const newest = copies[0] && getRestorePoints(copies[0], key)[0]
   const partitionCount = copies.reduce(
     (count, chain) => Math.max(count, getRestorePoints(chain, key)[0]?.coverage.partitions ?? 0),
@@ -228,7 +228,7 @@ export const applyRetentionRules = (
     keepComplete(name, ({ complete }) => complete)
     keepComplete(name, ({ coverage }) => coverage.missing.size === 0)
     keep(lastCopyRule, copies[0], name)
-    for (const partition of listIncompletePartitions(copies, key)) {
+    for (const partition of listPartitionsWithGaps(copies, key)) {
       keepComplete(`${name}-${partition}`, (point) => !isPartitionIncomplete(point, partition))
       for (const chain of findChainsWithUniqueOffsets(copies, key, partition))
         keep(uniqueOffsetsRule, chain, `${name}-${partition}`)

@@ -1,9 +1,10 @@
 // Finds the restores whose records no later backup has yet. Until one has, the cluster and the old backups are the only
-// two copies, so such a restore releases nothing to the prune. A backup counts only if it has the restored topic itself:
-// a later topic of the same name is no copy of it. All functions are pure.
-import { groupBy, sumBy, unique } from '../../collections.ts'
+// two copies, so such a restore releases nothing to the prune. A backup counts only if it has the restored topic
+// itself: a later topic of the same name is no copy of it. All functions are pure.
+import { groupBy, unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
+import { countLoadedRecords } from '../recover/topic-loads.ts'
 import { listLeftTopics, listRestoreSources } from '../resets/noted-losses.ts'
 import { getRestoredUntil, type ResetNote } from '../resets/notes.ts'
 import { selectStateBackups } from '../resets/states.ts'
@@ -68,8 +69,6 @@ const mapCompleteCopies = (backups: readonly InventoriedBackup[]): ReadonlyMap<s
 const isSameTopic = ({ name, id }: RestoredTopic, copy: Pick<TopicCoverage, 'topic' | 'id'>): boolean =>
   copy.topic === name && (id === null || copy.id === id)
 
-const countRecords = ({ logs = [] }: RestoredTopic): number => sumBy(logs, ([, start, end]) => end - start)
-
 export interface UnsavedRestore {
   readonly note: ResetNote
   /** When the records were back. */
@@ -99,7 +98,8 @@ export const findUnsavedRestores = (
     restores.some(({ note: other, topics }) => {
       const again = other.at > note.at ? topics.find(({ name }) => name === topic.name) : undefined
       if (again === undefined || repeats.includes(other)) return again !== undefined
-      if (other.clusterId !== note.clusterId || !topic.logs || countRecords(again) < countRecords(topic)) return false
+      if (other.clusterId !== note.clusterId || !topic.logs || countLoadedRecords(again) < countLoadedRecords(topic))
+        return false
       const sources = listRestoreSources(other, backups)
       return listRestoreSources(note, backups).every((name) => sources.includes(name))
     })
@@ -125,8 +125,8 @@ export const findUnsavedRestores = (
 }
 
 /**
- * Lists the topics that --forget-topic must name to give up this backup of abandoned restores. Each is the last topic of
- * its name that a backup had before the restore, so `*@former` matches only once a backup has a still later one.
+ * Lists the topics that --forget-topic must name to give up this backup of abandoned restores. Each is the last topic
+ * of its name that a backup had before the restore, so `*@former` matches only once a backup has a still later one.
  */
 export const listAbandonedTopics = (
   inventory: readonly InventoriedBackup[],

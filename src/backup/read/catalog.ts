@@ -105,7 +105,7 @@ export const outlineArchive = ({ backupManifest, manifest }: ParentBackup, cache
 /**
  * Returns the outline of an archive, and opens the archive only if the cache lacks it. Throws as `openArchive` does.
  */
-export const readOutline = async (
+export const readArchiveOutline = async (
   store: BackupStoreReader,
   { name, manifest }: BackupManifest,
   cache: CatalogCache,

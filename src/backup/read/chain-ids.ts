@@ -22,8 +22,8 @@ export const isSavedCopy = ({ chain }: Pick<BackupManifest, 'chain'>): boolean =
 export const ABANDONED_COPY_CHAIN_PREFIX = `${SAVED_COPY_CHAIN_PREFIX}abandoned-`
 
 /**
- * Returns whether `kdr runs abandon` has saved this copy. It has records that the operator no longer wants, so kdr never
- * appends it to a topic unasked.
+ * Returns whether `kdr runs abandon` has saved this copy. It has records that the operator no longer wants, so kdr
+ * never appends it to a topic unasked.
  */
 export const isAbandonedCopy = ({ chain }: Pick<BackupManifest, 'chain'>): boolean =>
   chain.id.startsWith(ABANDONED_COPY_CHAIN_PREFIX)
@@ -74,7 +74,8 @@ interface TimedBackup {
   readonly at: Instant
 }
 
-const compareNames = (one: TimedBackup, other: TimedBackup): number => (one.backup.name < other.backup.name ? -1 : 1)
+const compareBackupNames = (one: TimedBackup, other: TimedBackup): number =>
+  one.backup.name < other.backup.name ? -1 : 1
 
 /**
  * Sorts backups by their position, and assigns each a time. The times are the backups' own dates, sorted and handed out
@@ -86,7 +87,7 @@ const assignTimes = (backups: readonly BackupManifest[]) => {
     .map((backup) => ({ backup, at: parseInstant(backup.date), position: getPosition(backup) }))
     .sort((one, other) => {
       const [a, b] = [one.position, other.position]
-      return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || one.at - other.at || compareNames(one, other)
+      return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || one.at - other.at || compareBackupNames(one, other)
     })
   const lastDate = inOrder.at(-1)?.at ?? 0
   const dates = inOrder.map(({ at }) => at).sort((one, other) => one - other)
@@ -103,4 +104,4 @@ const assignTimes = (backups: readonly BackupManifest[]) => {
 export const orderBackups = (backups: readonly BackupManifest[]): readonly TimedBackup[] =>
   [...groupBy(backups, (one) => `${one.cluster_id} ${getGeneration(one) > 0 ? '' : one.chain.id}`).values()]
     .flatMap(assignTimes)
-    .sort((one, other) => one.at - other.at || one.rank - other.rank || compareNames(one, other))
+    .sort((one, other) => one.at - other.at || one.rank - other.rank || compareBackupNames(one, other))

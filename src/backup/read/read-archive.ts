@@ -9,7 +9,7 @@ import { createHash } from 'node:crypto'
 import { KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import type { BackupStoreReader, ByteRange, StoredObject } from '../../ports/backup-store.ts'
-import { MIB } from '../../units.ts'
+import { MIB, TAR_BLOCK_BYTES } from '../../units.ts'
 import { MAX_MANIFEST_FILE_BYTES, parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { ArchiveDamageError, type ArchiveProblem, addDamageLocation, corruptArchiveError } from '../format/errors.ts'
@@ -21,7 +21,6 @@ import {
   findTarHeaderProblem,
   METADATA_ENTRY_PATHS,
   readTarEntrySize,
-  TAR_BLOCK_BYTES,
   toPartFileName,
   toTarMtime,
 } from '../format/layout.ts'
@@ -209,7 +208,7 @@ export const headManifestFile = async (
   )
 }
 
-const noSuchBackupError = (store: BackupStoreReader, what: string): KdrError =>
+const missingArchiveError = (store: BackupStoreReader, what: string): KdrError =>
   new KdrError(`${store.location}: ${what}`, {
     code: 'no-such-backup',
     exit: 'noSuchStore',
@@ -222,9 +221,9 @@ const noSuchBackupError = (store: BackupStoreReader, what: string): KdrError =>
  */
 const readManifestFileText = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string> => {
   const object = await headManifestFile(store, name, signal)
-  if (object === 'nothing') throw noSuchBackupError(store, `there is no backup ${name}`)
+  if (object === 'nothing') throw missingArchiveError(store, `there is no backup ${name}`)
   if (object === 'archive only')
-    throw noSuchBackupError(
+    throw missingArchiveError(
       store,
       `${name} has no ${toManifestFileName(name)}, so it is not a backup: ` +
         'it is still running, was interrupted, or lost this file',

@@ -72,7 +72,7 @@ const checkEntryCrc = async (member: Buffer, entry: ManifestEntry, mtime: number
 
 /** The largest entry that causes a read-ahead. Larger ones are read alone. */
 const MAX_SMALL_ENTRY_BYTES = 32 * KIB
-const READ_AHEAD_BYTES = 256 * KIB
+const ENTRY_READ_AHEAD_BYTES = 256 * KIB
 /** The most ranges to keep. kdr reads the partitions of several brokers at the same time. */
 const MAX_CACHED_RANGES = 16
 
@@ -92,7 +92,7 @@ export const createReadAhead = (
   const getCachedRange = (name: string, { start, end }: ByteRange, signal: AbortSignal): ReadAheadRange => {
     const found = cache.find((cached) => cached.name === name && cached.start <= start && end <= cached.end)
     if (found !== undefined) return found
-    const range = { start, end: Math.max(end, Math.min(start + READ_AHEAD_BYTES, sizes.get(name) ?? end)) }
+    const range = { start, end: Math.max(end, Math.min(start + ENTRY_READ_AHEAD_BYTES, sizes.get(name) ?? end)) }
     const cached = { name, ...range, bytes: store.read(name, range, signal) }
     cache = [cached, ...cache.slice(0, MAX_CACHED_RANGES - 1)]
     cached.bytes.catch(() => {

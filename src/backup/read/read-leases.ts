@@ -19,7 +19,7 @@ import { unreadableShardFileError } from '../write/marker-files.ts'
 
 const LEASE_FOLDER = 'reading/'
 /** How long a lease lasts. It is long enough to resume a killed restore on the next day. */
-const LEASE_MS = days(1)
+const READ_LEASE_MS = days(1)
 const RENEW_AFTER_MS = hours(1)
 
 const leaseSchema = v.object({ archives: v.array(v.string()), owner: v.optional(v.nullable(v.string())) })
@@ -53,7 +53,7 @@ export const createReadLease = (
   /** Writes a new lease file, and then removes the previous one and all that have expired. */
   const write = async (signal: AbortSignal): Promise<void> => {
     const [now, previousFile] = [clock.now(), currentFile]
-    const file = `${LEASE_FOLDER}until-${Math.floor(now + LEASE_MS)}-${clock.randomHex(4)}.json`
+    const file = `${LEASE_FOLDER}until-${Math.floor(now + READ_LEASE_MS)}-${clock.randomHex(4)}.json`
     await putIfAbsent(store, file, `${JSON.stringify({ archives: [...leasedArchives], owner: getOwner() })}\n`, signal)
     currentFile = file
     const files = await listStoredNames(store, LEASE_FOLDER, signal)

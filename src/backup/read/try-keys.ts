@@ -6,7 +6,7 @@ import { type ArchiveEncrypter, type ArchiveKeyring, formatRecipients } from '..
 import type { ManifestEntry } from '../format/manifest.ts'
 import type { BackupArchive } from './read-archive.ts'
 
-const PARALLEL_ARCHIVES = 8
+const PARALLEL_KEY_TRIALS = 8
 
 /**
  * Decrypts the smallest entry of each part of one archive. Several processes may have written the parts, each with its
@@ -38,7 +38,7 @@ const tryArchiveKeys = async ({ manifest, entry: read }: BackupArchive, signal: 
  * `archive-corrupt`, and the store's errors.
  */
 export const tryKeys = async (archives: readonly BackupArchive[], signal: AbortSignal): Promise<void> => {
-  await mapConcurrently(archives, PARALLEL_ARCHIVES, (archive) => tryArchiveKeys(archive, signal))
+  await mapConcurrently(archives, PARALLEL_KEY_TRIALS, (archive) => tryArchiveKeys(archive, signal))
 }
 
 /** Returns whether the keyring opens what the encrypter writes. */

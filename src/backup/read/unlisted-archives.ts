@@ -13,7 +13,7 @@ import { crc32 } from '../../model/batches/batch.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
-import { KIB, MIB } from '../../units.ts'
+import { KIB, MIB, TAR_BLOCK_BYTES } from '../../units.ts'
 import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
 import { ArchiveDamageError, formatArchiveProblem, isUnreadableArchive } from '../format/errors.ts'
 import {
@@ -24,7 +24,7 @@ import {
   isStoredMemberStart,
   readDeflatedHeaderCrc,
 } from '../format/gzip-member.ts'
-import { PART_SUFFIX_PATTERN, readTarEntrySize, TAR_BLOCK_BYTES, toPartFileName } from '../format/layout.ts'
+import { PART_SUFFIX_PATTERN, readTarEntrySize, toPartFileName } from '../format/layout.ts'
 import {
   type ArchiveManifest,
   type BackupChainLink,
@@ -54,7 +54,7 @@ interface FinalManifest {
 type PartEnding = FinalManifest | 'none' | 'unclear'
 
 const FIRST_SCAN_BYTES = 64 * KIB
-const MAX_SCAN_BYTES = 4 * MIB
+const MAX_UNLISTED_SCAN_BYTES = 4 * MIB
 
 /**
  * Returns whether a deflated member reaches from `start` to `end`: its header has the CRC-32 of everything behind it.
@@ -70,8 +70,8 @@ const isMemberSpan = async (
     await store.read(name, { start, end: start + DEFLATED_HEADER_BYTES }, signal),
   )
   let sum = 0
-  for (let at = start + DEFLATED_HEADER_BYTES; at < end; at += MAX_SCAN_BYTES)
-    sum = crc32(await store.read(name, { start: at, end: Math.min(end, at + MAX_SCAN_BYTES) }, signal), sum)
+  for (let at = start + DEFLATED_HEADER_BYTES; at < end; at += MAX_UNLISTED_SCAN_BYTES)
+    sum = crc32(await store.read(name, { start: at, end: Math.min(end, at + MAX_UNLISTED_SCAN_BYTES) }, signal), sum)
   return sum === expectedCrc
 }
 
@@ -91,7 +91,7 @@ const findDeflatedMemberStart = async (
   for (
     let [to, scanBytes] = [end, FIRST_SCAN_BYTES];
     to > first;
-    to -= scanBytes, scanBytes = Math.min(MAX_SCAN_BYTES, scanBytes * 4)
+    to -= scanBytes, scanBytes = Math.min(MAX_UNLISTED_SCAN_BYTES, scanBytes * 4)
   ) {
     const from = Math.max(first, to - scanBytes)
     // A header may begin in this piece and end in the one after it.

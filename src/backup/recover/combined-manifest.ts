@@ -46,7 +46,11 @@ type CombinedIdentity = {
 }
 
 /** Builds a partition's row of the manifest. The path of each segment is `PARTITION/INDEX`, by which it is read. */
-const toPartitionRow = ({ name, id }: TopicBackup, combined: CombinedPartition, partition: number): PartitionBackup => {
+const toCombinedPartitionRow = (
+  { name, id }: TopicBackup,
+  combined: CombinedPartition,
+  partition: number,
+): PartitionBackup => {
   const segments = combined.segments.map(({ segment }, at) => ({ ...segment, path: `${partition}/${at}` }))
   const [start, end] = [segments[0]?.baseOffset ?? String(combined.end), String(combined.end)]
   return {
@@ -103,7 +107,7 @@ export const buildCombinedArchive = (
 ): RestoreArchive => {
   const byTopic = new Map(metadata.topics.map(({ name }, at) => [name, combined[at] ?? []]))
   const partitions = metadata.topics.flatMap((topic, at) =>
-    (combined[at] ?? []).map((each, partition) => toPartitionRow(topic, each, partition)),
+    (combined[at] ?? []).map((each, partition) => toCombinedPartitionRow(topic, each, partition)),
   )
   const incomplete = unique(
     partitions.flatMap((row) => row.gaps.filter(isGapBackupFault).map(({ why }) => `${formatPartition(row)}: ${why}`)),

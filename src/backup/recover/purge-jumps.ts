@@ -55,7 +55,11 @@ interface StateSource {
   read(): Promise<TopicState | 'absent' | 'unusable'>
 }
 
-const readArchiveState = async (archive: RestoreArchive, topic: string, signal: AbortSignal): Promise<TopicState> => {
+const readArchivedTopicState = async (
+  archive: RestoreArchive,
+  topic: string,
+  signal: AbortSignal,
+): Promise<TopicState> => {
   const rows = archive.manifest.partitions.filter((row) => row.topic === topic)
   const groups = indexGroupsByTopic(await archive.metadata(signal)).get(topic) ?? []
   return {
@@ -77,7 +81,7 @@ const listStateSources = async (
   const readBackup = async (name: string) => {
     const archive = await openArchive(store, name, keyring, signal)
     const hasTopic = archive.manifest.partitions.some((row) => row.topic === topic && row.topicId === topicId)
-    return hasTopic ? readArchiveState(archive, topic, signal) : 'absent'
+    return hasTopic ? readArchivedTopicState(archive, topic, signal) : 'absent'
   }
   const readSurvey = async (name: string) => {
     const survey = await readSavedSurvey(store, name, signal)
@@ -115,7 +119,7 @@ const skipDamaged = (error: unknown): 'unusable' => {
   throw error
 }
 
-const toPositionKey = ({ group, partition }: GroupPosition): string => `${partition} ${group}`
+const toTopicPositionKey = ({ group, partition }: GroupPosition): string => `${partition} ${group}`
 
 /** Returns the first jump of each group in each partition. Throws the errors of the store. */
 export const findPurgeJumps = async (
@@ -123,17 +127,17 @@ export const findPurgeJumps = async (
   search: JumpSearch,
   signal: AbortSignal,
 ): Promise<readonly PurgeJump[]> => {
-  const last = await readArchiveState(search.last, search.topic, signal)
-  const wanted = new Set(last.positions.map(toPositionKey))
+  const last = await readArchivedTopicState(search.last, search.topic, signal)
+  const wanted = new Set(last.positions.map(toTopicPositionKey))
   const seen = new Map<string, Omit<PurgeJump, 'to'>>()
   const jumps = new Map<string, PurgeJump>()
   let previousStarts: TopicState['starts'] = new Map()
 
   /** Whether a group may have jumped between the last state that was added and this one. */
   const mayHideJump = ({ starts, positions }: TopicState): boolean => {
-    const offsets = new Map(positions.map((position) => [toPositionKey(position), position.offset]))
+    const offsets = new Map(positions.map((position) => [toTopicPositionKey(position), position.offset]))
     return last.positions.some((position) => {
-      const key = toPositionKey(position)
+      const key = toTopicPositionKey(position)
       const [before, start] = [seen.get(key), starts.get(position.partition) ?? 0n]
       if (before === undefined) return offsets.has(key) && start > (previousStarts.get(position.partition) ?? 0n)
       return !jumps.has(key) && before.offset < start && offsets.get(key) !== before.offset
@@ -141,9 +145,9 @@ export const findPurgeJumps = async (
   }
 
   const addState = async ({ at, starts, positions }: TopicState): Promise<void> => {
-    for (const position of positions.filter((each) => wanted.has(toPositionKey(each)))) {
+    for (const position of positions.filter((each) => wanted.has(toTopicPositionKey(each)))) {
       const { partition, offset } = position
-      const key = toPositionKey(position)
+      const key = toTopicPositionKey(position)
       const [before, start] = [seen.get(key), starts.get(partition) ?? 0n]
       seen.set(key, { ...position, seenAt: at, isCertain: offset < start })
       // The group was set back since its jump.
@@ -173,7 +177,7 @@ export const findPurgeJumps = async (
     await addState(end)
   }
 
-  if (search.load !== null) await addState(await readArchiveState(search.load, search.topic, signal))
+  if (search.load !== null) await addState(await readArchivedTopicState(search.load, search.topic, signal))
   await addPeriod(await listStateSources(opened, search, last.at, signal), last)
   return [...jumps.values()]
 }

@@ -1,5 +1,5 @@
-// Finds the records that `kdr recover topic --restore-purged` puts back at the start of a topic. A record is "purged" if
-// retention or DeleteRecords has deleted it, so that its offset is below the log start offset.
+// Finds the records that `kdr recover topic --restore-purged` puts back at the start of a topic. A record is "purged"
+// if retention or DeleteRecords has deleted it, so that its offset is below the log start offset.
 //
 // Each offset comes from the newest backup that has it, so no record is restored twice. Only backups of the same topic
 // id count, because another topic of that name had other records at these offsets.
@@ -88,7 +88,7 @@ interface Coverage {
   readonly overlap: OffsetExtent
 }
 
-const isUnread = ({ start, end, gaps }: PartitionBackup): boolean =>
+const isUnreadPartition = ({ start, end, gaps }: PartitionBackup): boolean =>
   start === end && gaps.some((gap) => decodeGap(gap) === 'unread')
 
 /** Returns a function that describes a partition in a chain, or returns null if the chain could never read it. */
@@ -102,7 +102,7 @@ const createCoverageFinder = ({ archive, chain, partitions }: StoredTopic, topic
       return { knownFrom: 0n, ranges: [], overlap: { start: 0n, end: 0n } }
 
     const rows = parts.map((part) => part.archive.manifest.partitions[part.at] as PartitionBackup)
-    const [first, last] = [rows.find((row) => !isUnread(row)), rows.findLast((row) => !isUnread(row))]
+    const [first, last] = [rows.find((row) => !isUnreadPartition(row)), rows.findLast((row) => !isUnreadPartition(row))]
     if (first === undefined || last === undefined) return null
 
     // A backup begins at offset 0 if its parent could not read the log, and a merged one has a later log start offset.

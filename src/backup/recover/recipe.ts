@@ -18,8 +18,8 @@ export interface TopicSources {
   /** The later incarnations, oldest first. */
   readonly appended: readonly TopicPart[]
   /**
-   * Null without `--restore-purged`. With it, `continuation` is the original, and `base` is only the oldest archive that
-   * is used. That archive identifies the choice of records, because it stays the same while its chain grows.
+   * Null without `--restore-purged`. With it, `continuation` is the original, and `base` is only the oldest archive
+   * that is used. That archive identifies the choice of records, because it stays the same while its chain grows.
    */
   readonly purged: PurgeSources | null
   /** Backups that may have more of the topic, and why kdr cannot use them. */
@@ -35,7 +35,8 @@ export interface TopicSources {
 export const migrateTopicSources = (journalled: unknown): TopicSources =>
   ({ purged: null, loads: [], unrepeated: null, ...(journalled as object) }) as unknown as TopicSources
 
-const listNames = (parts: readonly (TopicPart | null)[]) => parts.flatMap((part) => part?.backup?.name ?? [])
+const listRecipeBackupNames = (parts: readonly (TopicPart | null)[]) =>
+  parts.flatMap((part) => part?.backup?.name ?? [])
 
 /** Replaces the name of each load by the backups that have its records. */
 const toBackupNames = ({ loads }: TopicSources, names: readonly string[]): readonly string[] =>
@@ -47,13 +48,16 @@ const toBackupNames = ({ loads }: TopicSources, names: readonly string[]): reado
  */
 export const listSourceBackups = (sources: TopicSources): readonly string[] => {
   const { base, purged, continuation, appended } = sources
-  return toBackupNames(sources, [...(purged?.backups ?? listNames([base])), ...listNames([continuation, ...appended])])
+  return toBackupNames(sources, [
+    ...(purged?.backups ?? listRecipeBackupNames([base])),
+    ...listRecipeBackupNames([continuation, ...appended]),
+  ])
 }
 
 /** Lists every backup and load that the recovery opens, also for the settings and the groups alone. */
 export const listPartNames = ({ base, purged, continuation, original, appended }: TopicSources): readonly string[] => [
-  ...(purged?.searched ?? listNames([base])),
-  ...listNames([continuation, original, ...appended]),
+  ...(purged?.searched ?? listRecipeBackupNames([base])),
+  ...listRecipeBackupNames([continuation, original, ...appended]),
 ]
 
 /** Lists every backup that the recovery reads, except its saved copy. */

@@ -45,7 +45,7 @@ const PARTITIONERS: readonly Partitioner[] = [
     Math.abs(key.reduce((hash, byte) => Math.imul(hash ^ byte, 0x01000193), 0x811c9dc5 | 0) % partitions),
 ]
 
-const MAX_SAMPLED_PARTITIONS = 16
+const MAX_ROUTING_SAMPLE_PARTITIONS = 16
 const MAX_SAMPLED_KEYS = 64
 
 const decodeSegment = (bytes: Buffer): readonly DecodedRecord[] => [...walkBatches(bytes)].flatMap(decodeRecords)
@@ -62,7 +62,7 @@ export const detectPartitioner = async (
   let fitting = PARTITIONERS
   let sampled = 0
   const filled = [...partitions.entries()].filter(([, segments]) => segments.length > 0)
-  for (const [partition, segments] of length > 1 ? filled.slice(0, MAX_SAMPLED_PARTITIONS) : [])
+  for (const [partition, segments] of length > 1 ? filled.slice(0, MAX_ROUTING_SAMPLE_PARTITIONS) : [])
     await withBorrowedBuffer((segments.at(-1) as CombinedSegment).read(signal), (bytes) => {
       const keys = decodeSegment(bytes)
         .flatMap(({ key }) => (key === null || key.length === 0 ? [] : [key]))
@@ -88,7 +88,7 @@ export const toUnchangedSegment = (stored: StoredSegment): CombinedSegment => ({
   read: (signal) => readStoredSegment(stored, signal),
 })
 
-const MAX_BATCH_BYTES = 512 * KIB
+const MAX_ROUTED_BATCH_BYTES = 512 * KIB
 
 /** Records with different values of `sourceBatch` get different batches. */
 type RoutedRecord = DecodedRecord & { readonly sourceBatch?: number }
@@ -99,10 +99,10 @@ const decodeWithSourceBatches = (bytes: Buffer): readonly RoutedRecord[] =>
   )
 
 /** Encodes records as batches in which they keep their offsets. */
-const encodeSegment = (records: readonly RoutedRecord[], codec: number): Buffer => {
+const encodeRoutedRecords = (records: readonly RoutedRecord[], codec: number): Buffer => {
   // Split the records into runs of consecutive offsets. Within a run, the offset minus the index is the same.
   const runs = groupBy(records.entries(), ([at, { offset }]) => offset - BigInt(at))
-  const options = { codec, maxBytes: MAX_BATCH_BYTES }
+  const options = { codec, maxBytes: MAX_ROUTED_BATCH_BYTES }
   const batches = [...runs.values()]
     .map((run) => run.map(([, record]) => record))
     .flatMap((run) => [...groupBy(run, ({ sourceBatch }) => sourceBatch).values()])
@@ -140,7 +140,7 @@ const describeSegment = (bytes: Buffer): Omit<CombinedSegment, 'read'> => {
  * The size of the cache of rewritten segments. One stored segment may yield records for many partitions, which all ask
  * for their share at about the same time.
  */
-const MAX_CACHED_BYTES = 64 * MIB
+const MAX_SEGMENT_CACHE_BYTES = 64 * MIB
 
 type RoutedSegment = ReadonlyMap<number, Buffer>
 
@@ -158,14 +158,14 @@ export const createSegmentRewriter = (hasShareGroup: (at: TopicPartition) => Pro
       const decode = (await hasShareGroup(stored.partition)) ? decodeWithSourceBatches : decodeSegment
       const [first] = walkBatches(bytes)
       const routed = [...router(decode(bytes))].filter(([, records]) => records.length > 0)
-      return new Map(routed.map(([partition, records]) => [partition, encodeSegment(records, first?.codec ?? 0)]))
+      return new Map(routed.map(([partition, records]) => [partition, encodeRoutedRecords(records, first?.codec ?? 0)]))
     })
     routing.catch(() => cache.delete(stored))
     cache.set(stored, routing)
     let size = sumBy(cache.keys(), ({ segment }) => segment.bytes)
 
     for (const oldest of cache.keys()) {
-      if (size <= MAX_CACHED_BYTES) break
+      if (size <= MAX_SEGMENT_CACHE_BYTES) break
       size -= oldest.segment.bytes
       cache.delete(oldest)
     }

@@ -12,7 +12,7 @@ import {
   type StoredTopic,
 } from './incarnations.ts'
 
-const ignore = (): void => {}
+const ignoreHistoryEvent = (): void => {}
 
 /** The topic as one chain has it, from the backup `first` up to the backup `last`. */
 export interface TopicChain {
@@ -30,7 +30,7 @@ export async function* listTopicChains(
   backups: readonly BackupManifest[],
   { topic, id }: { readonly topic: string; readonly id: string },
   signal: AbortSignal,
-  lookup = createKeyLookup(opened.store, new Set([topic]), ignore, signal, ignore),
+  lookup = createKeyLookup(opened.store, new Set([topic]), ignoreHistoryEvent, signal, ignoreHistoryEvent),
 ): AsyncGenerator<TopicChain> {
   const findLast = async (among: readonly BackupManifest[]) => {
     for await (const { key, last } of listIncarnations(among, topic, lookup)) if (key === id) return last

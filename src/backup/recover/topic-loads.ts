@@ -40,7 +40,7 @@ export interface NotedLoad {
   readonly recipe: RecoveryRecipe | undefined
 }
 
-export const countLoadedRecords = ({ logs }: Pick<NotedLoad, 'logs'>): number =>
+export const countLoadedRecords = ({ logs = [] }: { readonly logs?: NotedLoad['logs'] | undefined }): number =>
   sumBy(logs, ([, start, end]) => end - start)
 
 /** Lists the loads of a topic, newest first. A topic without an id cannot be told from others of its name. */
@@ -105,8 +105,8 @@ const onLostSource = (error: unknown): null => {
 }
 
 /**
- * Lists the ways to follow a recipe in the store as it is now. The prune keeps only the backups that had records for the
- * load, and a merge may have replaced those around --to-time.
+ * Lists the ways to follow a recipe in the store as it is now. The prune keeps only the backups that had records for
+ * the load, and a merge may have replaced those around --to-time.
  */
 const listRecipeVariants = async (
   opened: OpenedStore,
@@ -269,7 +269,9 @@ export interface StoreWithLoads extends OpenedStore {
   tryOpenLoad(name: string, signal: AbortSignal): Promise<RepeatedLoad | null>
 }
 
-/** Reads the notes of the store, so that `openStoredTopic` also opens the loads of a topic. Throws the store's errors. */
+/**
+ * Reads the notes of the store, so that `openStoredTopic` also opens the loads of a topic. Throws the store's errors.
+ */
 export const withTopicLoads = async (
   opened: OpenedStore | StoreWithLoads,
   topic: string,

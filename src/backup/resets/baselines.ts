@@ -32,11 +32,13 @@ export interface BaselineSearch {
 
 type Baseline = EarlierLogs & { readonly at: Instant }
 
-/** Each backup with --topic begins a chain of its own. kdr always compares this many of them, and reads so many at once. */
+/**
+ * Each backup with --topic begins a chain of its own. kdr always compares this many of them, and reads so many at once.
+ */
 const NEWEST_PARTIAL_CHAINS = 8
 
 /** Every diagnosis reads the manifests of this many backups, so the number must stay small. */
-const MAX_SEARCHED_BACKUPS = 3
+const MAX_BASELINE_BACKUPS = 3
 
 /**
  * Finds the backups before the recent truncations that kdr has failed to note. After a later loss of the same topic,
@@ -46,7 +48,7 @@ const findUnnotedTruncations = async (
   { store, notes, clusterId, signal }: BaselineSearch,
   own: readonly BackupManifest[],
 ) => {
-  const found = await findTruncatedTopics(store, own, DISASTER_WINDOW_MS, signal, MAX_SEARCHED_BACKUPS)
+  const found = await findTruncatedTopics(store, own, DISASTER_WINDOW_MS, signal, MAX_BASELINE_BACKUPS)
   return found.flatMap(({ topic, last, readAt }) => {
     const isNoted = notes
       .filter((note) => note.clusterId === clusterId && note.lastSeenAt >= readAt)

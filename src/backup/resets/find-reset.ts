@@ -28,7 +28,7 @@ import {
 const CONFIRMED_AFTER_MS = days(7)
 const MAX_READ_ATTEMPTS = 5
 
-const readNewest = async (files: readonly StateFile[]): Promise<EarlierState | null> => {
+const readNewestEarlierState = async (files: readonly StateFile[]): Promise<EarlierState | null> => {
   for (const file of files.slice(-MAX_READ_ATTEMPTS).reverse()) {
     const state = await file.read().catch((error: unknown) => (isFileError(error) ? null : Promise.reject(error)))
     if (state !== null) return state
@@ -39,7 +39,9 @@ const readNewest = async (files: readonly StateFile[]): Promise<EarlierState | n
 /** Says by the last backup of a cluster with another id whether that was this cluster. */
 type FormerClusterTest = (last: EarlierState) => boolean | Promise<boolean>
 
-/** Lists the backups of a cluster, with those of its former ids. Two clusters whose backups overlap ran side by side. */
+/**
+ * Lists the backups of a cluster, with those of its former ids. Two clusters whose backups overlap ran side by side.
+ */
 export const listBackupsAcrossResets = async (
   store: BackupStoreReader,
   backups: readonly BackupManifest[],
@@ -51,7 +53,7 @@ export const listBackupsAcrossResets = async (
   const concurrent = new Set(firstOwn < 0 ? [] : backups.slice(firstOwn).map(({ cluster_id }) => cluster_id))
   for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id)) {
     if (ids.has(id) || concurrent.has(id)) continue
-    const last = await readNewest(toBackupFiles(store, own, signal))
+    const last = await readNewestEarlierState(toBackupFiles(store, own, signal))
     if (last !== null && (await isFormer(last))) ids.add(id)
   }
   return backups.filter(({ cluster_id }) => ids.has(cluster_id))
@@ -88,7 +90,7 @@ const isIdOfOthers = async (
   signal: AbortSignal,
 ) => {
   const newest = Array.from(groupBy(others, ({ cluster }) => cluster).values(), (files) =>
-    readNewest(files.map((file) => toSurveyFile(store, file, () => true, signal))),
+    readNewestEarlierState(files.map((file) => toSurveyFile(store, file, () => true, signal))),
   )
   return (await Promise.all(newest)).some((state) => state?.clusterId === id)
 }

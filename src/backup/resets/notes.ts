@@ -14,7 +14,7 @@ import { type ClusterIds, sharesTopic } from './states.ts'
 
 const NOTES_FOLDER = 'resets/'
 const NOTE_FORMAT = 'kdr/reset-note/1'
-const PARALLEL_READS = 8
+const PARALLEL_NOTE_READS = 8
 
 const shrunkenTopicSchema = v.object({
   name: v.string(),
@@ -22,8 +22,8 @@ const shrunkenTopicSchema = v.object({
   /** The number of lost offsets. */
   lost: v.number(),
   /**
-   * The partitions that have lost records, the largest loss first. The list is empty if kdr does not know them. Notes of
-   * kdr 0.9.0 and older name only the first three.
+   * The partitions that have lost records, the largest loss first. The list is empty if kdr does not know them. Notes
+   * of kdr 0.9.0 and older name only the first three.
    */
   partitions: v.array(v.number()),
   /** The number of lost offsets of each of these partitions. Only a note that names them all has this. */
@@ -132,7 +132,7 @@ export type ResetNote = Omit<v.InferOutput<typeof noteSchema>, 'schema'>
 /** Reads the notes of all clusters. A damaged note settles nothing. */
 export const readAllNotes = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly ResetNote[]> => {
   const objects = await listStoredObjects(store, NOTES_FOLDER, signal)
-  const files = await mapConcurrently(objects, PARALLEL_READS, (object) => readWholeObject(store, object, signal))
+  const files = await mapConcurrently(objects, PARALLEL_NOTE_READS, (object) => readWholeObject(store, object, signal))
   const toError = (why: string) => new KdrError(why, { code: 'archive-corrupt' })
   return files.flatMap((file) => {
     try {

@@ -7,6 +7,7 @@ import { groupBy, inChunks } from '../../collections.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import type { KafkaReader, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
+import { toLogPartition } from '../continuation/compare-logs.ts'
 import { PARTITIONS_PER_EPOCH_REQUEST } from '../create/options.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { listStoredPartitions } from '../restore/stored-partitions.ts'
@@ -36,7 +37,9 @@ export const listBackedUpLogs = (chain: readonly RestoreArchive[], topics: reado
     return { topic, partition, topicId, ...offsets, leaderEpoch, records, newestAt, maxTimestamp }
   })
 
-/** Returns the least end offset of a log that has all these records. A restore gives each record at least one offset. */
+/**
+ * Returns the least end offset of a log that has all these records. A restore gives each record at least one offset.
+ */
 export const getRestoredEnd = ({ records, end }: BackedUpLog): number => Math.min(records, end)
 
 /** A log to check, with what kdr knows about its loss. */
@@ -70,7 +73,9 @@ export interface PresentTopic {
   readonly isCompacted: boolean
 }
 
-/** Maps the topics of this table by their names. It omits those that a restore is loading, whose records are not back. */
+/**
+ * Maps the topics of this table by their names. It omits those that a restore is loading, whose records are not back.
+ */
 export const mapPresentTopics = (table: PartitionTable): ReadonlyMap<string, PresentTopic> =>
   new Map(
     table.topics
@@ -96,10 +101,8 @@ interface LogCheck {
 
 export type LogReader = Pick<KafkaReader, 'offsets' | 'endOfEpoch'>
 
-const toPartition = ({ log: { topic, partition } }: LogCheck): TopicPartition => ({ topic, partition })
-
 /** Asks about the undecided ones of these logs in one call. `judge` returns null if the next check must decide. */
-const decide = async <Answer>(
+const decideOpenChecks = async <Answer>(
   checks: readonly LogCheck[],
   ask: (open: readonly LogCheck[]) => Promise<readonly Answer[]>,
   judge: (check: LogCheck, answer: Answer) => ReturnState | null,
@@ -158,27 +161,27 @@ const judgeWithoutNewest = (check: LogCheck, { offset }: OffsetResult): ReturnSt
 
 const runChecks = async (kafka: LogReader, checks: readonly LogCheck[], signal: AbortSignal): Promise<void> => {
   const askFor = (kind: 'high-watermark' | 'log-start') => (open: readonly LogCheck[]) =>
-    kafka.offsets({ kind }, open.map(toPartition), signal)
+    kafka.offsets({ kind }, open.map(toLogPartition), signal)
   const askSince = (delay: number) => (open: readonly LogCheck[]) => {
     const times = open.map(({ log }) => log.newestAt + delay)
-    return kafka.offsets({ kind: 'since-each', times }, open.map(toPartition), signal)
+    return kafka.offsets({ kind: 'since-each', times }, open.map(toLogPartition), signal)
   }
   const askEpochEnds = (open: readonly LogCheck[]) =>
     kafka.endOfEpoch(
-      open.map((check) => ({ ...toPartition(check), epoch: check.log.leaderEpoch })),
+      open.map((check) => ({ ...toLogPartition(check), epoch: check.log.leaderEpoch })),
       signal,
     )
 
-  await decide(checks, askFor('high-watermark'), judgeLength)
-  await decide(
+  await decideOpenChecks(checks, askFor('high-watermark'), judgeLength)
+  await decideOpenChecks(
     checks.filter(({ isSameTopic, log }) => isSameTopic && log.leaderEpoch >= 0),
     askEpochEnds,
     (check, { endOffset }) => judgeEpoch(check, endOffset.known ? Number(endOffset.value) : check.end),
   )
   for (const check of checks) if (check.log.newestAt < 0) check.state ??= 'unclear'
-  await decide(checks, askSince(0), judgeNewest)
-  await decide(checks.filter(hasFoundNewest), askSince(1), judgeFirstNewer)
-  await decide(checks, askFor('log-start'), judgeWithoutNewest)
+  await decideOpenChecks(checks, askSince(0), judgeNewest)
+  await decideOpenChecks(checks.filter(hasFoundNewest), askSince(1), judgeFirstNewer)
+  await decideOpenChecks(checks, askFor('log-start'), judgeWithoutNewest)
 }
 
 /**
@@ -204,6 +207,6 @@ export const checkReturnedRecords = async (
     }
   })
   for (const chunk of inChunks(checks, PARTITIONS_PER_EPOCH_REQUEST)) await runChecks(kafka, chunk, signal)
-  const answers = checks.map((check): ReturnedLog => ({ ...toPartition(check), state: check.state ?? 'unread' }))
+  const answers = checks.map((check): ReturnedLog => ({ ...toLogPartition(check), state: check.state ?? 'unread' }))
   return groupBy(answers, ({ topic }) => topic)
 }

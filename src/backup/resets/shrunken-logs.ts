@@ -51,7 +51,7 @@ export interface EarlierLogs {
 const isPostponed = ({ gaps }: PartitionBackup): boolean => gaps.some(isPostponedGap)
 
 /** Of a log that did not answer, a backup knows only the earlier end. */
-const getLogStart = (row: PartitionBackup): number => (isPostponed(row) ? 0 : Number(row.logStart))
+const getBackedUpLogStart = (row: PartitionBackup): number => (isPostponed(row) ? 0 : Number(row.logStart))
 
 /** A gap in a read may mean that the leader changed meanwhile. The epoch then says nothing about the end. */
 const getLeaderEpoch = ({ gaps, leaderEpoch }: PartitionBackup): number =>
@@ -66,7 +66,7 @@ export const listBackedUpTopics = (
   logs: 'all' | 'answered',
 ): readonly EarlierTopic[] => {
   const isCompared = (row: PartitionBackup) => logs === 'all' || !isPostponed(row)
-  const filled = partitions.filter((row) => Number(row.end) > getLogStart(row))
+  const filled = partitions.filter((row) => Number(row.end) > getBackedUpLogStart(row))
   return Array.from(
     groupBy(filled, ({ topic }) => topic),
     ([name, rows]) => ({
@@ -74,7 +74,7 @@ export const listBackedUpTopics = (
       id: rows[0]?.topicId ?? null,
       extents: rows.filter(isCompared).map((row) => ({
         logs: [{ partition: row.partition, epoch: getLeaderEpoch(row) }],
-        start: getLogStart(row),
+        start: getBackedUpLogStart(row),
         end: Number(row.end),
       })),
     }),
@@ -101,13 +101,13 @@ interface ComparedTopic extends EarlierTopic {
 }
 
 /** Returns the offset up to which the ends and epochs of the logs reach. */
-const getKeptEnd = ({ verdicts, end }: ComparedExtent): number =>
+const sumKeptEnds = ({ verdicts, end }: ComparedExtent): number =>
   sumBy(verdicts, (log) => (log.kind === 'cut' || log.kind === 'differs' ? Number(log.kept) : end))
 
 const listVerdicts = ({ extents }: ComparedTopic) => extents.flatMap(({ verdicts }) => verdicts)
 const hasOtherRecords = (topic: ComparedTopic): boolean => listVerdicts(topic).some(({ kind }) => kind === 'differs')
 const hasShrunk = (topic: ComparedTopic): boolean =>
-  hasOtherRecords(topic) || topic.extents.some((extent) => getKeptEnd(extent) < extent.end)
+  hasOtherRecords(topic) || topic.extents.some((extent) => sumKeptEnds(extent) < extent.end)
 
 /** Says which logs kdr could not read. A leader that only knows no such epoch has still shown its end offset. */
 const listUnread = ({ name, extents }: ComparedTopic): readonly string[] =>
@@ -123,7 +123,7 @@ const listUnread = ({ name, extents }: ComparedTopic): readonly string[] =>
 /** The comparison must end within the time of a diagnosis, however many logs the cluster has. */
 const FETCH_TIME_LIMIT_MS = seconds(2)
 
-const readTopics = async (
+const readComparedTopics = async (
   ports: LogPorts,
   topics: readonly EarlierTopic[],
   stored: EarlierLogs['stored'],
@@ -185,7 +185,7 @@ const confirmSuspects = async (
   stored: EarlierLogs['stored'],
   signal: AbortSignal,
 ): Promise<Record<'suspects' | 'others', readonly ComparedTopic[]>> => {
-  const first = await readTopics(ports, same, stored, signal)
+  const first = await readComparedTopics(ports, same, stored, signal)
   const suspects = first.filter((topic) => hasShrunk(topic) || listUnread(topic).length > 0)
   if (suspects.length === 0) return { suspects, others: [] }
 
@@ -194,11 +194,13 @@ const confirmSuspects = async (
   const isWide = stored !== undefined && suspects.some(hasShrunk)
   const rest = first.filter(({ name }) => !earlierReads.has(name))
   const again = isWide ? [...suspects, ...rest] : suspects
-  const second = (await readTopics(ports, again, isWide ? { ...stored, due: 'all' } : stored, signal)).map((topic) => {
-    // The second read may have had no time for a fetch that the first one has made.
-    const earlier = earlierReads.get(topic.name)
-    return earlier !== undefined && hasOtherRecords(earlier) && !hasOtherRecords(topic) ? earlier : topic
-  })
+  const second = (await readComparedTopics(ports, again, isWide ? { ...stored, due: 'all' } : stored, signal)).map(
+    (topic) => {
+      // The second read may have had no time for a fetch that the first one has made.
+      const earlier = earlierReads.get(topic.name)
+      return earlier !== undefined && hasOtherRecords(earlier) && !hasOtherRecords(topic) ? earlier : topic
+    },
+  )
   const isSuspect = (topic: ComparedTopic) => earlierReads.has(topic.name) || hasOtherRecords(topic)
 
   // Leaders answer by the topic's name, and the topic may have been deleted or recreated meanwhile.
@@ -230,7 +232,7 @@ const weighTopic = (topic: ComparedTopic, stored: readonly StoredPartition[]): S
     const { logs, start, end, verdicts } = extent
     const partition = logs.length === 1 ? logs[0]?.partition : undefined
     const log = storedLogs.get(partition ?? -1)
-    const firstCut = Math.min(end, Math.max(start, getKeptEnd(extent)))
+    const firstCut = Math.min(end, Math.max(start, sumKeptEnds(extent)))
     const firstLost = Math.min(firstCut, ...verdicts.flatMap((one) => (one.kind === 'differs' ? Number(one.at) : [])))
     const countBefore = (to: number) => (log === undefined ? to - start : countRecordsBetween(log, start, to))
     const had = countBefore(end)
@@ -253,7 +255,7 @@ const weighTopic = (topic: ComparedTopic, stored: readonly StoredPartition[]): S
     lost: sum('lost'),
     partitions: shrunken.map(({ partition }) => partition),
     ...(shrunken.length > 0 && { lostOffsets: shrunken.map(({ lost }) => lost) }),
-    isEmptied: extents.every((extent) => getKeptEnd(extent) === 0),
+    isEmptied: extents.every((extent) => sumKeptEnds(extent) === 0),
     records: { had: sum('had'), gone: sum('gone') },
     ...(listVerdicts(topic).some(hasUnknownSize) ? { atLeast: sum('atLeast') } : { isExact: true }),
     ...(hasOtherRecords(topic) && { differs: true }),

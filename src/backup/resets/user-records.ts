@@ -5,7 +5,7 @@ import { type Known, known } from '../../model/known.ts'
 import type { KafkaReader, TopicPartition } from '../../ports/kafka.ts'
 import { isUserTopic } from './states.ts'
 
-const PARTITIONS_PER_REQUEST = 1000
+const USER_PARTITIONS_PER_REQUEST = 1000
 
 /** Whether a record was ever written to a topic of the users. */
 export const readHasUserRecords = async (
@@ -16,7 +16,7 @@ export const readHasUserRecords = async (
   let answer = known(false, 'ListOffsets')
   for (const chunk of inChunks(
     partitions.filter(({ topic }) => isUserTopic(topic)),
-    PARTITIONS_PER_REQUEST,
+    USER_PARTITIONS_PER_REQUEST,
   ))
     for (const { offset } of await kafka.offsets({ kind: 'high-watermark' }, chunk, signal)) {
       if (!offset.known) answer = offset

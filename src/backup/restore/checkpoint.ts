@@ -25,7 +25,7 @@ import {
 } from './stored-partitions.ts'
 
 /** The size of one fetch. The broker sends a larger batch completely. */
-const FETCH_BYTES = 64 * KIB
+const CHECKPOINT_FETCH_BYTES = 64 * KIB
 
 const isSameBytes = (a: Buffer | null, b: Buffer | null): boolean => (a === null || b === null ? a === b : a.equals(b))
 
@@ -122,7 +122,7 @@ export const readTargetRecord = async (
   offset: bigint,
   signal: AbortSignal,
 ): Promise<DecodedRecord | null> => {
-  const fetched = await backup.fetchRaw(partition, offset, { maxBytes: FETCH_BYTES, rack: null }, signal)
+  const fetched = await backup.fetchRaw(partition, offset, { maxBytes: CHECKPOINT_FETCH_BYTES, rack: null }, signal)
   try {
     if (fetched.error === OUT_OF_RANGE_ERROR) return null
     if (fetched.error !== null) throw recordNotReadError(partition, offset, fetched.error)

@@ -37,7 +37,7 @@ interface TopicOwner {
 const isKept = ({ abandoned }: PastRestore): boolean => abandoned?.topics === 'keep'
 /** Whether the operator has chosen to start again. kdr may still have spared a topic that the run had not created. */
 const isDiscarded = ({ abandoned }: PastRestore): boolean => abandoned?.topics === 'delete' && abandoned.isFinished
-const isClosed = ({ isFinished, abandoned }: PastRestore): boolean => isFinished || abandoned !== null
+const isLoadClosed = ({ isFinished, abandoned }: PastRestore): boolean => isFinished || abandoned !== null
 
 /** Without an id or a marker, a loaded topic is recognised by having come at least as far as its load. */
 const reachesPlannedEnds = ({ plan }: PastRestore, { name, extents }: FoundTopic): boolean =>
@@ -125,7 +125,11 @@ interface NewRestore {
   readonly run: string | null
 }
 
-const listDifferences = ({ options, choices }: NewRestore, earlier: PastRestore, live: JudgedTopic): Differences => [
+const listLoadDifferences = (
+  { options, choices }: NewRestore,
+  earlier: PastRestore,
+  live: JudgedTopic,
+): Differences => [
   ...compareChoices(earlier.choices, choices),
   ...compact([
     live.role === 'deferred' && (['these topics', '--exclude-topic for them'] as const),
@@ -149,7 +153,7 @@ const chooseTreatment = (next: NewRestore, owner: TopicOwner, live: JudgedTopic,
   if (restore.run === next.run || topic.isWithoutRecords) return 'usual'
 
   if (live.role !== 'selected') {
-    if (isOpen || isClosed(restore)) return 'usual'
+    if (isOpen || isLoadClosed(restore)) return 'usual'
     // A rebuild ends by opening the whole cluster, also the topics that it has not loaded.
     const isAffected = next.isRebuild && (live.role === 'deferred' || restore.kind === 'complete-loss')
     return isAffected && differs && hasRecords ? 'refuse' : 'leftover'
@@ -161,7 +165,7 @@ const chooseTreatment = (next: NewRestore, owner: TopicOwner, live: JudgedTopic,
     return isOpen && (restore.isFinished || !live.losesOffsets) ? 'usual' : 'replace'
   const mayBeOpen = isOpen || (restore.mayLackLines && !live.hasLoadMarker)
   if (!mayBeOpen && next.isRebuild && isDiscarded(restore)) return 'save-and-replace'
-  if (!isOpen || (!isClosed(restore) && restore.supersededBy === null)) return 'refuse'
+  if (!isOpen || (!isLoadClosed(restore) && restore.supersededBy === null)) return 'refuse'
   return next.isRebuild ? 'other-choice' : 'usual'
 }
 
@@ -175,7 +179,7 @@ export const judgeEarlierLoads = (
   const judged = owners.flatMap(({ live, owner }) => {
     if (owner === undefined) return []
     const { restore } = owner
-    const differences = listDifferences(next, restore, live)
+    const differences = listLoadDifferences(next, restore, live)
     const treatment = chooseTreatment(next, owner, live, differences.length > 0)
     return [{ name: live.name, isSelected: live.role === 'selected', restore, differences, treatment }]
   })
@@ -187,7 +191,7 @@ export const judgeEarlierLoads = (
 
   // An unfinished run that has nothing to do with these topics is not this restore's business.
   const leftovers = [...groupBy(judged, ({ restore }) => restore)].flatMap(([restore, all]) => {
-    if (isClosed(restore) || restore.run === next.run) return []
+    if (isLoadClosed(restore) || restore.run === next.run) return []
     const isReplaced = all.some(({ isSelected, differences }) => isSelected && differences.length > 0)
     const left = all.flatMap(({ name, treatment }) => (treatment === 'leftover' ? [name] : []))
     const needsAbandon = next.isRebuild

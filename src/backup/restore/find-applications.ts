@@ -49,14 +49,15 @@ const CONNECT_OFFSETS_KEY = /^(?:\{"schema":null,"payload":)?\["[^"]*",(?:\{.*\}
 const CONNECT_OFFSETS_PARTITIONS = 25
 
 /** Returns whether a topic is compacted. Connect refuses to start on an offsets topic that is not. */
-const isCompacted = ({ configs }: TopicBackup): boolean => configs?.['cleanup.policy']?.includes('compact') === true
+const isCompactedInBackup = ({ configs }: TopicBackup): boolean =>
+  configs?.['cleanup.policy']?.includes('compact') === true
 
 /**
  * Returns whether a topic's name and settings resemble those of Connect's offsets topic. kdr reads a record only from
  * such topics, because that means fetching several MiB from the backup.
  */
 const mayHoldSourcePositions = (topic: TopicBackup): boolean =>
-  (topic.configs === null || isCompacted(topic)) &&
+  (topic.configs === null || isCompactedInBackup(topic)) &&
   (/offset|connect/i.test(topic.name) || topic.partitions === CONNECT_OFFSETS_PARTITIONS)
 
 /**
@@ -73,7 +74,7 @@ export const findConnectOffsetTopics = async (
   const holdsPositions = async (topic: TopicBackup): Promise<boolean> => {
     if (!mayHoldSourcePositions(topic)) return false
     const stored = listStoredPartitions(archives, [topic.name]).find(({ records }) => records > 0)
-    if (stored === undefined) return isCompacted(topic) && CONNECT_OFFSETS_NAME.test(topic.name)
+    if (stored === undefined) return isCompactedInBackup(topic) && CONNECT_OFFSETS_NAME.test(topic.name)
 
     const first = await readBackupRecord(stored, 0, null, signal)
     return CONNECT_OFFSETS_KEY.test(first?.key?.toString() ?? '')

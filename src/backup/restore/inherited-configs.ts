@@ -17,7 +17,9 @@ interface InheritanceFacts {
   readonly defaults: BrokerConfigDefaults
   /** The most replicas that this topic gets in the target. */
   readonly countReplicas: (topic: TopicToRestore) => number
-  /** Whether the topic lives on under the backup's id, and gets no records. It keeps following its brokers' defaults. */
+  /**
+   * Whether the topic lives on under the backup's id, and gets no records. It keeps following its brokers' defaults.
+   */
   readonly isLiving?: (topic: TopicToRestore) => boolean
 }
 
@@ -88,7 +90,7 @@ const describeChangedDefaults = (
     return `the brokers' default for ${key} has changed from ${old} to ${present}, and stays so for ${joinTruncated(names, 3)}`
   })
 
-const MAX_NAMED_TOPICS = 3
+const MAX_NAMED_INHERITING_TOPICS = 3
 
 /**
  * Returns the topics, with the inherited settings that they need added to their own. The result's function `describe`
@@ -110,7 +112,9 @@ export const applyInheritedConfigs = (topics: readonly TopicToRestore[], facts: 
       groupBy(rows, ({ key, value }) => `${key}=${value}${describeTargetValue(facts.defaults, key)}`),
       ([setting, same]) => {
         const names =
-          same.length > MAX_NAMED_TOPICS ? plural(same.length, 'topic') : same.map(({ target }) => target).join(', ')
+          same.length > MAX_NAMED_INHERITING_TOPICS
+            ? plural(same.length, 'topic')
+            : same.map(({ target }) => target).join(', ')
         return `kdr sets on ${names} what came from the old brokers: ${setting}`
       },
     ).concat(describeChangedDefaults(topics, facts))

@@ -69,12 +69,12 @@ export interface RecordLoadOptions {
 
 /** The memory of all open partitions together, in bytes. One partition may always be open. */
 const MAX_OPEN_BYTES = 75 * MIB
-const MAX_REQUEST_BYTES = 8 * MIB
+const MAX_LOAD_REQUEST_BYTES = 8 * MIB
 /**
  * The most bytes in flight, because merged batches take extra memory. Beyond it, only an idle broker gets a request.
  */
 const MAX_IN_FLIGHT_BYTES = 24 * MIB
-const RETRY_DELAY_MS: Millis = 250
+const LOAD_RETRY_DELAY_MS: Millis = 250
 const STALL_CHECK_INTERVAL_MS: Millis = 2000
 
 /** The errors after which kdr does not know whether the broker has stored the batches. */
@@ -136,7 +136,7 @@ class RecordLoader {
     this.#signal = signal
     this.#sending = this.#createSendSignal()
     this.#identity = identity
-    this.#maxRequestBytes = Math.min(MAX_REQUEST_BYTES, options.bytesPerSecond ?? MAX_REQUEST_BYTES)
+    this.#maxRequestBytes = Math.min(MAX_LOAD_REQUEST_BYTES, options.bytesPerSecond ?? MAX_LOAD_REQUEST_BYTES)
     const byLeader = groupBy(partitions, ({ leader }) => leader)
     this.#lanes = Array.from(byLeader, ([leader, led]) => new BrokerLane(leader, led))
   }
@@ -245,7 +245,7 @@ class RecordLoader {
         }
         const { senders, bytes } = lane.next(now, Math.min(this.#maxRequestBytes, allowance))
         if (senders.length === 0 || (lane.inFlight.size > 0 && this.#inFlightBytes + bytes > MAX_IN_FLIGHT_BYTES)) break
-        if (!this.#mayWrite(now)) return RETRY_DELAY_MS
+        if (!this.#mayWrite(now)) return LOAD_RETRY_DELAY_MS
         if (space !== undefined) space.allowance -= bytes
         if (space?.isRunningLow) this.#checkSpace()
         if (bytes >= allowance) this.#firstLane = this.#lanes.indexOf(lane) + 1
@@ -256,7 +256,7 @@ class RecordLoader {
         return this.#nextRequestAt - now
       }
     }
-    return this.#lanes.some(({ recovering }) => recovering) ? RETRY_DELAY_MS : null
+    return this.#lanes.some(({ recovering }) => recovering) ? LOAD_RETRY_DELAY_MS : null
   }
 
   /** Returns whether the lease allows writing now. Throws if kdr may never write again. */
@@ -344,7 +344,7 @@ class RecordLoader {
             continue
           }
           if (answer.error === null) storedBytes += length
-          else sender.notBefore = now + RETRY_DELAY_MS
+          else sender.notBefore = now + LOAD_RETRY_DELAY_MS
           this.#memory -= lane.review(sender)
         }
 

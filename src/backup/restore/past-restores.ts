@@ -77,7 +77,7 @@ const findSuccessor = (restore: PastRestore, all: readonly PastRestore[]): PastR
 }
 
 /** A journal that kdr may not read must not block a restore. Its records then count as of unknown origin. */
-const tryReadJournal = (store: RunStore, run: string) => {
+const readRestoreJournal = (store: RunStore, run: string) => {
   try {
     const folder = store.find(run)
     const { lines, broken } = readJournal(folder)
@@ -102,7 +102,7 @@ export const readPastRestores = (store: RunStore, cluster: ClusterIdentity): rea
       .filter(isRestoreRunId)
       .slice(0, MAX_JOURNALS)
       .toReversed()
-      .map((run) => [run, tryReadJournal(store, run)] as const)
+      .map((run) => [run, readRestoreJournal(store, run)] as const)
       .filter(
         ([run, { lines }]) =>
           lines[0]?.type === 'run.started' && lines[0].run === run && isOfCluster(lines[0].identity),
@@ -113,7 +113,7 @@ export const readPastRestores = (store: RunStore, cluster: ClusterIdentity): rea
   const all = readRestoreRuns([...journals.values()].map(({ lines }) => lines)).map((restore): PastRestore => {
     const { lines = [], mayLackLines = true } = journals.get(restore.run) ?? {}
     const abandoned = findAbandonment(store, restore.run, attempts)
-    const last = (abandoned && tryReadJournal(store, abandoned.by).lines.at(-1)) ?? lines.at(-1)
+    const last = (abandoned && readRestoreJournal(store, abandoned.by).lines.at(-1)) ?? lines.at(-1)
     return {
       ...restore,
       isFinished: lines.some((line) => line.type === 'run.finished' && isRunFinal(line)),

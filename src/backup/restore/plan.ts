@@ -216,7 +216,7 @@ const countDeletedRecords = (checkpoint: RestoreCheckpoint | null): number =>
   checkpoint?.state === 'whole' ? checkpoint.gone : 0
 
 /** Compares a topic of the backup with the one in the target, and says why it would have to be replaced. */
-const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicComparison => {
+const compareTopicWithTarget = (input: RestorePlanInput, selected: TopicToRestore): TopicComparison => {
   const existing = input.contents.topics.get(selected.name) ?? null
   if (existing === null) return { selected, existing, was: 'missing', because: null }
   // A restore that loads no records judges none, and so has no reason to replace a topic.
@@ -300,7 +300,10 @@ const describeLastCopyRisk = (lossy: string | null, partitions: readonly string[
 }
 
 /** Returns why the restore must be refused, or null. */
-const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicComparison[]): RestorePlanResult | null => {
+const findRestoreRefusal = (
+  input: RestorePlanInput,
+  comparisons: readonly TopicComparison[],
+): RestorePlanResult | null => {
   const { options } = input
   const missingTopics = comparisons.filter(({ was }) => was === 'missing').map(({ selected }) => selected.name)
   if (options.what === 'data' && missingTopics.length > 0)
@@ -445,7 +448,7 @@ const planTopic = (
 }
 
 /** Returns the log end offset of a partition in the target, or 0 if kdr creates or recreates its topic. */
-const findEndOffset = ({ contents }: RestorePlanInput, topic: TopicRestorePlan, partition: number): bigint => {
+const findTargetEndOffset = ({ contents }: RestorePlanInput, topic: TopicRestorePlan, partition: number): bigint => {
   const extent = topic.was === 'there' ? contents.topics.get(topic.target)?.partitions[partition] : undefined
   return extent?.known === true ? extent.value.end : 0n
 }
@@ -459,7 +462,7 @@ const explainUnfillable = ({ fit }: RestorePlanInput, { load }: TopicRestorePlan
   (load['cleanup.policy']?.includes('compact') ? 'this cluster cannot turn compaction on after the load' : null)
 
 /** Chooses the offset of a partition's first record. A restore that has begun keeps its earlier choice. */
-const planPartition = (
+const planPartitionRestore = (
   input: RestorePlanInput,
   topic: TopicRestorePlan,
   facts: PartitionRestoreFacts,
@@ -483,7 +486,7 @@ const planPartition = (
       : plan
   }
 
-  const end = findEndOffset(input, topic, stored.partition)
+  const end = findTargetEndOffset(input, topic, stored.partition)
   const fillable = explainUnfillable(input, topic) === null ? MAX_FILLED_OFFSETS : 0n
   if (preserve !== null && preserve >= end && preserve - end <= fillable) return buildPlan('preserved', preserve)
   return buildPlan('mapped', end)
@@ -520,7 +523,7 @@ const formatExpiryNotes = (
   })
 }
 
-const formatTargetPartition = ({ target, partition }: PartitionRestorePlan): string =>
+const formatPlannedPartition = ({ target, partition }: PartitionRestorePlan): string =>
   formatPartition({ topic: target, partition })
 
 /**
@@ -531,7 +534,7 @@ const listDeletedSinceRestore = (plans: readonly PartitionRestorePlan[]): readon
   plans
     .filter(({ gone }) => gone > 0)
     .map((plan) => ({
-      what: `${formatTargetPartition(plan)} ${plan.base} to ${plan.base + BigInt(plan.gone)}`,
+      what: `${formatPlannedPartition(plan)} ${plan.base} to ${plan.base + BigInt(plan.gone)}`,
       why:
         'an earlier restore wrote these records, and Kafka has deleted them since (retention, DeleteRecords): ' +
         'kdr does not load them again; ' +
@@ -554,7 +557,7 @@ const listShortenedPartitions = (
     const why =
       'the backup has no records at these offsets (for example transaction markers), so new records will get them: ' +
       `if Flink or Connect has stored an offset after ${end}, set it back to ${end}`
-    return [{ what: `${formatTargetPartition(plan)} ${end} to ${sourceEnd}`, why }]
+    return [{ what: `${formatPlannedPartition(plan)} ${end} to ${sourceEnd}`, why }]
   })
 
 /** Returns the bytes of a partition that are still missing in the target. */
@@ -572,15 +575,15 @@ const computePartitionCost = (
   topic: TopicRestorePlan,
   facts: PartitionRestoreFacts,
 ): PartitionCost => {
-  const plan = planPartition(input, topic, facts)
+  const plan = planPartitionRestore(input, topic, facts)
   return {
     topic: topic.topic,
     bytes: estimateMissingBytes(facts, topic.was),
-    filledOffsets: Math.max(0, Number(plan.base - findEndOffset(input, topic, plan.partition))),
+    filledOffsets: Math.max(0, Number(plan.base - findTargetEndOffset(input, topic, plan.partition))),
     replicationFactor: topic.replicationFactor,
     replaced: topic.was === 'replace',
-    freedBytes: topic.was === 'missing' ? input.sizes?.get(formatTargetPartition(plan)) : undefined,
-    replicas: topic.was === 'there' ? (input.replicas.get(formatTargetPartition(plan)) ?? null) : null,
+    freedBytes: topic.was === 'missing' ? input.sizes?.get(formatPlannedPartition(plan)) : undefined,
+    replicas: topic.was === 'there' ? (input.replicas.get(formatPlannedPartition(plan)) ?? null) : null,
   }
 }
 
@@ -634,14 +637,14 @@ const explainNewOffsets = (
   return [...groupBy(plans.entries(), explain)].flatMap(([why, same]) =>
     why === null
       ? []
-      : [`the offsets of ${joinTruncatedBy(same, ([, plan]) => formatTargetPartition(plan), 3)} are not kept: ${why}`],
+      : [`the offsets of ${joinTruncatedBy(same, ([, plan]) => formatPlannedPartition(plan), 3)} are not kept: ${why}`],
   )
 }
 
 /** Returns the plan of a restore, or the reason to refuse it. */
 export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
-  const comparisons = input.selected.map((selected) => markClientTopic(input, compareTopic(input, selected)))
-  const refused = findRefusal(input, comparisons)
+  const comparisons = input.selected.map((selected) => markClientTopic(input, compareTopicWithTarget(input, selected)))
+  const refused = findRestoreRefusal(input, comparisons)
   if (refused !== null) return refused
 
   const notRestored: NotRestoredItem[] = []
@@ -656,7 +659,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   const factsOf = ({ topic }: TopicRestorePlan) => input.partitions.get(topic) ?? []
   const loaded = withData ? topics : []
   const partitionFacts = loaded.flatMap(factsOf)
-  const partitions = loaded.flatMap((topic) => factsOf(topic).map((one) => planPartition(input, topic, one)))
+  const partitions = loaded.flatMap((topic) => factsOf(topic).map((one) => planPartitionRestore(input, topic, one)))
   const costs = loaded.flatMap((topic) => factsOf(topic).map((one) => computePartitionCost(input, topic, one)))
   const freed = new Set(costs.flatMap(({ topic, freedBytes }) => (freedBytes ? [topic] : [])))
   const deleted = topics.filter(({ topic, was }) => was === 'replace' || freed.has(topic))

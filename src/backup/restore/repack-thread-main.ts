@@ -35,12 +35,12 @@ const decodeRecord = (bytes: Buffer, offset: bigint): void => {
   parentPort?.postMessage(copyRecord(record, (field) => viewAsBuffer(toOwnMemory(field))))
 }
 
-const runJob = (job: RepackThreadTask & { readonly bytes: Uint8Array }): void =>
+const runRepackJob = (job: RepackThreadTask & { readonly bytes: Uint8Array }): void =>
   'offset' in job ? decodeRecord(viewAsBuffer(job.bytes), job.offset) : repack(viewAsBuffer(job.bytes), job.options)
 
 for await (const [job] of parentPort === null ? [] : on(parentPort, 'message')) {
   try {
-    runJob(job)
+    runRepackJob(job)
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     parentPort?.postMessage(null)

@@ -91,8 +91,8 @@ export interface RestoreRun {
   /** The one of those runs that has restored and opened a whole backup, so that no further load follows. */
   readonly completedBy?: RestoreRun | undefined
   /**
-   * Every topic id that the run has met, also those of topics that it has deleted. `loaded` says that it may have loaded
-   * records into that topic, and `unknown` that it has found records of unknown origin there.
+   * Every topic id that the run has met, also those of topics that it has deleted. `loaded` says that it may have
+   * loaded records into that topic, and `unknown` that it has found records of unknown origin there.
    */
   readonly incarnations: ReadonlyMap<string, 'seen' | 'loaded' | 'unknown'>
   readonly opened: OpenedNames
@@ -104,33 +104,33 @@ export interface RestoreRun {
   readonly changedAt: Instant
 }
 
-const getField = (value: unknown, ...path: readonly string[]): unknown =>
+const getNestedField = (value: unknown, ...path: readonly string[]): unknown =>
   path.reduce((parent, name) => (isPlainObject(parent) ? parent[name] : undefined), value)
 
 const toArray = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : [])
-const toText = (value: unknown): string | null => (typeof value === 'string' ? value : null)
+const toStringOrNull = (value: unknown): string | null => (typeof value === 'string' ? value : null)
 
 /** Returns the names in a list of names, or of objects that have a name. */
 const toNames = (list: unknown): readonly string[] =>
-  toArray(list).flatMap((item) => toText(item) ?? toText(getField(item, 'name')) ?? [])
+  toArray(list).flatMap((item) => toStringOrNull(item) ?? toStringOrNull(getNestedField(item, 'name')) ?? [])
 
 const readOptions = (kind: RestoreRun['kind'], journalled: unknown): RestoreOptions | null => {
   const path = { 'complete-loss': ['rebuild', 'backup'], 'restore-backup': [], topic: ['data'] }[kind]
-  const found = getField(journalled, ...path)
+  const found = getNestedField(journalled, ...path)
   // A rebuild on volumes that have survived restores nothing.
-  if (!isPlainObject(found) || getField(journalled, 'rebuild', 'fromBackup') === 'kept') return null
+  if (!isPlainObject(found) || getNestedField(journalled, 'rebuild', 'fromBackup') === 'kept') return null
   const options = { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [], ...found }
   return kind === 'topic'
-    ? { ...options, name: toText(found['backup']) ?? 'latest', topics: [options.name], isTopicRecovery: true }
+    ? { ...options, name: toStringOrNull(found['backup']) ?? 'latest', topics: [options.name], isTopicRecovery: true }
     : options
 }
 
 /** Returns the latest result of one of these steps, provided that it has all these lists. */
 const findDecision = <T>(lines: readonly JournalLine[], steps: readonly string[], lists: readonly string[]) => {
   const line = lines.findLast((each) => each.type === 'step.settled' && steps.includes(each.step))
-  const target = getField(line, 'target')
+  const target = getNestedField(line, 'target')
   const isList = (value: unknown) => Array.isArray(value) && value.every(isPlainObject)
-  return lists.every((name) => isList(getField(target, name))) ? (decodeJournalValue(target) as T) : null
+  return lists.every((name) => isList(getNestedField(target, name))) ? (decodeJournalValue(target) as T) : null
 }
 
 const UNTOUCHED = {
@@ -177,8 +177,8 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
     update(names, () => ({ id: null, origin: 'created', state: 'prepared', mayHaveRecords: false, changedAt: at }))
   const noteIds = (list: unknown, nameField: string, idField: string, into: 'id' | 'formerId' = 'id'): void => {
     for (const item of toArray(list))
-      update(toNames([getField(item, nameField)]), (topic) => ({
-        [into]: toText(getField(item, idField)) ?? topic[into],
+      update(toNames([getNestedField(item, nameField)]), (topic) => ({
+        [into]: toStringOrNull(getNestedField(item, idField)) ?? topic[into],
       }))
   }
 
@@ -194,12 +194,12 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
 
   const handlers: Record<string, LineHandler> = {
     'step.settled find-clients': (_, target) =>
-      update(toNames(getField(target, 'empty')), ({ name, origin, formerId }) =>
+      update(toNames(getNestedField(target, 'empty')), ({ name, origin, formerId }) =>
         origin === 'existing' && formerId === null && !setAside.has(name) ? { origin: 'empty' } : {},
       ),
     'step.settled order-topics': (_, target) => {
-      firstStages = toArray(getField(target, 'first')).map(toNames)
-      for (const name of toNames(getField(target, 'saved'))) setAside.add(name)
+      firstStages = toArray(getNestedField(target, 'first')).map(toNames)
+      for (const name of toNames(getNestedField(target, 'saved'))) setAside.add(name)
     },
     'step.intent delete-topics': (names) => advance(names, 'deleted'),
     'step.intent create-topics': create,
@@ -209,11 +209,11 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
     },
     'step.intent replace-topic': (_, target) => {
       noteIds([target], 'topic', 'id', 'formerId')
-      create(toNames([getField(target, 'topic')]))
+      create(toNames([getNestedField(target, 'topic')]))
     },
-    [`step.settled ${NOTE_TOPIC_IDS_STEP_ID}`]: (_, target) => noteIds(getField(target, 'ids'), 'topic', 'id'),
+    [`step.settled ${NOTE_TOPIC_IDS_STEP_ID}`]: (_, target) => noteIds(getNestedField(target, 'ids'), 'topic', 'id'),
     'step.settled written-combine-records': (_, target) => {
-      noteIds(getField(target, 'topics'), 'topic', 'id')
+      noteIds(getNestedField(target, 'topics'), 'topic', 'id')
       beforeReplacement = new Map()
     },
     // Until the result is journalled, the name may belong to the old topic or to the new one.
@@ -227,12 +227,12 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
       recreated = names
       update(names, ({ id }) => ({ formerId: id }))
       create(names)
-      noteIds(getField(target, 'ids'), 'topic', 'id')
+      noteIds(getNestedField(target, 'ids'), 'topic', 'id')
     },
     // After its last verification, a restore hands over all topics, even if no step announces them.
     'step.settled verify-restore': () => advance([...loadable], 'verified'),
     [`step.settled ${RESTORE_REPORT_STEP_ID}`]: (_, target) => {
-      noteIds(getField(target, 'partitions'), 'topic', 'topicId')
+      noteIds(getNestedField(target, 'partitions'), 'topic', 'topicId')
       advance([...loadable], 'open')
     },
   }
@@ -262,21 +262,21 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
   for (const line of lines) {
     if (!('step' in line)) continue
     at = parseInstant(line.at)
-    const target = getField(line, 'target')
-    handlers[`${line.type} ${line.step}`]?.(toNames(getField(target, 'topics')), target, line.key)
+    const target = getNestedField(line, 'target')
+    handlers[`${line.type} ${line.step}`]?.(toNames(getNestedField(target, 'topics')), target, line.key)
     if (line.type === 'step.settled') advance(toNames(line.opened?.topics), 'open')
   }
-  for (const { id } of toArray(getField(plan, 'earlier', 'unknownOrigin')).filter(isPlainObject))
+  for (const { id } of toArray(getNestedField(plan, 'earlier', 'unknownOrigin')).filter(isPlainObject))
     if (typeof id === 'string') incarnations.set(id, 'unknown')
   return { topics, incarnations }
 }
 
 const readTopicChoices = (lines: readonly JournalLine[]): Partial<RecordChoices> => {
-  const sources = getField(findDecision(lines, ['find-topic'], []), 'sources')
-  const appended = getField(findDecision(lines, ['combine-records'], []), 'appended')
+  const sources = getNestedField(findDecision(lines, ['find-topic'], []), 'sources')
+  const appended = getNestedField(findDecision(lines, ['combine-records'], []), 'appended')
   return {
-    backup: toText(getField(sources, 'base', 'backup', 'name')),
-    hasSavedRecords: Boolean(appended) || Boolean(getField(sources, 'continuation')),
+    backup: toStringOrNull(getNestedField(sources, 'base', 'backup', 'name')),
+    hasSavedRecords: Boolean(appended) || Boolean(getNestedField(sources, 'continuation')),
   }
 }
 
@@ -341,8 +341,8 @@ const continueTopic = (earlier: RunTopic, later: RunTopic): RunTopic => {
 }
 
 /**
- * Whether a restore has brought back the cluster that an `earlier` one left unfinished. A saved copy never does. A backup
- * of some topics does only if the earlier restore had no other topics.
+ * Whether a restore has brought back the cluster that an `earlier` one left unfinished. A saved copy never does. A
+ * backup of some topics does only if the earlier restore had no other topics.
  */
 export const hasFilledCluster = ({ isRestored, options, chosen, plan }: RestoreRun, earlier: RestoreRun): boolean => {
   if (!isRestored || options.topics.length > 0 || options.what === 'metadata' || options.topicPrefix !== null)

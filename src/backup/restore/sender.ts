@@ -7,6 +7,7 @@
 import { compact, joinTruncatedBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
+import { SEQUENCE_MODULUS } from '../../model/batches/records.ts'
 import { patchForProduce } from '../../model/batches/rewrite.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { DEFAULT_STORE_RETRY_TIMEOUT_MS } from '../../ports/backup-store.ts'
@@ -51,8 +52,6 @@ interface SentBatch {
   failed: { readonly error: string; readonly message: string | null } | null
   answered: boolean
 }
-
-const SEQUENCE_MODULUS = 2 ** 31
 
 /** Sends the batches of one partition as an idempotent producer, and checks the offset that each one gets. */
 export class PartitionSender {
@@ -162,7 +161,7 @@ export class PartitionSender {
       if (!RETRIABLE_ERRORS.has(error)) throw batchRejectedError(this.name, error, message)
       sent.failed = { error, message }
       this.stuckSince ??= now
-    } else if (baseOffset !== sent.expected) throw foreignWriteError(this, sent.expected, baseOffset)
+    } else if (baseOffset !== sent.expected) throw unexpectedOffsetError(this, sent.expected, baseOffset)
     return this.#settle()
   }
 
@@ -216,7 +215,7 @@ const batchRejectedError = (name: string, error: string, message: string | null)
     hint: 'the loaded records stay; fix the cause, then run the same command again',
   })
 
-const foreignWriteError = (
+const unexpectedOffsetError = (
   { name, topic }: { readonly name: string; readonly topic: string },
   expected: bigint,
   found: bigint,

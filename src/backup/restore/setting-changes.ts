@@ -24,7 +24,7 @@ export const DELETING_KEYS: readonly string[] = [
 
 type Settings = Readonly<Record<string, string>>
 
-const toSettings = (overrides: ReadonlyMap<string, string | null>): Settings =>
+const toOverriddenSettings = (overrides: ReadonlyMap<string, string | null>): Settings =>
   Object.fromEntries([...overrides].flatMap(([key, value]) => (value === null ? [] : [[key, value]])))
 
 /**
@@ -58,8 +58,8 @@ export const explainDeletion = (
   defaults: BrokerConfigDefaults,
 ): string | null => {
   if (partitions.every((extent) => extent.known && extent.value.end === extent.value.start)) return null
-  const before = toSettings(current)
-  const after = toSettings(new Map([...current, ...changes.map(({ key, to }) => [key, to] as const)]))
+  const before = toOverriddenSettings(current)
+  const after = toOverriddenSettings(new Map([...current, ...changes.map(({ key, to }) => [key, to] as const)]))
 
   const read = (settings: Settings, key: keyof typeof INHERITED_TOPIC_CONFIGS): string => {
     const { brokerKey, fallback } = INHERITED_TOPIC_CONFIGS[key]

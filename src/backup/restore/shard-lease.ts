@@ -27,7 +27,7 @@ import {
 } from './shard-markers.ts'
 
 export const LEASE_POLL_INTERVAL_MS: Millis = seconds(5)
-const LEASE_DURATION_MS: Millis = seconds(20)
+const SHARD_LEASE_DURATION_MS: Millis = seconds(20)
 
 export interface ShardedLoadPorts {
   readonly markers: LoadMarkerStore
@@ -91,7 +91,7 @@ export class LoadWriteLease {
     if (this.#load.pause?.isOn) return false
     const { now, monotonic } = this.#times()
     // Check both clocks, because the monotonic one stands still while the machine is suspended.
-    return Math.max(now - this.#renewedAt.now, monotonic - this.#renewedAt.monotonic) < LEASE_DURATION_MS
+    return Math.max(now - this.#renewedAt.now, monotonic - this.#renewedAt.monotonic) < SHARD_LEASE_DURATION_MS
   }
 
   /** Checks like `mayWrite`, for a shard that kdr has claimed with this number. It may also throw `shard-taken`. */

@@ -85,7 +85,9 @@ const RESTORES_FOLDER = 'restores/'
  */
 const MARKER_NAME_PATTERN = /^(restores\/[\w-]+\.[\w-]+)\.(?:(plan|over)|shard-(\d+)\.(\d+)(\.left)?)\.json$/
 
-/** Matches what follows the id in `ID.pause-1.json`, which begins a pause, and `ID.pause-1.left.json`, which ends it. */
+/**
+ * Matches what follows the id in `ID.pause-1.json`, which begins a pause, and `ID.pause-1.left.json`, which ends it.
+ */
 const PAUSE_SUFFIX_PATTERN = /^\.pause-(\d+)(?:\.left)?\.json$/
 
 const findLatestPause = (id: string, names: readonly string[]): Pick<ShardedLoad, 'pause'> => {
@@ -146,7 +148,7 @@ export const readShardedLoad = async (
   parseLoadMarkers(await listStoredNames(store, `${id}.`, signal)).find((load) => load.id === id) ?? null
 
 /** Writes a marker with the identity of this process. Returns false if it exists already. */
-const writeMarker = ({ store, processes }: LoadMarkerStore, name: string, signal: AbortSignal): Promise<boolean> =>
+const writeShardMarker = ({ store, processes }: LoadMarkerStore, name: string, signal: AbortSignal): Promise<boolean> =>
   putIfAbsent(store, name, `${JSON.stringify(withChecksum({ by: processes.own }))}\n`, signal)
 
 /** Writes the plan of a load, from which the other workers learn their partitions. */
@@ -194,7 +196,7 @@ export const readLoadPlan = async ({ store }: LoadMarkerStore, { id }: ShardedLo
 
 /** Writes the marker after which no worker may write for this load. Running workers stop when they see it. */
 export const markLoadEnded = (markers: LoadMarkerStore, id: string, signal: AbortSignal) =>
-  writeMarker(markers, `${id}.over.json`, signal)
+  writeShardMarker(markers, `${id}.over.json`, signal)
 
 /** Begins or ends a pause of all workers, unless the load is already in that state. */
 export const markLoadPaused = async (
@@ -204,10 +206,10 @@ export const markLoadPaused = async (
   signal: AbortSignal,
 ): Promise<void> => {
   if (pause.isOn !== isOn)
-    await writeMarker(markers, `${id}.pause-${isOn ? pause.number + 1 : `${pause.number}.left`}.json`, signal)
+    await writeShardMarker(markers, `${id}.pause-${isOn ? pause.number + 1 : `${pause.number}.left`}.json`, signal)
 }
 
-const buildClaimName = (id: string, shard: number, number: number): string => `${id}.shard-${shard}.${number}`
+const buildShardClaimName = (id: string, shard: number, number: number): string => `${id}.shard-${shard}.${number}`
 
 /** Claims a shard with this number. Returns false if another kdr has just taken the same number. */
 export const tryClaimShard = (
@@ -216,7 +218,7 @@ export const tryClaimShard = (
   shard: number,
   claimNumber: number,
   signal: AbortSignal,
-): Promise<boolean> => writeMarker(markers, `${buildClaimName(id, shard, claimNumber)}.json`, signal)
+): Promise<boolean> => writeShardMarker(markers, `${buildShardClaimName(id, shard, claimNumber)}.json`, signal)
 
 /** Writes the marker that says that the worker with this claim has stopped writing. */
 export const releaseShardClaim = (
@@ -225,7 +227,7 @@ export const releaseShardClaim = (
   shard: number,
   claimNumber: number,
   signal: AbortSignal,
-) => writeMarker(markers, `${buildClaimName(id, shard, claimNumber)}.left.json`, signal)
+) => writeShardMarker(markers, `${buildShardClaimName(id, shard, claimNumber)}.left.json`, signal)
 
 const claimSchema = v.object({ by: v.custom<ProcessIdentity>((by) => v.is(v.looseObject({ pid: v.number() }), by)) })
 
@@ -237,7 +239,7 @@ export const readClaimOwner = (
   claimNumber: number,
   signal: AbortSignal,
 ): Promise<ProcessIdentity | null> => {
-  const name = `${buildClaimName(id, shard, claimNumber)}.json`
+  const name = `${buildShardClaimName(id, shard, claimNumber)}.json`
   return readSmallObject(store, name, signal)
     .then(
       (text) =>

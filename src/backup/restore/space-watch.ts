@@ -31,7 +31,7 @@ const ALLOWANCE_SHARE = 1 / 40
 const LARGE_ALLOWANCE_BYTES = 64 * MIB
 /** Other clients write too, so a slow load also reads the space this often. */
 const READ_INTERVAL_MS = seconds(15)
-const READ_TIMEOUT_MS = seconds(10)
+const FREE_SPACE_TIMEOUT_MS = seconds(10)
 /** A broker that has missed this many answers in a row is left out for a while, because each reading waits for it. */
 const [MAX_MISSED_ANSWERS, SILENT_BROKER_PAUSE_MS] = [2, minutes(1)]
 /** Kafka removes the files of a deleted topic after a minute (file.delete.delay.ms). */
@@ -168,7 +168,7 @@ export class LoadSpaceWatch {
   /** Reads the space and the progress, and sets `#granted`. Returns null if there is nothing to judge. */
   async #read(signal: AbortSignal): Promise<SpaceReading | null> {
     const { clock, backup } = this.#ports
-    const withTimeout = () => AbortSignal.any([signal, clock.deadline(READ_TIMEOUT_MS)])
+    const withTimeout = () => AbortSignal.any([signal, clock.deadline(FREE_SPACE_TIMEOUT_MS)])
     const unfinished = this.#partitions.filter((each) => this.#getRest(each) > 0)
     const { topics, brokers } = await backup.topics(unique(unfinished.map(({ topic }) => topic)), withTimeout())
     const rows = topics.flatMap(({ name, partitions }) => partitions.map((row) => ({ ...row, topic: name })))

@@ -68,7 +68,7 @@ export const TIERING_KEYS = ['remote.storage.enable', 'local.retention.ms', 'loc
  * The smallest segment.bytes that Kafka 4 and later accept (LogConfig). kdr recognises these versions because they lack
  * the broker setting log.message.downconversion.enable.
  */
-const MIN_SEGMENT_BYTES = MIB
+const KAFKA_4_MIN_SEGMENT_BYTES = MIB
 
 const LONG_MAX = '9223372036854775807'
 
@@ -137,11 +137,14 @@ export const buildFinalTopicConfigs = (
       reportLost(key, `${value} is more than the ${replicas} replicas, so kdr sets ${replicas}`)
     } else if (
       key === 'segment.bytes' &&
-      Number(value) < MIN_SEGMENT_BYTES &&
+      Number(value) < KAFKA_4_MIN_SEGMENT_BYTES &&
       lacksSetting(defaults, 'log.message.downconversion.enable')
     ) {
-      configs[key] = String(MIN_SEGMENT_BYTES)
-      reportLost(key, `this cluster accepts at least ${MIN_SEGMENT_BYTES}, so kdr sets that instead of ${value}`)
+      configs[key] = String(KAFKA_4_MIN_SEGMENT_BYTES)
+      reportLost(
+        key,
+        `this cluster accepts at least ${KAFKA_4_MIN_SEGMENT_BYTES}, so kdr sets that instead of ${value}`,
+      )
     } else configs[key] = value
   }
 
@@ -170,7 +173,7 @@ export const DEFAULT_MAX_MESSAGE_BYTES = 1_048_588
  * bound its size after kdr has encoded it again, and only the batches show which of them kdr encodes again. So a load
  * sets a lower limit only if the cluster refuses this one.
  */
-const MAX_REQUEST_BYTES = 100 * MIB
+const BROKER_MAX_REQUEST_BYTES = 100 * MIB
 export const MIN_LOAD_MESSAGE_BYTES = 2 * DEFAULT_MAX_MESSAGE_BYTES
 /** A batch of this size would have to grow 256 times to exceed `MIN_LOAD_MESSAGE_BYTES`. */
 const HARMLESS_BATCH_BYTES = 8 * KIB
@@ -184,7 +187,7 @@ export const buildLoadModeConfigs = (
   const maxMessageBytes = Math.max(
     Number(final['max.message.bytes'] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES),
     largestBatch + BATCH_HEADROOM_BYTES,
-    largestBatch > HARMLESS_BATCH_BYTES ? MAX_REQUEST_BYTES : MIN_LOAD_MESSAGE_BYTES,
+    largestBatch > HARMLESS_BATCH_BYTES ? BROKER_MAX_REQUEST_BYTES : MIN_LOAD_MESSAGE_BYTES,
   )
   const limitKeys = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key))
   return {

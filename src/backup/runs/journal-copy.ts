@@ -114,14 +114,14 @@ export const isRefusedTurn = (lines: readonly string[]): boolean =>
  * A local journal that has taken the run over is ahead even if it lacks the last lines of the former holder, unless
  * that holder has finished the run. A turn that was refused because the cluster was locked never makes a journal ahead.
  */
-export const compareWithCopy = (
+export const compareJournalWithCopy = (
   lines: readonly string[],
   copy: JournalCopyHeader | null,
 ): 'same' | 'ahead' | 'behind' => {
   const lastTurnSeq = lines.findLastIndex(isTurnLine)
   if (lastTurnSeq < 0) return 'behind'
   if (lastTurnSeq > (copy?.turn.seq ?? -1) && isRefusedTurn(lines))
-    return compareWithCopy(lines.slice(0, lastTurnSeq), copy)
+    return compareJournalWithCopy(lines.slice(0, lastTurnSeq), copy)
   if (copy === null) return 'ahead'
   if (hasJournalLine(lines, copy.last)) return lines.length === copy.last.seq + 1 ? 'same' : 'ahead'
   return hasJournalLine(lines, copy.turn) && lastTurnSeq > copy.turn.seq && !copy.final ? 'ahead' : 'behind'

@@ -4,7 +4,7 @@
 // A turn is the part of a run that one process performs; a resume begins a new turn.
 import { createSerialQueue, raceAbort } from '../../ports/async.ts'
 import type { TeamLock } from '../../ports/run-store.ts'
-import { compareWithCopy, type JournalCopyHeader, type RunTurn } from './journal-copy.ts'
+import { compareJournalWithCopy, type JournalCopyHeader, type RunTurn } from './journal-copy.ts'
 import {
   isSameProcess,
   listLockClaims,
@@ -83,7 +83,7 @@ export class SharedRun {
     // Before a resumed run claims its first lock, check that no other machine has continued it.
     if (this.#claimed.size === 0 && this.#turn.begins.seq > 0) {
       const header = (await this.#team.readCopy(this.#turn.run, signal))?.header ?? null
-      if (header !== null && compareWithCopy(this.#team.readTurn(this.#turn), header) === 'behind')
+      if (header !== null && compareJournalWithCopy(this.#team.readTurn(this.#turn), header) === 'behind')
         return toContinued(header)
     }
 

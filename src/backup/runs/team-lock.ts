@@ -22,7 +22,7 @@ export const TEAM_LOCK_RENEWAL_MS: Millis = seconds(15)
  * If a lock has not been renewed for this long, which is three missed renewals, kdr no longer knows whether its holder
  * is running.
  */
-const SILENCE_MS: Millis = 4 * TEAM_LOCK_RENEWAL_MS
+const TEAM_LOCK_SILENCE_MS: Millis = 4 * TEAM_LOCK_RENEWAL_MS
 
 export const toTeamLockName = (target: Parameters<typeof toSharedIdentity>[0]): string =>
   `${TEAM_LOCKS_FOLDER}${createHash('sha256').update(toSharedIdentity(target)).digest('hex').slice(0, 32)}`
@@ -92,7 +92,7 @@ export const toTeamLock = (
   if (state === 'released') return null
   const { user, host, pid, processStart } = process
   const isGone = state === 'crashed' || processes.isGone(process)
-  const alive = !isGone && (Math.abs(age) < SILENCE_MS || 'unknown')
+  const alive = !isGone && (Math.abs(age) < TEAM_LOCK_SILENCE_MS || 'unknown')
   // A lock in the store has no fencing token (`fence`), so that is always 0.
   return { name, cluster, holder: { run, user, host, pid, processStart, since, fence: 0 }, alive }
 }

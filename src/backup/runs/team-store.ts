@@ -20,7 +20,7 @@ import {
 import { findBackup } from '../read/catalog.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import {
-  compareWithCopy,
+  compareJournalWithCopy,
   cutAfterTurn,
   decodeJournalCopy,
   encodeJournalCopy,
@@ -80,7 +80,7 @@ export interface StoredJournalCopy {
   readonly header: JournalCopyHeader
 }
 
-const FETCH_CONCURRENCY = 8
+const TEAM_STORE_CONCURRENCY = 8
 
 const describeSource = ({ object }: ObjectVersion): string => `${object.name} ${object.modified}`
 
@@ -99,7 +99,7 @@ export class TeamStore {
   async listLocks(signal: AbortSignal): Promise<readonly TeamLock[]> {
     const { store } = this.parts
     const found = await listLatestVersions(store, TEAM_LOCKS_FOLDER, signal)
-    const locks = await mapConcurrently(found, FETCH_CONCURRENCY, async (listed) => {
+    const locks = await mapConcurrently(found, TEAM_STORE_CONCURRENCY, async (listed) => {
       const lock = await readVersion(store, listed, signal)
       // Skip an unreadable lock, so that it does not hide the others. A run on its cluster will report it.
       return lock && this.judgeLock(lock, signal).catch(onCode(null, 'lock-unreadable'))
@@ -128,7 +128,7 @@ export class TeamStore {
   async fetchJournals(signal: AbortSignal): Promise<void> {
     const { store, cache } = this.parts
     const found = (await listLatestVersions(store, JOURNAL_COPIES_FOLDER, signal)).toReversed()
-    const fetched = await mapConcurrently(found, FETCH_CONCURRENCY, async (each) => {
+    const fetched = await mapConcurrently(found, TEAM_STORE_CONCURRENCY, async (each) => {
       const run = each.name.slice(JOURNAL_COPIES_FOLDER.length)
       if (!this.#isCached(run, each)) cache.write(run, await this.#fetchJournal(run, each, signal))
       return run
@@ -146,7 +146,7 @@ export class TeamStore {
     if (cached?.source !== describeSource(found)) return false
     if (cached.error !== null)
       return cached.error.isEncrypted && keys.identities.length === 0 && keys.passphrase === null
-    return cached.lines !== null || compareWithCopy(readLocalLines(runs, run), cached.header) !== 'behind'
+    return cached.lines !== null || compareJournalWithCopy(readLocalLines(runs, run), cached.header) !== 'behind'
   }
 
   /**
@@ -159,7 +159,7 @@ export class TeamStore {
       const found = await readVersion(store, listed, signal)
       if (found === null) throw new KdrError('it was deleted', { code: 'no-such-object' })
       cached = { ...cached, source: describeSource(found), header: parseCopyHeader(found.content) }
-      if (compareWithCopy(readLocalLines(runs, run), cached.header) !== 'behind') return cached
+      if (compareJournalWithCopy(readLocalLines(runs, run), cached.header) !== 'behind') return cached
       return { ...cached, lines: await decodeJournalCopy(found.content, () => this.#openKeyring()) }
     } catch (error) {
       if (signal.aborted || hasCode(error, 'store-unreachable')) throw error
@@ -243,7 +243,7 @@ export class TeamStore {
     for (;;) {
       const copy = await this.readCopy(run, signal)
       const lines = this.readTurn(turn)
-      const order = compareWithCopy(lines, copy?.header ?? null)
+      const order = compareJournalWithCopy(lines, copy?.header ?? null)
       if (order === 'behind') return copy?.header ?? null
       const isOwnTurn = copy?.header.turn.sha256 === turn.begins.sha256
       if (!isOwnTurn && isRefusedTurn(lines)) return null

@@ -9,7 +9,7 @@ import type { RunTurn } from './journal-copy.ts'
 import { SharedRun } from './shared-run.ts'
 import { TeamStore, type TeamStoreParts } from './team-store.ts'
 
-const LOCK_TIMEOUT_MS: Millis = seconds(20)
+const TEAM_LOCK_CALL_TIMEOUT_MS: Millis = seconds(20)
 const JOURNAL_TIMEOUT_MS: Millis = minutes(2)
 const END_RETRY_MS: Millis = seconds(2)
 
@@ -28,14 +28,15 @@ export const createTeamCalls = (parts: TeamStoreParts) => {
   }
 
   const calls = {
-    listLocks: () => askStore(LOCK_TIMEOUT_MS, (signal) => team.listLocks(signal)),
+    listLocks: () => askStore(TEAM_LOCK_CALL_TIMEOUT_MS, (signal) => team.listLocks(signal)),
     fetchJournals: () => askStore(JOURNAL_TIMEOUT_MS, (signal) => team.fetchJournals(signal)),
     catchUp: () => askStore(JOURNAL_TIMEOUT_MS, (signal) => team.catchUp(signal)),
     begin: async (turn: RunTurn): Promise<void> => {
       if (run === null) run = new SharedRun(team, turn)
       else run.update(turn)
     },
-    hold: (isChanging: boolean) => askStore(LOCK_TIMEOUT_MS, async (signal) => run?.hold(isChanging, signal) ?? null),
+    hold: (isChanging: boolean) =>
+      askStore(TEAM_LOCK_CALL_TIMEOUT_MS, async (signal) => run?.hold(isChanging, signal) ?? null),
     send: () => askStore(JOURNAL_TIMEOUT_MS, async (signal) => run?.send(signal) ?? null),
     end: async (): Promise<void> => {
       await askStore(JOURNAL_TIMEOUT_MS, async (signal) => run?.end(signal))

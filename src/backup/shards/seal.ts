@@ -233,7 +233,7 @@ class CollectedShards {
 }
 
 /** Throws if a part is missing, or has another size than its shard has reported. */
-const checkPartSizes = async (
+const requireReportedPartSizes = async (
   store: BackupStoreReader,
   { name: backup, parts }: CollectedShards,
   signal: AbortSignal,
@@ -276,7 +276,7 @@ const collectShards = async (store: BackupStoreReader, name: string, signal: Abo
   const why = collected.findContradiction()
   if (why !== null) throw damagedShardsError(name, why)
 
-  await checkPartSizes(store, collected, signal)
+  await requireReportedPartSizes(store, collected, signal)
   return collected
 }
 

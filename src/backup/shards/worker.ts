@@ -26,7 +26,7 @@ import { bindJobToBackup, findJobBackup, hasShardFile, removeStaleJobBindings } 
  * gets partitions without regard to its rack.
  */
 const RACK_WAIT_TIMEOUT_MS: Millis = seconds(20)
-const POLL_INTERVAL_MS: Millis = seconds(1)
+const SHARD_WORKER_POLL_INTERVAL_MS: Millis = seconds(1)
 /** After this time, most pods have started, and kdr names the workers that it still waits for. */
 const RACK_WAIT_NOTICE_MS: Millis = seconds(3)
 
@@ -72,7 +72,7 @@ export const waitForRacks = async (
   const onWait = (late: readonly number[], waited: Millis) => waited >= RACK_WAIT_NOTICE_MS && reportLate(late)
   await poll(ports.clock, listLateWorkers, {
     until: (late) => late.length === 0,
-    every: POLL_INTERVAL_MS,
+    every: SHARD_WORKER_POLL_INTERVAL_MS,
     timeout: RACK_WAIT_TIMEOUT_MS,
     signal,
     onWait,
@@ -138,7 +138,7 @@ const waitForPlan = async (
   const onWait = firstTimeOnly(() => report({ type: 'note', text: 'waiting for worker 1, which plans the backup' }))
   const name = await poll(clock, find, {
     until: (found) => found !== null,
-    every: POLL_INTERVAL_MS,
+    every: SHARD_WORKER_POLL_INTERVAL_MS,
     timeout: PLAN_WAIT_TIMEOUT_MS,
     signal,
     onWait,

@@ -119,7 +119,7 @@ interface ChainCheckTally<T> {
  * Checks the files of the chain, the oldest first. If several workers share the work, each checks an equal range of the
  * bytes.
  */
-const checkFiles = async (
+const checkChainFiles = async (
   task: ChainCheckTask,
   links: readonly ChainLinkStatus[],
 ): Promise<ChainCheckTally<readonly ArchiveProblem[]>> => {
@@ -215,9 +215,9 @@ const checkTopicLists = async (
 }
 
 /**
- * Decodes every batch of the partitions in this worker's shard. `fileBytesRead` is what `checkFiles` has read, from
- * which the progress continues. In the result, `seen` counts the partitions of this shard, and `whole` those of all
- * shards.
+ * Decodes every batch of the partitions in this worker's shard. `fileBytesRead` is what `checkChainFiles` has read,
+ * from which the progress continues. In the result, `seen` counts the partitions of this shard, and `whole` those of
+ * all shards.
  */
 const checkRecords = async (archives: readonly BackupArchive[], task: ChainCheckTask, fileBytesRead: number) => {
   const { share: shard, line: progressLine, signal } = task
@@ -267,7 +267,7 @@ export const checkBackupChain = async (
   links: readonly ChainLinkStatus[],
 ): Promise<VerifyFindings> => {
   const { store, opener: keyring, level, share: shard, signal } = task
-  const files = await checkFiles(task, links)
+  const files = await checkChainFiles(task, links)
   // `seen` is what this worker has checked, and `whole` is what all workers must check together.
   const toCoverage = (partitions: number, of: 'seen' | 'whole'): VerifyCoverage => ({ bytes: files[of], partitions })
   const findings: VerifyFindings = {

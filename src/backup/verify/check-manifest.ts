@@ -44,7 +44,7 @@ import { ArchiveManifestParser, parseBackupMetadata, validateGroupBackup } from 
  * The largest segment. A segment has up to 15 MiB, or a single batch, which brokers limit by socket.request.max.bytes
  * (100 MiB by default).
  */
-const MAX_SEGMENT_BYTES = 256 * MIB
+const MAX_VALID_SEGMENT_BYTES = 256 * MIB
 
 /** The length of the last gzip member of every part, which has the end of the tar. */
 export const PART_END_BYTES = computeStoredMemberBytes(buildTarEndBlocks().length)
@@ -96,7 +96,7 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
       else checkPosition(entry)
       lastPart = Math.max(lastPart, part)
       // `segmentPath` is null for a metadata entry, which is JSON.
-      if (name === null ? bytes > computeMaxJsonBytes(length) : bytes > MAX_SEGMENT_BYTES)
+      if (name === null ? bytes > computeMaxJsonBytes(length) : bytes > MAX_VALID_SEGMENT_BYTES)
         report(`${path} is too large: ${bytes} bytes`)
       if (encrypted !== (encryption !== null && path !== IDENTITY_ENTRY_PATH))
         report(`${path} is marked as ${encrypted ? '' : 'not '}encrypted, which does not match the backup`)
@@ -108,7 +108,7 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
       // A segment that is neither compressed (no `.gz` or `.zst`) nor encrypted has the same size as its entry.
       if (path.endsWith('.seg') && !entry.encrypted && entry.bytes !== bytes)
         report(`${path} has two sizes in the manifest`)
-      if (bytes > MAX_SEGMENT_BYTES) report(`${path} is too large: ${bytes} bytes`)
+      if (bytes > MAX_VALID_SEGMENT_BYTES) report(`${path} is too large: ${bytes} bytes`)
       if (first <= (lastOffsets[at] as bigint) || last < first) report(`${path} is out of order`)
       lastOffsets[at] = last
       recordSums[at] = (recordSums[at] as number) + records
@@ -216,7 +216,9 @@ interface TopicPartitionSummary {
   other: PartitionBackup | null
 }
 
-const summarizeByTopic = (partitions: readonly PartitionBackup[]): ReadonlyMap<string, TopicPartitionSummary> => {
+const summarizePartitionsByTopic = (
+  partitions: readonly PartitionBackup[],
+): ReadonlyMap<string, TopicPartitionSummary> => {
   const topics = new Map<string, TopicPartitionSummary>()
   for (const row of partitions) {
     const rows = topics.get(row.topic) ?? { count: 0, highest: -1, id: row.topicId, other: null }
@@ -268,7 +270,7 @@ export const findMetadataProblems = (
   manifest: ArchiveManifest,
   metadata: BackupMetadata,
 ): readonly ArchiveProblem[] => {
-  const rows = summarizeByTopic(manifest.partitions)
+  const rows = summarizePartitionsByTopic(manifest.partitions)
   const described = new Set(metadata.topics.map(({ name }) => name))
   const named = new Set(manifest.topics)
   const topics = compact([

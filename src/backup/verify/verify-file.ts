@@ -8,18 +8,12 @@ import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
 import { forEachConcurrently, mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { MIB } from '../../units.ts'
+import { MIB, TAR_BLOCK_BYTES } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError, toArchiveProblems } from '../format/errors.ts'
 import { readGzipMember } from '../format/gzip-member.ts'
-import {
-  buildTarHeader,
-  findTarHeaderProblem,
-  readTarEntrySize,
-  TAR_BLOCK_BYTES,
-  toTarMtime,
-} from '../format/layout.ts'
+import { buildTarHeader, findTarHeaderProblem, readTarEntrySize, toTarMtime } from '../format/layout.ts'
 import {
   type ArchiveManifest,
   type ArchiveSegment,
@@ -188,7 +182,7 @@ function* filterBySpan(members: Iterable<GzipMemberCheck>, { from, to }: VerifyB
 export const countVerifiableBytes = ({ bytes, manifest }: BackupManifest): number => bytes - manifest.length
 
 /** Turns an error about the backup into a problem. Throws any other error. */
-const toProblem = (error: unknown, where: string): ArchiveProblem => {
+const toArchiveProblem = (error: unknown, where: string): ArchiveProblem => {
   if (error instanceof ArchiveDamageError) return { what: error.message, where }
   if (error instanceof CorruptArchiveError) return error.problem
   if (hasCode(error, 'archive-corrupt', 'format-unknown')) return { what: errorMessage(error), where }
@@ -211,7 +205,7 @@ const runMemberChecks = async (
     signal.throwIfAborted()
     const problems = await check().then(
       (faults) => toArchiveProblems(where, faults),
-      (error: unknown) => [toProblem(error, where)],
+      (error: unknown) => [toArchiveProblem(error, where)],
     )
     bytesRead += end - start
     progress(bytesRead, countVerifiableBytes(backupManifest))
@@ -241,7 +235,7 @@ export const verifyArchiveFiles = async (
   span = WHOLE_SPAN,
 ): Promise<readonly ArchiveProblem[]> => {
   const archive = await loadManifestPair(store, name, signal).catch((error: unknown) =>
-    toProblem(error, toManifestFileName(name)),
+    toArchiveProblem(error, toManifestFileName(name)),
   )
   // Only a problem has the field `what`: kdr could not load the manifests.
   if ('what' in archive) return [archive]

@@ -6,6 +6,7 @@ import { errorMessage, KdrError, MissingLibraryError } from '../../errors.ts'
 import { type BatchView, getBatchTimeRange, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, getRecordTimeRange } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { SCHEMA_HEADER_BYTES } from '../../model/schema-registry.ts'
 import { type ArchiveProblem, createProblemList, toArchiveProblems } from '../format/errors.ts'
 import type { ArchiveSegment, BackupMetadata, PartitionBackup } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
@@ -15,9 +16,7 @@ import { findGroupsWithoutOffsets, findMetadataProblems } from './check-manifest
 import type { PartitionFindings } from './results.ts'
 
 /** The most problems to report for a partition. After them comes the number of the others. */
-const MAX_REPORTED_PROBLEMS = 20
-/** Confluent's wire format: a zero byte, then the schema id, big-endian. */
-const SCHEMA_HEADER_BYTES = 5
+const MAX_PROBLEMS_PER_PARTITION = 20
 
 /** A committed offset of a consumer group in the backup. */
 interface GroupOffsetToVerify {
@@ -29,7 +28,7 @@ interface GroupOffsetToVerify {
 
 /** Counts the contents of one partition from its records, and collects its problems. */
 class PartitionScan {
-  readonly #problems = createProblemList<ArchiveProblem>(MAX_REPORTED_PROBLEMS)
+  readonly #problems = createProblemList<ArchiveProblem>(MAX_PROBLEMS_PER_PARTITION)
   /** How many keys and values seem to use each schema id. */
   readonly schemaIds = new Map<number, number>()
   readonly #where: string

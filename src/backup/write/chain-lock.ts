@@ -13,7 +13,7 @@ import { linkBackups, listChain } from '../read/links.ts'
  * How often kdr checks the locks of a chain again. The expiry date of new locks changes once a day. An archive that was
  * being written at that moment, such as a merge of backups, still gets the old date, and needs a later check.
  */
-const RECHECK_INTERVAL_MS: Millis = hours(1)
+const CHAIN_LOCK_RECHECK_INTERVAL_MS: Millis = hours(1)
 
 /** The files whose locks have been extended to the expiry date `until`. */
 interface LockedChains {
@@ -44,7 +44,8 @@ export const extendChainLock = async (
   const [until, before] = [retention.until(), lockedChains.get(retention)]
   const locked: LockedChains = before?.until === until ? before : { until, files: new Set(), checkedAt: new Map() }
   lockedChains.set(retention, locked)
-  if (clock.monotonic() - (locked.checkedAt.get(chain.id) ?? Number.NEGATIVE_INFINITY) < RECHECK_INTERVAL_MS) return
+  if (clock.monotonic() - (locked.checkedAt.get(chain.id) ?? Number.NEGATIVE_INFINITY) < CHAIN_LOCK_RECHECK_INTERVAL_MS)
+    return
 
   locked.checkedAt.set(chain.id, clock.monotonic())
   const extend = async (): Promise<void> => {

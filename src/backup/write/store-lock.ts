@@ -27,7 +27,7 @@ export const buildProtectBackupName = (type: 'full' | 'incremental', at: Instant
     .replace('T', '_')}`
 
 export const STALE_LOCK_TIMEOUT_MS: Millis = minutes(3)
-const RETRY_DELAY_MS: Millis = seconds(5)
+const STORE_LOCK_RETRY_DELAY_MS: Millis = seconds(5)
 
 export interface StoreLockRequest {
   readonly holder: string
@@ -54,7 +54,7 @@ const acquireStoreLock = (
 
   return retry(clock, lock, {
     when: (error) => hasCode(error, 'store-locked'),
-    every: RETRY_DELAY_MS,
+    every: STORE_LOCK_RETRY_DELAY_MS,
     timeout,
     signal,
     onWait,

@@ -4,6 +4,7 @@
 // The final manifest is the archive's table of contents, and the provisional one only says which backup the file
 // belongs to.
 import { createHash } from 'node:crypto'
+import { countBytes } from '../../collections.ts'
 import { freeBuffer, freeEachAfterUse, type Slab, SlabPool, transformJoined } from '../../model/memory.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreWriter } from '../../ports/backup-store.ts'
@@ -12,7 +13,7 @@ import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from
 import { compressGzip, compressZstd } from '../format/compression.ts'
 import { computeSha256InWorker, MAX_INLINE_CRYPTO_BYTES } from '../format/crypto-threads.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
-import { buildDeflatedMember, buildStoredMember, countBytes, deflateMemberStream } from '../format/gzip-member.ts'
+import { buildDeflatedMember, buildStoredMember, deflateMemberStream } from '../format/gzip-member.ts'
 import {
   buildTarHeader,
   computeTarPadding,

@@ -23,9 +23,9 @@ export const spec = defineCommand({
 })
 
 /** The time limit for looking up names. It is short, because the operator has pressed Tab and is waiting. */
-const LOOKUP_TIMEOUT_MS: Millis = seconds(2)
+const COMPLETION_TIMEOUT_MS: Millis = seconds(2)
 const MANIFEST_SUFFIX = '.manifest.json'
-const MAX_RUNS = 50
+const MAX_OFFERED_RUNS = 50
 
 const toCompletionWords = (words: Iterable<string>): readonly CompletionWord[] =>
   Array.from(words, (word) => ({ word }))
@@ -46,11 +46,11 @@ const applyTypedFlags = (invocation: Invocation, words: readonly string[]): Invo
   }
 }
 
-const listConfiguredNames = (invocation: Invocation): readonly string[] =>
+const listConfiguredClusterNames = (invocation: Invocation): readonly string[] =>
   Object.keys(loadCommandConfig(invocation).settings.clusters ?? {})
 
 const listClusterNames = async (invocation: Invocation): Promise<readonly string[]> => [
-  ...listConfiguredNames(invocation),
+  ...listConfiguredClusterNames(invocation),
   ...(await openLabLookup(invocation.env)).list(),
 ]
 
@@ -58,7 +58,7 @@ const listClusterNames = async (invocation: Invocation): Promise<readonly string
 const listBackupNames = async (invocation: Invocation, words: readonly string[]): Promise<readonly string[]> =>
   withStore(withoutOutageWait(chooseBackupStore(applyTypedFlags(invocation, words))), async (store) => {
     const names: string[] = []
-    for await (const { name } of store.list({}, abortAfter(LOOKUP_TIMEOUT_MS)))
+    for await (const { name } of store.list({}, abortAfter(COMPLETION_TIMEOUT_MS)))
       if (name.endsWith(MANIFEST_SUFFIX)) names.push(name.slice(0, -MANIFEST_SUFFIX.length))
     // Sorted by time, which is the end of each name.
     return names.sort((one, other) => (one.replace(/^\D+/, '') < other.replace(/^\D+/, '') ? 1 : -1))
@@ -79,7 +79,7 @@ type NameLookup = (words: readonly string[]) => Promise<readonly CompletionWord[
 const createNameSource = (invocation: Invocation): CompletionNameSource => {
   const lookups: Readonly<Record<CompletionLookup, NameLookup>> = {
     clusters: async (words) => toCompletionWords(await listClusterNames(applyTypedFlags(invocation, words))),
-    configured: (words) => toCompletionWords(listConfiguredNames(applyTypedFlags(invocation, words))),
+    configured: (words) => toCompletionWords(listConfiguredClusterNames(applyTypedFlags(invocation, words))),
     backups: async (words) =>
       toCompletionWords(
         compact([
@@ -87,7 +87,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
           ...(await listBackupNames(invocation, words).catch(() => [])),
         ]),
       ),
-    runs: async () => toCompletionWords((await openLocalState(invocation.env)).store.list().slice(0, MAX_RUNS)),
+    runs: async () => toCompletionWords((await openLocalState(invocation.env)).store.list().slice(0, MAX_OFFERED_RUNS)),
     pairs: async (words) =>
       toCompletionWords((await listPairs(applyTypedFlags(invocation, words))).map(({ name }) => name)),
     faults: listFaultWords,

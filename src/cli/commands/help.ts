@@ -135,7 +135,7 @@ interface HelpTopic {
 }
 
 const listExitCodes = () => Object.entries(EXIT_CODES).map(([name, { code, means }]) => ({ code, name, means }))
-const listGuards = () => Object.entries(GUARDS).map(([id, guard]) => ({ id, ...guard }))
+const listDocumentedGuards = () => Object.entries(GUARDS).map(([id, guard]) => ({ id, ...guard }))
 const listGlossary = () => GLOSSARY.map(([[word = '', ...also], means]) => ({ word, also, means }))
 
 const INDENT = '    '
@@ -155,14 +155,14 @@ const HELP_TOPICS: Readonly<Record<string, HelpTopic>> = {
           '--force NAME overrides a guard that offers this.',
         columns,
       ),
-      ...listGuards().flatMap(({ id, name, refuses, force }) => [
+      ...listDocumentedGuards().flatMap(({ id, name, refuses, force }) => [
         '',
         `  ${name}${id === name ? '' : ` (${id})`}`,
         ...wrapText(`refuses ${refuses}`, columns, INDENT, INDENT),
         ...(force === null ? [] : wrapText(formatForceHelp(force), columns, INDENT, INDENT)),
       ]),
     ],
-    json: () => ({ schema: 'kdr/guards/1', guards: listGuards() }),
+    json: () => ({ schema: 'kdr/guards/1', guards: listDocumentedGuards() }),
   },
   faults: {
     lines: () => [
@@ -186,7 +186,9 @@ const HELP_TOPICS: Readonly<Record<string, HelpTopic>> = {
 /** Returns the meaning of a word as people type it, such as `ISR` or `min-isr`, or null for an unknown word. */
 const explainTerm = (text: string, columns: number): readonly string[] | null => {
   const normalise = (word: string) => word.toLowerCase().replaceAll(/[\s_.-]+/g, ' ')
-  const guard = listGuards().find(({ id, name }) => [id, name].some((word) => normalise(word) === normalise(text)))
+  const guard = listDocumentedGuards().find(({ id, name }) =>
+    [id, name].some((word) => normalise(word) === normalise(text)),
+  )
   const entry = GLOSSARY.find(([names]) => names.some((word) => normalise(word) === normalise(text)))
   if (entry !== undefined) return wrapText(`${entry[0][0]}: ${entry[1]}`, columns)
   return guard === undefined ? null : wrapText(`${guard.name}: a guard that refuses ${guard.refuses}`, columns)

@@ -66,7 +66,7 @@ const formatCommand = (page: RunbookPage, command: PageCommand): string => {
 const formatCodeBlock = (page: RunbookPage, commands: readonly PageCommand[]): Paragraph =>
   commands.length === 0 ? [] : ['```sh', ...commands.map((command) => formatCommand(page, command)), '```']
 
-const formatAction = (page: RunbookPage, { text, warning, commands }: PageAction): readonly Paragraph[] => [
+const formatPageAction = (page: RunbookPage, { text, warning, commands }: PageAction): readonly Paragraph[] => [
   [text],
   warning === undefined ? [] : [`> **Warning:** ${warning}`],
   formatCodeBlock(page, commands),
@@ -157,7 +157,7 @@ const formatStep = (
     [`## ${number}. ${title}`],
     [text.why],
     ...own.before.flatMap((step) => formatOwnStep(page, step)),
-    ...compact(text.actions).flatMap((action) => formatAction(page, action)),
+    ...compact(text.actions).flatMap((action) => formatPageAction(page, action)),
     ...own.after.flatMap((step) => formatOwnStep(page, step)),
     [`**It worked if** ${text.workedIf}`],
     formatCodeBlock(page, text.check ?? []),

@@ -64,7 +64,7 @@ const parseWorkerError = ({ schema, code, message, hint, exitCode }: WorkerMessa
     : null
 
 /** If a Job ends without a result or an error, kdr shows this many of the last lines of its workers' logs. */
-const LOG_TAIL_LINES = 5
+const WORKER_TAIL_LINES = 5
 
 /** Whether the error says that the Job is gone or that its state is unknown. kdr then removes nothing. */
 export const isJobGoneOrUnknown = (error: unknown): boolean => hasCode(error, 'outcome-unknown', 'job-gone')
@@ -126,7 +126,7 @@ export const followJobToResult = async <T>(
   throw new KdrError(why, {
     code: 'no-result',
     exit: end?.complete === true ? 'unknown' : 'failed',
-    lines: [why, ...logLines.slice(-LOG_TAIL_LINES)],
+    lines: [why, ...logLines.slice(-WORKER_TAIL_LINES)],
   })
 }
 

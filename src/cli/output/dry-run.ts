@@ -236,7 +236,7 @@ class DryRunSteps {
 }
 
 /** The rows for the shell's prompt, and for the last words of `kdr recover` without a scenario. */
-const RESERVED_ROWS = 3
+const DRY_RUN_RESERVED_ROWS = 3
 
 /** Returns the renderer that prints a dry run. `assumesFailure` is true with --assume-failure. */
 export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assumesFailure = false): RunRenderer => {
@@ -265,7 +265,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
       ...impact,
       ...(needs.length > 0 ? [style.bold('Before a real run:'), ...needs] : []),
     ]
-    const taken = RESERVED_ROWS + countScreenRows([...above, ...ending].join('\n'), terminal.columns)
+    const taken = DRY_RUN_RESERVED_ROWS + countScreenRows([...above, ...ending].join('\n'), terminal.columns)
     const summary = [...above, ...formatFittedPlan(terminal.rows - taken)]
     return summary.length === 0 ? ending : ['', ...summary, ...ending]
   }

@@ -15,7 +15,7 @@ export interface QuestionLayout {
 }
 
 /** The rows for the question itself, and for a notice or a warning above the plan. */
-const RESERVED_ROWS = 4
+const QUESTION_RESERVED_ROWS = 4
 /** Even if the details of the change are long, the plan keeps this many rows. */
 export const MIN_PLAN_ROWS = 7
 const MIN_CHANGE_ROWS = 3
@@ -140,7 +140,7 @@ export const formatGateScreen = (
 ): PlanLines & { readonly isFolded: boolean } => {
   const listPlan = (rows: number): PlanLines =>
     plan !== undefined && showsPlan ? formatPlan(layout, plan, rows) : { lines: [], listed: [] }
-  const room = layout.terminal.rows - RESERVED_ROWS - hint.length
+  const room = layout.terminal.rows - QUESTION_RESERVED_ROWS - hint.length
   const unshortened = formatChange(layout, gate)
   // The change gets the rows that the shortest plan leaves, and the plan then gets the rows that the change leaves.
   const change = foldLines(layout, unshortened, Math.max(MIN_CHANGE_ROWS, room - listPlan(MIN_PLAN_ROWS).lines.length))

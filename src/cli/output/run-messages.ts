@@ -196,8 +196,8 @@ const formatRpoVerdict = (lost: number, target: number | null, isMet: boolean): 
 const MIN_UNCOUNTED_SECONDS = 5
 
 /**
- * Formats the time of the incident, and then that of the run. Only a verified recovery meets or misses its target; other
- * runs show the time so far.
+ * Formats the time of the incident, and then that of the run. Only a verified recovery meets or misses its target;
+ * other runs show the time so far.
  */
 const formatTimeResult = (finished: FinishedRun, started: RunEventOfType<'run.started'>): readonly string[] => {
   const { rtoSeconds, verdict } = finished
@@ -242,7 +242,7 @@ const explainMissedPeriod = (finished: FinishedRun, started: RunEventOfType<'run
     : null
 
 /** Describes the lost data for the line `Loss:`, with its comparison to the RPO. */
-const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string => {
+const describeLossLine = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string => {
   const { outcome, verdict: judged, rpoSeconds = null, lossAccepted = [] } = finished
   const isFinal = outcome === 'recovered' && !isIncomplete(judged)
   const loss = readLoss(finished)
@@ -331,7 +331,7 @@ const formatRunResult = (
     ...(isMeasured ? formatTimeResult(finished, started) : []),
     (isMeasured || (kind === 'abandon' && isLossFound(readLoss(finished)))) &&
       started !== null &&
-      `Loss: ${describeLoss(finished, started)}`,
+      `Loss: ${describeLossLine(finished, started)}`,
     isMeasured && explainMissedPeriod(finished, started),
     isMeasured && formatEarlierRuns(finished),
   ])

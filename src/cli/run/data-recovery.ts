@@ -121,7 +121,7 @@ export const buildDataOptions = (
 
 type ReportRows = readonly (readonly [label: string, value: string])[]
 
-const describeGroups = ({ groups }: TopicReport): string =>
+const describeRepeatingGroups = ({ groups }: TopicReport): string =>
   joinWithLimit(
     groups.map(({ group, repeats }) =>
       repeats === 0 ? group : `${group} (reads ${plural(repeats, 'appended record')} again)`,
@@ -160,16 +160,16 @@ const listTopicRows = (report: TopicReport, selection: CommandSelection | undefi
     removed > 0 && ['removed', `${plural(removed, 'record')}; to read them: ${spellCommands(readCopy, selection)}`],
     saved !== null && ['saved', `the replaced topic, as ${saved}`],
     ...unsaved.map((period) => ['lost', describeUnsavedPeriod(period)] as const),
-    ['groups', groups.length === 0 ? 'none has an offset in the backups' : describeGroups(report)],
+    ['groups', groups.length === 0 ? 'none has an offset in the backups' : describeRepeatingGroups(report)],
   ])
 }
 
-const describeOffsets = (offsets: OffsetsReport['offsets']): string =>
+const describeRepairedOffsets = (offsets: OffsetsReport['offsets']): string =>
   joinWithLimit(offsets.map((at) => `${formatPartition(at)} ${at.offset} (was ${at.before ?? 'none'})`))
 
 const listOffsetRows = ({ source, offsets }: OffsetsReport): ReportRows => [
   ['as of', `${formatUtcTime(source.at)}, from ${source.name}`],
-  ['offsets', describeOffsets(offsets)],
+  ['offsets', describeRepairedOffsets(offsets)],
 ]
 
 type DataReport = TopicReport | OffsetsReport | RepairsReport
@@ -179,7 +179,7 @@ const describeDataReport = (report: DataReport, { selection }: AdviceLayout): re
   if ('group' in report) return [`Offsets of group ${report.group}`, listOffsetRows(report)]
   return [
     'Groups set back',
-    report.repairs.map(({ group, offsets }) => ['group', `${group}: ${describeOffsets(offsets)}`]),
+    report.repairs.map(({ group, offsets }) => ['group', `${group}: ${describeRepairedOffsets(offsets)}`]),
   ]
 }
 

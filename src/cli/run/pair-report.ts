@@ -48,7 +48,7 @@ const listWritesRows = ({ active, clusters, both }: PairWrites): readonly (reado
   ]
 }
 
-const listReportRows = ({ groups, stranded, open }: Spelt<PairReport>): readonly (readonly [string, string])[] =>
+const listPairReportRows = ({ groups, stranded, open }: Spelt<PairReport>): readonly (readonly [string, string])[] =>
   compact<readonly [string, string]>([
     stranded !== null && [
       'stranded',
@@ -94,7 +94,7 @@ export const createPairReporter = (columns = 120) => {
     lines: (): readonly string[] => {
       const rows = [
         ...(writes === null ? [] : listWritesRows(writes)),
-        ...(report === null ? [] : listReportRows(report)),
+        ...(report === null ? [] : listPairReportRows(report)),
       ]
       return rows.length === 0 ? [] : ['', ...formatLabelledValues(rows, columns)]
     },

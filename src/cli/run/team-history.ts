@@ -3,7 +3,7 @@
 // A run is shared by copying its journal and its lock to a backup store. A `Team` is one such store, and a worker
 // process makes all requests to it. If a run is both here and in the store, kdr uses the journal that is further ahead.
 // If the two journals have diverged, it uses the one in the store.
-import { compareWithCopy, readLocalLines } from '../../backup/runs/journal-copy.ts'
+import { compareJournalWithCopy, readLocalLines } from '../../backup/runs/journal-copy.ts'
 import { endsWithin, formatResumeWithLock } from '../../backup/runs/sharing.ts'
 import { toTeamLockName } from '../../backup/runs/team-lock.ts'
 import type { CachedJournal } from '../../backup/runs/team-store.ts'
@@ -138,7 +138,7 @@ const findSharedFolder = (local: RunStore, view: TeamView, id: string): RunFolde
   const localLines = readLocalLines(local, id)
   const lock = view.locks.find(({ holder }) => holder.run === id) ?? null
   const shared = { store: view.team.where, lock, copy: null }
-  if (localLines.length > 0 && (header === null || compareWithCopy(localLines, header) !== 'behind'))
+  if (localLines.length > 0 && (header === null || compareJournalWithCopy(localLines, header) !== 'behind'))
     return { ...local.find(id), shared }
   if (error?.isEncrypted === true) return null
   const diverged = localLines.some((line, index) => line !== lines?.[index])

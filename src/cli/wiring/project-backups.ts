@@ -25,7 +25,7 @@ const listOwnBackups = async (
   return filterOwnBackups(search, await listRebuildCandidates(store, signal))
 }
 
-const MAX_AGE_MS = minutes(1)
+const MAX_PROJECT_BACKUPS_AGE_MS = minutes(1)
 
 /**
  * Returns a function that calls `read` at most once a minute, and caches its answer. If the store fails or needs longer
@@ -45,14 +45,14 @@ const cacheRead = <T>(
   const readStore = async (addresses: readonly string[]): Promise<T> => {
     const chosen = findBackupStore(invocation)
     if (chosen === null) return fallback
-    const signal = AbortSignal.any([invocation.interruption.signal, systemClock.deadline(MAX_AGE_MS)])
+    const signal = AbortSignal.any([invocation.interruption.signal, systemClock.deadline(MAX_PROJECT_BACKUPS_AGE_MS)])
     return withStore(withoutOutageWait(chosen), (store) => read(store, chosen, addresses, signal))
   }
 
   let cached: { readonly until: Millis; readonly answer: Promise<T> } | undefined
   return (addresses: readonly string[]): Promise<T> => {
     if (cached === undefined || cached.until < performance.now())
-      cached = { until: performance.now() + MAX_AGE_MS, answer: readStore(addresses) }
+      cached = { until: performance.now() + MAX_PROJECT_BACKUPS_AGE_MS, answer: readStore(addresses) }
     return raceAbort(cached.answer, systemClock.deadline(Math.ceil(timeout))).catch(() => fallback)
   }
 }

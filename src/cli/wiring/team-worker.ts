@@ -48,7 +48,7 @@ interface WorkerReply {
 }
 
 /** The longest time that the worker keeps running after the main process has ended. */
-const LINGER_MS: Millis = seconds(30)
+const TEAM_WORKER_LINGER_MS: Millis = seconds(30)
 /** Node's names for requests to the file system and to the name server. */
 const THREAD_REQUEST_PATTERN = /^(?:FSReq|FileHandleCloseReq|GetAddrInfoReq)/
 
@@ -160,6 +160,6 @@ export const serveTeamWorker = async (host: NodeJS.Process): Promise<void> => {
     running.add(work)
   }
 
-  setTimeout(kill, LINGER_MS)
+  setTimeout(kill, TEAM_WORKER_LINGER_MS)
   await Promise.allSettled([opening?.then(({ finish }) => finish()), ...running])
 }

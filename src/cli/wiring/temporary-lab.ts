@@ -14,7 +14,7 @@ import { getLabPaths } from './labs.ts'
 import { openLocalState } from './world.ts'
 
 /** The timeout for reading the lab's state. It is long, because a single broker takes the whole load of the drill. */
-const SURVEY_TIMEOUT_MS = minutes(1)
+const LAB_SURVEY_TIMEOUT_MS = minutes(1)
 
 export interface TemporaryWorld {
   readonly world: World
@@ -37,7 +37,7 @@ export const prepareTemporaryLab = async (invocation: Invocation, progress: (lin
   const inFolder: Invocation = {
     ...invocation,
     options: {},
-    globals: { timeout: SURVEY_TIMEOUT_MS, ...globals },
+    globals: { timeout: LAB_SURVEY_TIMEOUT_MS, ...globals },
     env: { ...env, XDG_STATE_HOME: folder },
   }
 

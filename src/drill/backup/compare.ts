@@ -54,7 +54,7 @@ interface PartitionComparison {
   readonly positions: ReadonlyMap<bigint, bigint>
 }
 
-const FETCH_BYTES = MIB
+const COMPARISON_FETCH_BYTES = MIB
 const MAX_PARALLEL_PARTITIONS = 8
 
 const notComparedError = (at: TopicPartition, offset: bigint, why: string): KdrError =>
@@ -71,7 +71,7 @@ const openPartitionReader = (kafka: RestoredClusterReader, at: TopicPartition, f
 
   /** Fetches the next batches. Returns false at the end of the log. */
   const fetchMore = async (): Promise<boolean> => {
-    const fetched = await kafka.fetchRaw(at, next, { maxBytes: FETCH_BYTES, rack: null }, signal)
+    const fetched = await kafka.fetchRaw(at, next, { maxBytes: COMPARISON_FETCH_BYTES, rack: null }, signal)
     const bytes = Buffer.from(fetched.batches)
     fetched.release()
 
@@ -177,7 +177,7 @@ const comparePartition = async (
 }
 
 /** Reads the committed offsets of the cluster's groups, by group. */
-const readGroupOffsets = async (kafka: RestoredClusterReader, hasShareGroups: boolean, signal: AbortSignal) => {
+const readLabGroupOffsets = async (kafka: RestoredClusterReader, hasShareGroups: boolean, signal: AbortSignal) => {
   const consumers = (await kafka.groupOffsets(null, signal)).map(({ group, offsets }) => [group, offsets] as const)
   const shareGroups = hasShareGroups ? [...(await kafka.shareGroupOffsets(signal))] : []
   // The drill fails for a share group whose offsets are unread, as for one without offsets.
@@ -197,7 +197,7 @@ export interface ComparisonRequest {
 }
 
 /** Compares the lab with the backup. Throws `not-compared` (exit 7), and the errors of the archives and of Kafka. */
-export const compareWithBackup = async (request: ComparisonRequest): Promise<LabComparison> => {
+export const compareLabWithBackup = async (request: ComparisonRequest): Promise<LabComparison> => {
   const { archives, topics, kafka, signal } = request
   const metadata = await (archives.at(-1) as RestoreArchive).metadata(signal)
   const chosen = new Set(topics)
@@ -215,7 +215,7 @@ export const compareWithBackup = async (request: ComparisonRequest): Promise<Lab
   const results = new PartitionMap(compared)
 
   const hasShareGroups = groupPositions.some(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL)
-  const committed = groupPositions.length === 0 ? null : await readGroupOffsets(kafka, hasShareGroups, signal)
+  const committed = groupPositions.length === 0 ? null : await readLabGroupOffsets(kafka, hasShareGroups, signal)
   const describeMisplaced = (position: (typeof groupPositions)[number]): readonly string[] => {
     // `expected` is undefined if the partition differs and was not read to its end. That difference is reported
     // already.

@@ -7,7 +7,7 @@ import { formatBytes, KIB, MIB } from '../../units.ts'
 /** The space for the broker's own topics and log, and for the journal of the restore. */
 const LAB_BYTES = 128 * MIB
 /** The space for the folder and the small files of a partition. */
-const PARTITION_BYTES = 64 * KIB
+const PARTITION_OVERHEAD_BYTES = 64 * KIB
 /** The allowance for indexes, and for batches that the restore has to encode again. */
 const OVERHEAD_FACTOR = 1.1
 /** Other programs use the same disk, so a drill must not fill it. */
@@ -15,7 +15,7 @@ const USABLE_SHARE = 0.8
 
 /** Estimates the space that one copy of these partitions takes in a lab. */
 export const estimateLabBytes = (needs: readonly PartitionSpaceNeed[]): number =>
-  Math.round(LAB_BYTES + sumBy(needs, ({ bytes }) => bytes * OVERHEAD_FACTOR + PARTITION_BYTES))
+  Math.round(LAB_BYTES + sumBy(needs, ({ bytes }) => bytes * OVERHEAD_FACTOR + PARTITION_OVERHEAD_BYTES))
 
 /** Throws `no-room` (exit 5) if the drill would take too much of the free space. */
 export const requireLabSpace = (needed: number, free: number, folder: string): void => {

@@ -12,7 +12,7 @@ import { performRun } from '../../operations/run.ts'
 import type { World } from '../../operations/world.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { buildRestoreRunbook } from '../../scenarios/restore/runbook.ts'
-import { compareWithBackup, type LabComparison } from './compare.ts'
+import { compareLabWithBackup, type LabComparison } from './compare.ts'
 import { keepOnlyRecords } from './records-only.ts'
 import type { BackupDrillProblem } from './report.ts'
 import { createSlowBrokerHandler } from './slow-broker.ts'
@@ -105,7 +105,7 @@ export const compareLab = async (
     what: errorMessage(error),
   })
 
-  return compareWithBackup({ archives, topics, kafka: ports.backup, readLogStart, onProgress, signal }).then(
+  return compareLabWithBackup({ archives, topics, kafka: ports.backup, readLogStart, onProgress, signal }).then(
     (comparison) => ({ comparison, problems: [] }),
     onKdrError(signal, (error) => ({ comparison: null, problems: [toProblem(error)] })),
   )

@@ -6,8 +6,8 @@ import type { FailureHandler } from '../../engine/interaction.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 
-const RETRY_INTERVAL_MS = seconds(5)
-const RETRY_TIMEOUT_MS = minutes(15)
+const SLOW_BROKER_RETRY_INTERVAL_MS = seconds(5)
+const SLOW_BROKER_RETRY_TIMEOUT_MS = minutes(15)
 
 /**
  * Returns a failure handler that retries a step if it could not read the cluster and has not changed anything yet. Any
@@ -30,9 +30,9 @@ export const createSlowBrokerHandler = (
     choose: async ({ key }, signal) => {
       const since = firstFailures.get(key) ?? clock.monotonic()
       firstFailures.set(key, since)
-      if (!isRetryable || clock.monotonic() - since >= RETRY_TIMEOUT_MS) return { choice: 'stop' }
+      if (!isRetryable || clock.monotonic() - since >= SLOW_BROKER_RETRY_TIMEOUT_MS) return { choice: 'stop' }
 
-      await clock.sleep(RETRY_INTERVAL_MS, signal)
+      await clock.sleep(SLOW_BROKER_RETRY_INTERVAL_MS, signal)
       return { choice: 'look' }
     },
   }

@@ -26,7 +26,7 @@ import { formatDuration, formatInstant, type Millis, minutes, seconds } from '..
 import { createPhaseTimer } from '../drill.ts'
 import { readTopicRecords } from '../ledger.ts'
 import type { DrillReport } from '../report.ts'
-import { findMissingRecords, type MoveClaims, type PairDrillScore, scorePairDrill } from './score.ts'
+import { findMissingLedgerRecords, type MoveClaims, type PairDrillScore, scorePairDrill } from './score.ts'
 import { PairWorkload, type WorkloadCluster } from './workload.ts'
 
 export interface PairDrillRequest {
@@ -66,11 +66,11 @@ export interface PairDrillResult extends PairDrillScore, Pick<DrillReport, 'brok
 }
 
 /** How long the producers write before the fault. The idle group reads a part of these records. */
-const WARM_UP_MS: Millis = seconds(8)
+const FAILOVER_WARM_UP_MS: Millis = seconds(8)
 /** The time from the fault of the mirror to the death of the primary. */
 const MIRROR_OUTAGE_MS: Millis = seconds(6)
 /** The logs count as quiet once they have not grown for this long. It is longer than the mirror's sync interval. */
-const QUIET_MS: Millis = seconds(6)
+const QUIET_LOGS_MS: Millis = seconds(6)
 const WAIT_TIMEOUT_MS: Millis = minutes(2)
 
 interface DrillSide extends WorkloadCluster {
@@ -260,12 +260,12 @@ class PairDrill {
     const readOld = async () => (await this.#readLogs(this.#b)).filter((id) => ledger[id]?.cluster === this.#a.alias)
     const before = await readOld()
     await faults.inject('return-primary', {}, signal)
-    await this.#sleep(QUIET_MS)
+    await this.#sleep(QUIET_LOGS_MS)
     const known = new Set(before)
     const late = (await readOld()).filter((id) => !known.has(id)).length
     if (late > 0) this.#findings.push(`${late} old records reached the standby after the primary had returned`)
     // In a compacted topic, count each key once, because compaction may drop all its values but the last.
-    const missing = findMissingRecords(ledger, await this.#readLogs(this.#b))
+    const missing = findMissingLedgerRecords(ledger, await this.#readLogs(this.#b))
     const stranded = missing.filter(({ cluster }) => cluster === this.#a.alias)
     return new Set(stranded.map(({ id, compactedKey }) => compactedKey ?? id)).size
   }
@@ -293,7 +293,7 @@ class PairDrill {
     }
     const isQuiet = async () => {
       const before = await readProgress()
-      await this.#sleep(QUIET_MS)
+      await this.#sleep(QUIET_LOGS_MS)
       return before !== null && before === (await readProgress())
     }
 
@@ -304,7 +304,7 @@ class PairDrill {
       const logs = { active: await this.#readLogs(active), other: await this.#readLogs(other) }
       // A reader is complete if it lacks no more records than the active cluster does.
       const isComplete = (ids: readonly number[]) =>
-        findMissingRecords(load.ledger, ids).length <= findMissingRecords(load.ledger, logs.active).length
+        findMissingLedgerRecords(load.ledger, ids).length <= findMissingLedgerRecords(load.ledger, logs.active).length
       // On a busy machine, a mirror or a group may pause for longer than the quiet time.
       const hasCaughtUp = async () => {
         if (isBack && !isComplete(logs.other)) logs.other = await this.#readLogs(other)
@@ -326,7 +326,7 @@ class PairDrill {
     const began = clock.monotonic()
     load.moveTo(a)
     const warmUpRecords = await timed('write, read and save bookmarks', async () => {
-      await this.#sleep(WARM_UP_MS)
+      await this.#sleep(FAILOVER_WARM_UP_MS)
       const { length } = load.ledger
       // The idle group reads 40 % of the warm-up's records now, and up to 70 % after the failover. So it is in the
       // middle of the logs at each move.

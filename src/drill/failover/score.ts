@@ -24,7 +24,7 @@ type RecordIds = readonly number[]
  * one. So a record of a compacted topic is missing if its key ends on an older value, even if the record itself is
  * there.
  */
-export const findMissingRecords = (ledger: readonly LedgerRecord[], ids: RecordIds): readonly LedgerRecord[] => {
+export const findMissingLedgerRecords = (ledger: readonly LedgerRecord[], ids: RecordIds): readonly LedgerRecord[] => {
   const present = new Set(ids)
   const lastByKey = new Map(ids.map((id) => [ledger[id]?.compactedKey, id]))
   return ledger.filter(
@@ -33,13 +33,13 @@ export const findMissingRecords = (ledger: readonly LedgerRecord[], ids: RecordI
   )
 }
 
-const countRepeats = (ids: RecordIds): number => ids.length - new Set(ids).size
+const countDuplicateIds = (ids: RecordIds): number => ids.length - new Set(ids).size
 
 const describeDoubles = (ledger: readonly LedgerRecord[], ids: RecordIds): string => {
   const seen = new Set<number>()
   // The set does not grow if it already has the id, which makes this record a duplicate.
   const topics = ids.flatMap((id) => (seen.size === seen.add(id).size ? (ledger[id]?.topic ?? []) : []))
-  return `${countRepeats(ids)} records of ${unique(topics).join(', ')} are doubled`
+  return `${countDuplicateIds(ids)} records of ${unique(topics).join(', ')} are doubled`
 }
 
 /** What a failover or failback has reported: how much each group would read again, and the stranded records. */
@@ -92,17 +92,19 @@ const sumForecasts = (claims: readonly MoveClaims[], name: string, idle: boolean
 /** Counts the lost, duplicated and skipped records, and decides whether the drill has passed. */
 export const scorePairDrill = (facts: PairDrillFacts): PairDrillScore => {
   const { ledger, logs, isBack, isPlanned, stranded, claims } = facts
-  const [notOnActive, notOnOther] = [logs.active, logs.other].map((ids) => new Set(findMissingRecords(ledger, ids)))
+  const [notOnActive, notOnOther] = [logs.active, logs.other].map(
+    (ids) => new Set(findMissingLedgerRecords(ledger, ids)),
+  )
   const acknowledged = ledger.filter(({ state }) => state === 'acknowledged').length
   // After a fault and no failback, a record that the old primary still has is stranded, not lost.
   const lost = [...(notOnActive ?? [])].filter((record) => isBack || isPlanned || notOnOther?.has(record)).length
-  const duplicated = countRepeats(logs.active)
-  const standby = isBack ? { missing: notOnOther?.size ?? 0, duplicated: countRepeats(logs.other) } : null
+  const duplicated = countDuplicateIds(logs.active)
+  const standby = isBack ? { missing: notOnOther?.size ?? 0, duplicated: countDuplicateIds(logs.other) } : null
   const groups = facts.groups.map(({ name, idle, read }) => ({
     name,
     idle,
-    skipped: findMissingRecords(ledger, read).filter((record) => !notOnActive?.has(record)).length,
-    reread: countRepeats(read),
+    skipped: findMissingLedgerRecords(ledger, read).filter((record) => !notOnActive?.has(record)).length,
+    reread: countDuplicateIds(read),
     forecast: sumForecasts(claims, name, idle),
   }))
 

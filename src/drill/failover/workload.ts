@@ -23,7 +23,7 @@ const TOPIC_KINDS = [
 
 type DrillTopic = (typeof TOPIC_KINDS)[number] & { readonly name: string }
 
-const WRITE_INTERVAL_MS: Millis = 250
+const WORKLOAD_WRITE_INTERVAL_MS: Millis = 250
 /** A producer that has fallen behind catches up on at most this much time in one send. */
 const MAX_BACKLOG_MS: Millis = seconds(2)
 /** One in this many transactions is followed by an aborted one. */
@@ -108,7 +108,7 @@ export class PairWorkload {
   async #write(cluster: WorkloadCluster, topic: DrillTopic, signal: AbortSignal): Promise<void> {
     let last = this.#clock.monotonic()
     for (let round = 0; ; round += 1) {
-      await this.#clock.sleep(WRITE_INTERVAL_MS, signal).catch(() => {})
+      await this.#clock.sleep(WORKLOAD_WRITE_INTERVAL_MS, signal).catch(() => {})
       if (signal.aborted) return
       const now = this.#clock.monotonic()
       const count = Math.ceil((Math.min(now - last, MAX_BACKLOG_MS) * topic.perSecond) / 1000)

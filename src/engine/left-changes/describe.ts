@@ -51,7 +51,7 @@ interface Description {
   readonly undo?: string
 }
 
-const MAX_NAMES = 5
+const MAX_NAMED_LEFT_ITEMS = 5
 const GIVE_UP = 'To give the restore up'
 
 const alterTopic = ({ commands }: Context, name: string, settings: Readonly<Record<string, string | null>>) =>
@@ -82,7 +82,7 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
     'stopped-applications': ({ items, run }, { are, openRun }) => {
       const names = items.map(({ name, replicas }) => (replicas === 1 ? name : `${name} (${replicas} instances)`))
       return {
-        what: `application${items.length === 1 ? '' : 's'} ${joinTruncated(names, MAX_NAMES)} ${are} still stopped`,
+        what: `application${items.length === 1 ? '' : 's'} ${joinTruncated(names, MAX_NAMED_LEFT_ITEMS)} ${are} still stopped`,
         undo: openRun ? `A resume starts them. ${GIVE_UP} instead` : 'To start them, once they may use the topics',
         // A command of the platform would ignore their order, and leave kdr's marks and Docker's restart policy.
         commands: run === null ? [] : [kdr('runs', 'abandon', run, '--start-applications')],
@@ -119,7 +119,7 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
     }),
     fence: ({ items }, { openRun }) => {
       const ofType = (wanted: string) => items.flatMap(({ name, type }) => (type === wanted ? [name] : []))
-      const names = describeOpenedNames({ topics: ofType('topic'), groups: ofType('group') }, MAX_NAMES)
+      const names = describeOpenedNames({ topics: ofType('topic'), groups: ofType('group') }, MAX_NAMED_LEFT_ITEMS)
       return {
         what: `DENY ACLs keep clients out of ${names}. Some producers drop refused records`,
         undo: openRun ? GIVE_UP : 'The next rebuild removes them',
@@ -155,7 +155,7 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
     throttles: ({ items }, { commands }) => ({
       what: `replication is throttled on ${joinTruncated(
         items.map(({ type, name }) => `${type} ${name}`),
-        MAX_NAMES,
+        MAX_NAMED_LEFT_ITEMS,
       )}`,
       undo: 'Once no replica moves',
       commands: items.map((item) =>
@@ -231,7 +231,7 @@ export const describeLeftChanges = (
         commands: sources.commands ?? NO_COMMANDS,
         names: joinTruncated(
           items.map(({ name }) => name),
-          MAX_NAMES,
+          MAX_NAMED_LEFT_ITEMS,
         ),
         are: items.length === 1 ? 'is' : 'are',
         openRun: run === null || sources.isAbandoned?.(run) ? null : run,

@@ -43,15 +43,15 @@ const inStages = (...ids: readonly string[]): readonly string[] =>
 // Nodes and applications
 
 type Nodes = { readonly member?: string; readonly members?: readonly string[] }
-const listNodes = ({ member, members }: Nodes) => toItems(members ?? (member === undefined ? [] : [member]))
+const listJournalledNodes = ({ member, members }: Nodes) => toItems(members ?? (member === undefined ? [] : [member]))
 
-const stopNodes: Rule<Nodes> = (ledger, target) => ledger.add('stopped-nodes', listNodes(target))
-const startNodes: Rule<Nodes> = (ledger, target) => ledger.remove('stopped-nodes', listNodes(target))
+const stopNodesRule: Rule<Nodes> = (ledger, target) => ledger.add('stopped-nodes', listJournalledNodes(target))
+const startNodesRule: Rule<Nodes> = (ledger, target) => ledger.remove('stopped-nodes', listJournalledNodes(target))
 
 /** A restart stops the node first, unless it has no incarnation. */
 const RESTART: TaskRules = {
-  begun: (ledger, target: Nodes & { readonly uid?: string | null }) => target.uid && stopNodes(ledger, target),
-  done: startNodes,
+  begun: (ledger, target: Nodes & { readonly uid?: string | null }) => target.uid && stopNodesRule(ledger, target),
+  done: startNodesRule,
 }
 
 interface Applications {
@@ -59,13 +59,13 @@ interface Applications {
   readonly unscalable?: readonly string[]
 }
 
-const stopApplications: Rule<Applications> = (ledger, { applications = [], unscalable = [] }) => {
+const stopApplicationsRule: Rule<Applications> = (ledger, { applications = [], unscalable = [] }) => {
   const stopped = applications.filter(({ name }) => !unscalable.includes(name)).toReversed()
   const items = stopped.map(({ name, replicas }) => ({ name, replicas }))
   ledger.add('stopped-applications', items, ledger.source)
 }
 
-const startApplications: Rule<Applications> = (ledger, { applications = [] }) =>
+const startApplicationsRule: Rule<Applications> = (ledger, { applications = [] }) =>
   ledger.remove('stopped-applications', applications)
 
 /**
@@ -88,7 +88,7 @@ const toPartitionItem = ({ topic, partition }: TopicPartition) => ({
   partition,
 })
 
-const reorderReplicas: Rule<readonly Election[]> = (ledger, elections) => {
+const reorderReplicasRule: Rule<readonly Election[]> = (ledger, elections) => {
   const recorded = ledger
     .listResults<{ readonly endangered?: readonly Assigned[] }>(
       'record-replicas',
@@ -111,7 +111,7 @@ interface JournalledPlan {
   readonly beyond?: readonly { readonly topic: string }[]
 }
 
-const readPlan = (ledger: ChangeLedger) => {
+const readRestorePlan = (ledger: ChangeLedger) => {
   const { topics = [], beyond = [] } = ledger.listResults<JournalledPlan>('check-target', 'plan-topic').at(-1) ?? {}
   return {
     topics: new Map(topics.map((each) => [each.target, each])),
@@ -119,8 +119,8 @@ const readPlan = (ledger: ChangeLedger) => {
   }
 }
 
-const enterLoadMode: Rule<Topics> = (ledger, { topics }) => {
-  const plans = readPlan(ledger).topics
+const enterLoadModeRule: Rule<Topics> = (ledger, { topics }) => {
+  const plans = readRestorePlan(ledger).topics
   const items = topics.map((name) => {
     const plan = plans.get(name)
     if (plan === undefined) return { name, settings: null, hasMarker: true }
@@ -132,7 +132,7 @@ const enterLoadMode: Rule<Topics> = (ledger, { topics }) => {
 }
 
 const suspendRetention: Rule<Topics> = (ledger, { topics }) => {
-  const plan = readPlan(ledger)
+  const plan = readRestorePlan(ledger)
   const toItem = (name: string) => {
     const final = plan.topics.get(name)?.final ?? {}
     const settings = Object.fromEntries(['retention.ms', 'retention.bytes'].map((key) => [key, final[key] ?? null]))
@@ -154,7 +154,7 @@ const removeTopics =
 
 const replaceTopics: Rule<Topics> = (ledger, target) => {
   addTopics('deleted-topics')(ledger, target)
-  enterLoadMode(ledger, target)
+  enterLoadModeRule(ledger, target)
 }
 
 type Fence = Topics & { readonly groups: readonly string[] }
@@ -169,7 +169,7 @@ type Sets = { readonly sets: readonly Named[] }
 /** The tasks that make a temporary change, or take one back. */
 export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   ...forTasks(['stop-remains', 'stop-to-clear', 'stop-crash-loop', 'hold-brokers', 'hold-missing-pods'], {
-    begun: stopNodes,
+    begun: stopNodesRule,
   }),
   ...forTasks(
     [
@@ -182,7 +182,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
       'stop-sets',
     ],
     {
-      begun: stopNodes,
+      begun: stopNodesRule,
     },
   ),
   ...forTasks(
@@ -196,7 +196,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
       'start-controllers',
     ],
     {
-      done: startNodes,
+      done: startNodesRule,
     },
   ),
   ...forTasks(['restart-registry', 'restart-for-import', 'restart-unwritable'], RESTART),
@@ -204,13 +204,13 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   'start-registry': {
     ...RESTART,
     done: (ledger, target: Nodes & Applications) => {
-      startNodes(ledger, target)
-      startApplications(ledger, target)
+      startNodesRule(ledger, target)
+      startApplicationsRule(ledger, target)
     },
   },
-  'hold-applications': { begun: stopApplications },
+  'hold-applications': { begun: stopApplicationsRule },
   'apply-deployment': { begun: keepApplicationsStopped },
-  ...forTasks(['first-start-registry', 'start-connect', 'start-applications'], { done: startApplications }),
+  ...forTasks(['first-start-registry', 'start-connect', 'start-applications'], { done: startApplicationsRule }),
 
   'pause-operator': {
     begun: (ledger, { member }: { member: string }) => ledger.add('paused-operator', toItems([member])),
@@ -218,7 +218,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   'unpause-operator': {
     done: (ledger, target: Nodes) => {
       ledger.remove('paused-operator', 'all')
-      startNodes(ledger, target)
+      startNodesRule(ledger, target)
     },
   },
   'free-ordinals': {
@@ -247,10 +247,10 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   'elect-unclean': {
     // Up to kdr 0.8.0, the target was a single election.
     begun: (ledger, target: Election | { elections: readonly Election[] }) =>
-      reorderReplicas(ledger, 'elections' in target ? target.elections : [target]),
+      reorderReplicasRule(ledger, 'elections' in target ? target.elections : [target]),
   },
   ...forTasks(['elect-whole', 'elect-furthest', 'elect-longer', 'elect-by-logs', 'elect-by-logs-with-loss'], {
-    begun: (ledger, { elections }: { elections: readonly Election[] }) => reorderReplicas(ledger, elections),
+    begun: (ledger, { elections }: { elections: readonly Election[] }) => reorderReplicasRule(ledger, elections),
   }),
   ...forTasks(['restore-order', 'abandon-restore-replicas'], {
     done: (ledger, { orders }: { orders: readonly TopicPartition[] }) =>
@@ -298,20 +298,22 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   'lift-own-quotas': {},
   'restore-own-quotas': { done: (ledger) => ledger.remove('postponed-quotas', 'all') },
   'delete-topics': { begun: addTopics('deleted-topics') },
-  'create-topics': { begun: enterLoadMode, done: removeTopics('deleted-topics') },
+  'create-topics': { begun: enterLoadModeRule, done: removeTopics('deleted-topics') },
   'written-replace-topics': { begun: replaceTopics, done: removeTopics('deleted-topics') },
   'replace-topic': {
     begun: (ledger, { topic }: { topic: string }) => replaceTopics(ledger, { topics: [topic] }),
     done: (ledger, { topic }: { topic: string }) => ledger.remove('deleted-topics', toItems([topic])),
   },
-  ...forTasks(inStages('enter-load-mode'), { begun: enterLoadMode }),
+  ...forTasks(inStages('enter-load-mode'), { begun: enterLoadModeRule }),
   // A run that continues the load of an earlier one finds the topics in load mode, and takes them over.
   ...forTasks(inStages('preserve-offsets', 'load-data'), {
     begun: (ledger) => {
       const finished = new Set(
         ledger.listResults<Topics>(...inStages('restore-configs')).flatMap(({ topics }) => topics),
       )
-      enterLoadMode(ledger, { topics: [...readPlan(ledger).topics.keys()].filter((name) => !finished.has(name)) })
+      enterLoadModeRule(ledger, {
+        topics: [...readRestorePlan(ledger).topics.keys()].filter((name) => !finished.has(name)),
+      })
     },
   }),
   ...forTasks(inStages('restore-configs'), {

@@ -100,7 +100,7 @@ const listUnreachedSteps = (runner: OwnStepRunner, isVerified: boolean): readonl
   })
 }
 
-const listSkippedSteps = (runner: OwnStepRunner): readonly string[] => {
+const listSkippedOwnSteps = (runner: OwnStepRunner): readonly string[] => {
   const lines = runner.readLines()
   const texts = lines.flatMap((line) => {
     if (line.type !== 'step.skipped' || readState(lines, line.key) !== 'skipped') return []
@@ -135,7 +135,7 @@ export const finishOwnSteps = async (
     ...(await runClosingSteps(context, runner, isSuccess, facts)),
   ].filter(({ own }) => runner.getWithheld(own) === undefined)
 
-  const ownSteps = { leftOut: listSkippedSteps(runner), notDone: undone.map(describeUndone) }
+  const ownSteps = { leftOut: listSkippedOwnSteps(runner), notDone: undone.map(describeUndone) }
   const why = [end.why, ...listOwnStepRemarks(ownSteps)].join('. ')
   const verdict = { ...end.verdict, ownSteps }
   const [first] = undone

@@ -77,7 +77,7 @@ const listBrokersOf = (decision: unknown): readonly unknown[] => {
   return Array.isArray(decision['dead']) ? decision['dead'].flatMap(listBrokersOf) : [decision['broker'] ?? []].flat()
 }
 
-const MAX_EXCERPT_CHARS = 200
+const MAX_OWN_STEP_EXCERPT_CHARS = 200
 const LOST_LINES_TEXT = 'the former holder may have run it: the last lines of its journal have not reached the store'
 
 /** One execution of an own step. A step inside a loop is executed once for each item, such as each broker. */
@@ -411,6 +411,9 @@ export class OwnStepRunner {
     if (state === 'timeout')
       return new StepFailure('unknown', `no result within ${formatDuration(own.timeout)}; ${detail}`)
     const excerpt = ('url' in prepared ? text.replaceAll(/\s+/g, ' ') : (text.split('\n').at(-1) ?? '')).trim()
-    return new StepFailure(state, compact([detail, excerpt !== '' && excerpt.slice(0, MAX_EXCERPT_CHARS)]).join(': '))
+    return new StepFailure(
+      state,
+      compact([detail, excerpt !== '' && excerpt.slice(0, MAX_OWN_STEP_EXCERPT_CHARS)]).join(': '),
+    )
   }
 }

@@ -163,8 +163,10 @@ const explainMissingMetadata = ({ cutOffFromController: controller, failingAddre
 export const describeRepeatedError = ({ name, repeatedErrors: [first] = [] }: ClusterNode): string | null =>
   first === undefined ? null : `the log of ${name} repeats "${first.text}"`
 
-/** Returns the brokers that show this silent broker to be hung. A dry run may predict that it has stopped or answers. */
-const listWitnesses = ({ droppedBy = [], registered, reachable }: SurveyedBroker): readonly number[] =>
+/**
+ * Returns the brokers that show this silent broker to be hung. A dry run may predict that it has stopped or answers.
+ */
+const listHangWitnesses = ({ droppedBy = [], registered, reachable }: SurveyedBroker): readonly number[] =>
   isKnownTrue(registered) && isUnknownBecause(reachable, 'timeout') ? droppedBy : []
 
 /**
@@ -204,7 +206,7 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   // A broker registers and opens its port before it answers there.
   if (isJustStarted && isUnknownBecause(broker.reachable, 'timeout') && isKnownTrue(broker.registered))
     return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and does not answer yet` }
-  const witnesses = listWitnesses(broker)
+  const witnesses = listHangWitnesses(broker)
   if (witnesses.length > 0) {
     const because =
       `${name} hangs, perhaps on a stalled disk: it is registered and leads partitions, but does not answer, ` +
@@ -339,7 +341,7 @@ export const isBrokerUp = (survey: Survey, id: number): boolean => getBrokerStat
 /** Whether the other brokers show that the broker hangs. It keeps its registration, and so its leaderships. */
 export const isHungWhileRegistered = (survey: Survey, id: number): boolean => {
   const broker = findBrokerById(survey, id)
-  if (broker === undefined || listWitnesses(broker).length === 0 || isOutOfService(survey, id)) return false
+  if (broker === undefined || listHangWitnesses(broker).length === 0 || isOutOfService(survey, id)) return false
   return getBrokerStatus(survey, id).status === 'hung' && findConnectionFailure(survey, id) === null
 }
 

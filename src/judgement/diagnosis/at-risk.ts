@@ -29,8 +29,13 @@ import { describeMissingEpochs } from '../loss/tiering.ts'
 import { describePause, findOperator, findOperatorProblem, listHeldNodes, listUncreatedNodes } from '../operator.ts'
 import { explainStalledLinks } from '../plans/stall-evidence.ts'
 import { findCommonBroker, listStalledFollowers, nameStalledFollower } from '../plans/stalled-links.ts'
-import { describeFindings, explainLaggingReplicas, isHopeless, type ReplicaStall } from '../plans/stalled-replicas.ts'
-import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.ts'
+import {
+  describeStallFindings,
+  explainLaggingReplicas,
+  isHopeless,
+  type ReplicaStall,
+} from '../plans/stalled-replicas.ts'
+import { isMisadvertised, listDistinctTopics, listOutOfSync } from '../survey-views.ts'
 import { describeHangingTransactions, listHangingTransactions, listProvenHanging } from './hanging-transactions.ts'
 import { describeUnelectedPartitions, listUnelectedPartitions } from './leaderless.ts'
 import {
@@ -187,14 +192,14 @@ const INTERNAL_TOPIC_EFFECTS: Readonly<Record<string, string>> = {
 }
 
 const describeConsequences = (rows: readonly PartitionRow[]): string =>
-  listTopicNames(rows)
+  listDistinctTopics(rows)
     .flatMap((topic) => (INTERNAL_TOPIC_EFFECTS[topic] === undefined ? [] : [`; ${INTERNAL_TOPIC_EFFECTS[topic]}`]))
     .join('')
 
 const describeTooFewReplicas = (rows: readonly PartitionRow[]): string =>
   `every broker is up, but ${plural(rows.length, 'partition refuses', 'partitions refuse')} ` +
   'every write with acks=all: ' +
-  `${joinTruncated(listTopicNames(rows))} has fewer replicas than its min.insync.replicas${describeConsequences(rows)}`
+  `${joinTruncated(listDistinctTopics(rows))} has fewer replicas than its min.insync.replicas${describeConsequences(rows)}`
 
 const LOWER_DEFAULT_ADVICE =
   'these topics take min.insync.replicas from the file of the brokers. Correct it there, and for the running brokers ' +
@@ -226,7 +231,7 @@ const checkTooFewReplicas = (survey: Survey): RuleResult => {
 
   if (refusing.length > 0) {
     const match = ruleMatches(AT_RISK, describeTooFewReplicas(refusing), survey.partitions.by)
-    const topics = listTopicNames(refusing)
+    const topics = listDistinctTopics(refusing)
     const isInherited = topics.every((topic) => table.topic(topic)?.leftToNodes?.includes(MIN_ISR_KEY))
     const advice = compact([isInherited && LOWER_DEFAULT_ADVICE, adviseMoreReplicas(topics)]).join(' ')
     return { ...match, advice, doNot: [NO_USELESS_RESTART] }
@@ -284,7 +289,7 @@ const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult =
   const [first] = byPriority
   if (first === undefined) return explainLagWithoutCause(survey, match, lagging)
 
-  const cause = describeFindings(byPriority)
+  const cause = describeStallFindings(byPriority)
   const explained = {
     ...match,
     because: advise`${match.because}. ${cause}`,
@@ -342,7 +347,7 @@ const adviseTransactionAbort = ({ partition: name, openSince }: OpenTransaction,
   return advise`end it: ${shellLine(`kafka-transactions --bootstrap-server ${shellQuote(address)} abort ${target} --start-offset ${openSince}`)}`
 }
 
-const checkHangingTransactions = (survey: Survey): RuleResult => {
+const diagnoseHangingTransactions = (survey: Survey): RuleResult => {
   const { transactions } = survey
   // kdr does not always read the transactions, and some clusters do not offer them. Then this check says nothing.
   if (!transactions.known)
@@ -405,7 +410,7 @@ const adviseOnTieredEpochs = (): Message =>
   advise`stop that broker at once. If another replica is in sync, move the folder of the partition out of the log directory,
     else put back its leader-epoch-checkpoint. Then run ${kdr('diagnose')}`
 
-const checkTieredEpochs = (survey: Survey): RuleResult => {
+const diagnoseTieredEpochs = (survey: Survey): RuleResult => {
   if (survey.tiered?.known === false) return ruleUnknown(`the start of the tiered logs: ${survey.tiered.why}`)
   const because = describeMissingEpochs(survey)
   return because === null
@@ -414,14 +419,14 @@ const checkTieredEpochs = (survey: Survey): RuleResult => {
 }
 
 const RISK_CHECKS = [
-  checkTieredEpochs,
+  diagnoseTieredEpochs,
   checkAdvertisedAddresses,
   checkFailedLogDirs,
   checkDenyingLeaders,
   checkUnelected,
   checkTooFewReplicas,
   checkUnderReplicated,
-  checkHangingTransactions,
+  diagnoseHangingTransactions,
   checkOperator,
 ]
 

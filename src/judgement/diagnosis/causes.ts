@@ -6,7 +6,7 @@ import type { Message } from '../../model/advice.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { omitDigits, stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { isKnownAs, isKnownFalse, valueForDisplay } from '../../model/known.ts'
-import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, isScaleDownLeftover, MIN_LOOP_RESTARTS } from '../../model/node.ts'
 import { type Diagnosis, findBrokerById, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { classifyFailure, describeFullDisk } from '../brokers/classify-failure.ts'
@@ -36,7 +36,6 @@ type Cause = Pick<NodeCause, 'kind' | 'because' | 'advice'>
 
 /** Kinds of failure that only restate that the broker does not serve. */
 const KINDS_WITHOUT_CAUSE: readonly BrokerFailureKind[] = ['unknown', 'hung', 'running-unregistered', 'log-recovery']
-const MIN_LOOP_RESTARTS = 2
 
 /**
  * Turns a broker's failure into a cause, or returns null if it adds nothing to the fact that the broker is down. The
@@ -144,7 +143,9 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
 const isRegistryOfWorkingKafka = (now: Survey, { roles }: ClusterNode): boolean =>
   roles.includes('schema-registry') && now.brokers.known && now.brokers.value.every(({ id }) => isBrokerUp(now, id))
 
-/** Lists the causes that kdr can see for every broker, controller, ZooKeeper server and registry that does not serve. */
+/**
+ * Lists the causes that kdr can see for every broker, controller, ZooKeeper server and registry that does not serve.
+ */
 export const listNodeCauses = (now: Survey): readonly NodeCause[] =>
   valueForDisplay(now.members, [])
     .filter((node) => node.roles.includes('broker') || isVoter(node) || isRegistryOfWorkingKafka(now, node))

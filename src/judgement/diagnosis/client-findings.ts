@@ -75,7 +75,7 @@ export const EMPTY_CLIENT_REPORT: ClientReport = { findings: [], notSeen: [] }
 
 type KafkaCommands = Pick<PlatformCommands, 'kafka'>
 
-const MAX_NAMES = 3
+const MAX_NAMES_PER_FINDING = 3
 /** The most partitions in an advised reset. More would not fit the screen, and the next diagnosis names the rest. */
 const MAX_RESET_PARTITIONS = 20
 const LONG_TRANSACTION_MS = minutes(1)
@@ -85,7 +85,7 @@ const LONG_TRANSACTION_MS = minutes(1)
  */
 const MIN_UNANSWERED_REQUESTS = 2
 
-const formatSeconds = (length: Millis): string => formatDuration(Math.round(length / 1000) * 1000)
+const formatRoundedDuration = (length: Millis): string => formatDuration(Math.round(length / 1000) * 1000)
 
 // Internal topics.
 
@@ -190,7 +190,7 @@ const withLossRepair = (first: CommittedPosition, advice: string): Message =>
     : advice
 
 const describeOtherGroups = (names: readonly string[]): string =>
-  names.length > 1 ? `. The same holds for ${joinTruncated(names.slice(1), MAX_NAMES)}` : ''
+  names.length > 1 ? `. The same holds for ${joinTruncated(names.slice(1), MAX_NAMES_PER_FINDING)}` : ''
 
 const findStuckGroups = (stuck: readonly WatchedPosition[], commands: KafkaCommands): ClientFinding | null => {
   const [first] = stuck
@@ -248,7 +248,7 @@ const findIdleGroups = (positions: readonly CommittedPosition[], commands: Kafka
   return {
     kind: 'idle-group-outside-log',
     names,
-    text: `${count} outside the log: ${joinTruncated(names, MAX_NAMES)}`,
+    text: `${count} outside the log: ${joinTruncated(names, MAX_NAMES_PER_FINDING)}`,
     advice: withLossRepair(first, `If a consumer fails at its start, set its group ${effect}:`),
     command,
   }
@@ -319,7 +319,8 @@ const listUnseenGroups = (survey: Survey, { groups, watched }: ClientView): read
       return `the offsets of ${count} of ${plural(total, 'consumer group')}: ${reason}`
     }),
     ...unlisted.map(({ broker, why }) => `the consumer groups of broker ${broker}: ${why}`),
-    partitions.length > 0 && `whether groups are inside the log of ${joinTruncated(partitions, MAX_NAMES)}: no answer`,
+    partitions.length > 0 &&
+      `whether groups are inside the log of ${joinTruncated(partitions, MAX_NAMES_PER_FINDING)}: no answer`,
     !watched.known && `the members of the consumer groups: ${watched.why}`,
   ])
 }
@@ -345,15 +346,16 @@ const findLongTransactions = (survey: SurveyWith<'transactions'>, commands: Kafk
   const expiresAt = startedAt + timeout
   const expiry =
     expiresAt > survey.takenAt
-      ? `It expires in ${formatSeconds(expiresAt - survey.takenAt)}, at ${formatInstant(expiresAt)}`
+      ? `It expires in ${formatRoundedDuration(expiresAt - survey.takenAt)}, at ${formatInstant(expiresAt)}`
       : `It expired at ${formatInstant(expiresAt)}, but its coordinator has not ended it`
-  const others = names.length > 1 ? `. Also open for over a minute: ${joinTruncated(names.slice(1), MAX_NAMES)}` : ''
+  const others =
+    names.length > 1 ? `. Also open for over a minute: ${joinTruncated(names.slice(1), MAX_NAMES_PER_FINDING)}` : ''
   return {
     kind: 'open-transaction',
     names,
     text:
-      `transaction ${transactionalId} has been open for ${formatSeconds(survey.takenAt - startedAt)}, and blocks ` +
-      `read_committed consumers of ${joinTruncated(partitions, MAX_NAMES)}. ${expiry}${others}`,
+      `transaction ${transactionalId} has been open for ${formatRoundedDuration(survey.takenAt - startedAt)}, and blocks ` +
+      `read_committed consumers of ${joinTruncated(partitions, MAX_NAMES_PER_FINDING)}. ${expiry}${others}`,
     advice:
       'If its producer has died, start it again with the same transactional id. ' +
       'kdr does not abort the transaction, because the producer may still commit it. This shows its state:',
@@ -374,13 +376,13 @@ const findUnnamedTransactions = ({ transactions, takenAt }: SurveyWith<'transact
 
   const names = unique(long.map(({ producerId }) => `producer ${producerId}`))
   const partitions = long.flatMap((each) => (each.producerId === oldest.producerId ? [each.partition] : []))
-  const others = names.length > 1 ? `. The same holds for ${joinTruncated(names.slice(1), MAX_NAMES)}` : ''
+  const others = names.length > 1 ? `. The same holds for ${joinTruncated(names.slice(1), MAX_NAMES_PER_FINDING)}` : ''
   return {
     kind: 'open-transaction',
     names,
     text:
       `an open transaction of producer ${oldest.producerId} blocks read_committed consumers of ` +
-      `${joinTruncated(partitions, MAX_NAMES)}. Its last record is ${formatSeconds(oldest.age)} old${others}`,
+      `${joinTruncated(partitions, MAX_NAMES_PER_FINDING)}. Its last record is ${formatRoundedDuration(oldest.age)} old${others}`,
     advice:
       'If its producer has died, start it again with the same transactional id, or wait for its timeout. ' +
       'Kafka before 3.0 shows neither the id nor the timeout.',

@@ -19,7 +19,7 @@ const findRejection = ({ signals }: ClusterNode): string | undefined => {
   return all.findLast(({ kind }) => kind === 'bad-configuration')?.line
 }
 
-const isRestarting = ({ state, restarts }: ClusterNode): boolean =>
+const hasRestarted = ({ state, restarts }: ClusterNode): boolean =>
   !isKnownAs(state, 'stopped') && restarts.known && restarts.value > 0
 
 /**
@@ -42,11 +42,11 @@ export const rejectedSettingsRule: DiagnosisTableRule = {
     // Ignore pods on an old revision of the StatefulSet, because their settings have been changed since.
     const rejecting = nodes.filter((node) => !hasOldRevision(node) && findRejection(node) !== undefined)
     const [first] = rejecting
-    const areAllFailing = nodes.every((node) => isRestarting(node) || hasNeverStarted(node))
+    const areAllFailing = nodes.every((node) => hasRestarted(node) || hasNeverStarted(node))
     if (doesBrokerAnswer(survey)) return RULE_NOT_APPLICABLE
     if (first === undefined || !areAllFailing) {
       const stillUnknown = nodes
-        .filter(isRestarting)
+        .filter(hasRestarted)
         .flatMap(({ signals }) => (signals.known ? [] : `whether the brokers reject their settings: ${signals.why}`))
       return { ...RULE_NOT_APPLICABLE, stillUnknown: stillUnknown.slice(0, 1) }
     }

@@ -10,7 +10,7 @@ import { KEEP_OTHER_BROKERS, NO_TRIMMED_LEADER } from './warnings.ts'
 const describeBrokers = (found: readonly TrimmedBroker[]): string =>
   found.map(({ replicas }) => joinTruncatedBy(replicas, describeTrimmedReplica, 3)).join('; ')
 
-const adviseRepair = ({ repair: { text, command } }: TrimmedBroker): Message =>
+const adviseTrimmedReplicaRepair = ({ repair: { text, command } }: TrimmedBroker): Message =>
   advise`${text}: ${typeof command === 'string' ? shellLine(command) : command}`
 
 export const trimmedReplicaRule: DiagnosisTableRule = {
@@ -28,14 +28,14 @@ export const trimmedReplicaRule: DiagnosisTableRule = {
     const first = found.find(({ isRepairable }) => isRepairable)
     const brokers = unique(compact([first, ...found])).map(({ broker }) => broker)
     const match = ruleMatches('at-risk', describeBrokers(found), trimmed.by, brokers)
-    return first ? match : { ...match, advice: joinAdvice(found.map(adviseRepair), '; ') }
+    return first ? match : { ...match, advice: joinAdvice(found.map(adviseTrimmedReplicaRepair), '; ') }
   },
 }
 
 /** Kafka may elect these replicas within minutes, so another problem or a doubt must not hide them. */
 export const addTrimmedReplicas = (diagnosis: Diagnosis, { trimmed }: DiagnosisContext): Diagnosis => {
   if (!trimmed?.known || diagnosis.doNot.includes(NO_TRIMMED_LEADER.text)) return diagnosis
-  const reasons = [diagnosis.because, describeBrokers(trimmed.value), ...trimmed.value.map(adviseRepair)]
+  const reasons = [diagnosis.because, describeBrokers(trimmed.value), ...trimmed.value.map(adviseTrimmedReplicaRepair)]
   const doNot = [NO_TRIMMED_LEADER.text, ...diagnosis.doNot]
   return { ...withDiagnosisReason(diagnosis, joinAdvice(reasons, '; ')), doNot }
 }

@@ -73,7 +73,7 @@ const classifyGroupOffset = (
 
 const toOffsetKey = (group: string, at: SavedOffset): string => `${group} ${formatPartition(at)}`
 
-const listGroupOffsets = (survey: SavedSurvey): readonly (SavedOffset & { readonly group: string })[] =>
+const listSavedGroupOffsets = (survey: SavedSurvey): readonly (SavedOffset & { readonly group: string })[] =>
   (survey.groups ?? []).flatMap(({ group, offsets }) => offsets.map((offset) => ({ group, ...offset })))
 
 /** Lists the committed offsets that have a problem. Returns null if the groups could not be read. */
@@ -86,9 +86,9 @@ const assessGroups = (
   const partitions = indexByName(iterateSavedPartitions(currentSurvey))
   const baselinePartitions = indexByName(iterateSavedPartitions(against.survey))
   const cuts = new Map(judged.map((row) => [formatPartition(row), row.cut]))
-  const baselineOffsets = against.kind === 'survey' ? listGroupOffsets(against.survey) : []
+  const baselineOffsets = against.kind === 'survey' ? listSavedGroupOffsets(against.survey) : []
   const baselineOffsetsByKey = new Map(baselineOffsets.map((row) => [toOffsetKey(row.group, row), row.offset]))
-  const currentOffsets = listGroupOffsets(currentSurvey)
+  const currentOffsets = listSavedGroupOffsets(currentSurvey)
   const misplaced = currentOffsets.flatMap((row): GroupAssessment[] => {
     const partition = partitions.get(formatPartition(row))
     if (partition === undefined) return []
@@ -402,7 +402,7 @@ export const listBaselineDoubts = (
  * Merges the assessments of one partition against several baselines. Baselines that see the log cut at the same offset
  * count the same records, so the greatest number is taken. Cuts at different offsets are separate losses.
  */
-const mergePartitions = (
+const mergePartitionAssessments = (
   ofMainBaseline: PartitionAssessment,
   rows: readonly PartitionAssessment[],
 ): PartitionAssessment => {
@@ -446,7 +446,7 @@ export const mergeAssessments = (
     ...main,
     alsoAgainst: rest.map(({ against }) => against),
     partitions: Array.from(groupBy(rows, formatPartition).values(), (same) =>
-      mergePartitions(same[0] as PartitionAssessment, same),
+      mergePartitionAssessments(same[0] as PartitionAssessment, same),
     ),
     groups: main.groups === null ? null : [...groups.values()],
     groupsUnchecked: all.find(({ groupsUnchecked }) => groupsUnchecked !== null)?.groupsUnchecked ?? null,

@@ -171,12 +171,12 @@ const isDirectSuccessor = (
   end >= epochStart
 
 /** Clocks of machines and of producers may differ by this much. */
-const MAX_CLOCK_SKEW_MS = minutes(10)
+const MAX_APPEND_TIME_SKEW_MS = minutes(10)
 /**
  * How much earlier than the other brokers an in-sync replica may have died. It can stay in the ISR that long, because
  * nothing removes it while there is no controller.
  */
-const MAX_REPLICA_LAG_MS = minutes(10)
+const MAX_ISR_OVERSTAY_MS = minutes(10)
 /** A follower that is in sync has a new record within this time. */
 const LOCAL_FETCH_DELAY_MS = seconds(1)
 
@@ -193,7 +193,9 @@ const wasTruncatedExternally = (longer: ReplicaCopy, shorter: ReplicaCopy): bool
   shorter.modifiedAt >
     longer.modifiedAt + (areOnOneMachine(longer, shorter) ? LOCAL_FETCH_DELAY_MS : REMOTE_FETCH_DELAY_MS)
 
-/** Whether the machine has booted since its broker last wrote a record. A killed process or container does not count. */
+/**
+ * Whether the machine has booted since its broker last wrote a record. A killed process or container does not count.
+ */
 export const hasRebooted = ({ machineSince, lastWriteAt }: ReplicaCopy): boolean =>
   machineSince !== null && lastWriteAt !== null && machineSince >= lastWriteAt
 
@@ -209,8 +211,8 @@ const wasKilledWithPowerOn = (longer: ReplicaCopy, { machineSince, lastWriteAt }
     appendedAt !== null &&
     machineSince !== null &&
     lastWriteAt !== null &&
-    machineSince + MAX_CLOCK_SKEW_MS < appendedAt &&
-    lastWriteAt + MAX_REPLICA_LAG_MS >= appendedAt
+    machineSince + MAX_APPEND_TIME_SKEW_MS < appendedAt &&
+    lastWriteAt + MAX_ISR_OVERSTAY_MS >= appendedAt
   )
 }
 

@@ -63,7 +63,7 @@ const isDeclaredGone = ({ name, id, roles }: ClusterNode, { gone, goneNodes }: D
 /**
  * Advises one command that gives up all nodes whose disks kdr cannot see, so the operator is not refused once per node.
  */
-const adviseGivingUp = (now: SurveyWith<'members'>, declared: DeclaredLosses): Message => {
+const adviseGivingUpUnseenNodes = (now: SurveyWith<'members'>, declared: DeclaredLosses): Message => {
   const unseenNodes = listDataNodes(now)
     .filter(({ volumes }) => volumes.length === 0 || volumes.some(({ state }) => !state.known))
     .filter((node) => !isDeclaredGone(node, declared))
@@ -86,7 +86,7 @@ const checkVolumeLost = (
       ? dataKept(`${path} of ${node.name}${claim} has its data`, hasQuorum(now) ? kdr('diagnose') : adviseRecovery(now))
       : null
   if (isDeclaredGone(node, declared)) return null
-  const goneHint = adviseGivingUp(now, declared)
+  const goneHint = adviseGivingUpUnseenNodes(now, declared)
   const instead = advise`${asNext(state.hint ?? advise`mount or attach it again, then ${adviseRecovery(now)}`)}; ${goneHint}`
   return dataUnseen(`kdr cannot tell whether ${path} of ${node.name}${claim} is lost: ${state.why}`, instead)
 }
@@ -104,7 +104,7 @@ const checkNodeLost = (
     return judged.find(({ state }) => state === 'kept') ?? judged[0] ?? null
   return dataUnseen(
     `kdr cannot see where ${node.name} stores its data`,
-    advise`${asNext(adviseDoctor())}; ${adviseGivingUp(now, declared)}`,
+    advise`${asNext(adviseDoctor())}; ${adviseGivingUpUnseenNodes(now, declared)}`,
   )
 }
 

@@ -67,7 +67,7 @@ type PartitionLossCount = { readonly lost: number; readonly isLowerBound: boolea
  * throughout the run. Records above the checkpointed high watermark that such a partition lacks were never
  * acknowledged, and raise no doubt.
  */
-const countLostRecords = (
+const countPartitionLoss = (
   name: string,
   baseline: PartitionBaseline,
   epochEnds: LeaderEpochEnds,
@@ -177,8 +177,8 @@ const addDiskDoubt = (
 }
 
 /**
- * Returns a check of whether a partition's whole ISR was lost, and kdr has elected no leader. If it has one now, someone
- * else has made an unclean election, perhaps of a log that was still being copied.
+ * Returns a check of whether a partition's whole ISR was lost, and kdr has elected no leader. If it has one now,
+ * someone else has made an unclean election, perhaps of a log that was still being copied.
  */
 const buildForeignElectionCheck = ({ elections = [], returned = [] }: LossFacts) => {
   const [electionsByName, returnedNames] = [groupBy(elections, ({ name }) => name), new Set(returned)]
@@ -207,7 +207,7 @@ const findTopicChange = (table: PartitionTable, { name, id }: IsrBaseline['topic
 }
 
 /** Topics for which unclean election was on, or may have been. */
-const listUncleanElectionTopics = (
+const listPossiblyUncleanTopics = (
   table: PartitionTable,
   { topics }: IsrBaseline,
   observed: readonly string[],
@@ -310,7 +310,7 @@ const measurePartitions = (
       partitions.flatMap((text) => parsePartitionRanges(text) ?? []).map((name) => [name, inSyncBefore]),
     ),
   )
-  const uncleanTopics = listUncleanElectionTopics(table, before, facts.uncleanSeen)
+  const uncleanTopics = listPossiblyUncleanTopics(table, before, facts.uncleanSeen)
   const isForeignElection = buildForeignElectionCheck(facts)
   const tiered = new Map(listTieredLogs(now).map((log) => [formatPartition(log), log]))
   const [byPartition, kraft] = [groupBaselines(listAllBaselines(facts)), usesKraft(now)]
@@ -334,7 +334,7 @@ const measurePartitions = (
       (!uncleanTopics.has(row.topic) || inSyncBefore.includes(row.leader)) &&
       (recorded.length === 0 || !wasOfflineEarlier(now, row, facts.earlier))
     const counted = recorded
-      .map((baseline) => countLostRecords(name, baseline, facts.after, { isServed, kraft }))
+      .map((baseline) => countPartitionLoss(name, baseline, facts.after, { isServed, kraft }))
       .reduce(pickWorseLoss, { lost: 0, isLowerBound: false, doubt: null })
     const { lost, isLowerBound, doubt } = isServed ? counted : addDiskDoubt(table, row, recorded, counted)
     const doubts = compact([

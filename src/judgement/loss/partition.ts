@@ -3,6 +3,8 @@
 //
 // Normally the loss is a difference of offsets. That does not work for a recreated topic, whose log starts over. There
 // kdr uses the report of the restore that filled the topic, or else the timestamps of the records.
+
+import { maxOffset } from '../../backup/offsets.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { isLogRecreated, type SavedPartition, type SavedSurvey } from '../../model/saved-survey.ts'
 import { type DivergencePoint, isLogUnbroken } from '../../survey/saved-survey.ts'
@@ -98,20 +100,18 @@ interface PartitionHistory {
 
 type PartitionLossFinding = Omit<PartitionAssessment, 'topic' | 'partition' | 'offsets'>
 
-const maxOffset = (a: bigint, b: bigint): bigint => (a > b ? a : b)
-
 /** Returns the end of the committed records. Records of an open transaction do not count as lost. */
 const getCommittedEnd = ({ lastStable, highWatermark }: SavedPartition): bigint =>
   lastStable !== null && lastStable < (highWatermark ?? 0n) ? lastStable : (highWatermark ?? 0n)
 
 /** Counts the offsets that the partition had from `from` on. */
-const countFrom = (was: SavedPartition, from: bigint): number =>
+const countOffsetsFrom = (was: SavedPartition, from: bigint): number =>
   Number(maxOffset(getCommittedEnd(was) - maxOffset(from, was.logStart ?? 0n), 0n))
 
-const countOffsets = ({ logStart, highWatermark }: SavedPartition): number =>
+const countCommittedOffsets = ({ logStart, highWatermark }: SavedPartition): number =>
   Number(maxOffset((highWatermark ?? 0n) - (logStart ?? 0n), 0n))
 
-const isCompacted = ({ was, now }: Pick<PartitionHistory, 'was' | 'now'>): boolean =>
+const isCompactedPartition = ({ was, now }: Pick<PartitionHistory, 'was' | 'now'>): boolean =>
   (was.topic.cleanupPolicy ?? now?.topic.cleanupPolicy ?? '').includes('compact')
 
 /** Whether counting offsets counts records exactly: the log has no transaction markers and no gaps from compaction. */
@@ -146,7 +146,7 @@ const computeLossWindow = (from: Instant | null, { was, against }: PartitionHist
   return from === null ? null : { from: Math.min(from, to), to }
 }
 
-const formatTime = (at: Instant): string => formatInstant(at).replace(/\.\d+Z$/, 'Z')
+const formatInstantInSeconds = (at: Instant): string => formatInstant(at).replace(/\.\d+Z$/, 'Z')
 
 /** Returns the period from the backup until now, in which records may have been written that no baseline describes. */
 const computeWindowSinceBackup = ({ against: { survey }, surveyedAt }: PartitionHistory): LossWindow => ({
@@ -158,7 +158,7 @@ const formatLostCount = (history: PartitionHistory, lost: number): string =>
   `${isExact(history) ? '' : 'up to '}${plural(lost, 'record')}`
 
 /** Builds the fields of a counted loss. `keptUntil` is the time of the last record that is left, if that is known. */
-const describeLoss = (
+const buildCountedLoss = (
   history: PartitionHistory,
   lost: number,
   keptUntil: Instant | null = null,
@@ -171,10 +171,10 @@ const describeLoss = (
 const assessMissing = (history: PartitionHistory): PartitionLossFinding => {
   if (history.hidden)
     return buildUnknownFinding('not-comparable', 'the topic is not visible, and kdr may not describe all topics')
-  const lost = countFrom(history.was, 0n)
+  const lost = countOffsetsFrom(history.was, 0n)
   const what =
     history.topicExists === true ? 'the topic was recreated without this partition' : 'the topic does not exist'
-  return buildFinding('missing', `${what}; it had ${formatLostCount(history, lost)}`, describeLoss(history, lost))
+  return buildFinding('missing', `${what}; it had ${formatLostCount(history, lost)}`, buildCountedLoss(history, lost))
 }
 
 /** Judges a recreated topic by the report of the restore that filled it. */
@@ -190,7 +190,7 @@ const assessRestored = (
       `restored from ${restored.backup} up to offset ${restored.end}, but the log ends at ${now.highWatermark} now`,
     )
 
-  const writtenAfterBackup = countFrom(history.was, restored.through)
+  const writtenAfterBackup = countOffsetsFrom(history.was, restored.through)
   const lost = writtenAfterBackup + restored.lacking
   const keptUntil = Math.max(restored.until ?? 0, restored.backedUpAt)
   const cut = restored.end
@@ -198,12 +198,12 @@ const assessRestored = (
   const completeness = lost === 0 ? 'has all records' : `lacks ${formatLostCount(history, lost)}`
   if (history.against.kind !== 'backup')
     return buildFinding('recreated', `${source}, which ${completeness}`, {
-      ...describeLoss(history, lost, keptUntil),
+      ...buildCountedLoss(history, lost, keptUntil),
       cut,
     })
 
   const span = { from: restored.backedUpAt, to: Math.max(restored.restoredAt, restored.backedUpAt) }
-  const backupTime = formatTime(restored.backedUpAt)
+  const backupTime = formatInstantInSeconds(restored.backedUpAt)
   const because = `${source}; records written after ${backupTime} are lost; the backup cannot tell how many`
   return lost === 0
     ? buildUnknownFinding('recreated', because, { span, cut })
@@ -223,18 +223,18 @@ const assessRecreated = (history: PartitionHistory, now: SavedPartition): Partit
     )
 
   const keptCount = Number(maxOffset(trace.end - now.logStart, 0n))
-  const expected = countFrom(was, now.logStart)
+  const expected = countOffsetsFrom(was, now.logStart)
   const cut = trace.end
-  if (keptCount === 0 || countFrom(was, 0n) === 0) {
-    const lost = countFrom(was, 0n)
+  if (keptCount === 0 || countOffsetsFrom(was, 0n) === 0) {
+    const lost = countOffsetsFrom(was, 0n)
     return buildFinding('recreated', `the topic was recreated and has lost ${formatLostCount(history, lost)}`, {
-      ...describeLoss(history, lost),
+      ...buildCountedLoss(history, lost),
       cut,
     })
   }
 
   // Compaction leaves fewer records than offsets, so the difference shows no loss in a compacted topic.
-  const lost = isCompacted(history) ? 0 : expected - keptCount
+  const lost = isCompactedPartition(history) ? 0 : expected - keptCount
   const because = `the topic was recreated; by their timestamps, it has ${plural(keptCount, 'record')} from before`
   if (lost > 0)
     return buildFinding('recreated', because, { lost, sure: false, span: computeLossWindow(trace.until, history), cut })
@@ -250,7 +250,7 @@ const assessRecreated = (history: PartitionHistory, now: SavedPartition): Partit
 /** Judges a log that has every earlier offset, or has removed some by its own cleanup policy. */
 const assessComplete = (history: PartitionHistory, now: SavedPartition): PartitionLossFinding => {
   const { was } = history
-  if (isCompacted(history))
+  if (isCompactedPartition(history))
     return buildFinding('compacted', 'the log has every offset; compaction may have removed older values of a key')
   if (now.logStart !== null && was.logStart !== null && now.logStart > was.logStart)
     return buildFinding(
@@ -263,7 +263,7 @@ const assessComplete = (history: PartitionHistory, now: SavedPartition): Partiti
   if (compared === null) return buildUnknownFinding('not-comparable', 'the log start offset could not be read')
   return buildFinding(
     claimGoodNews('intact', compared),
-    countOffsets(was) === 0 ? 'the partition had no records' : 'the log has every offset',
+    countCommittedOffsets(was) === 0 ? 'the partition had no records' : 'the log has every offset',
   )
 }
 
@@ -271,7 +271,7 @@ const assessComplete = (history: PartitionHistory, now: SavedPartition): Partiti
 const findEarlierEnd = ({ was, trace }: PartitionHistory, now: SavedPartition): bigint | string => {
   const highWatermarkBefore = was.highWatermark ?? 0n
   // An empty partition has lost nothing, whichever brokers led it since.
-  if (countFrom(was, 0n) === 0) return highWatermarkBefore
+  if (countOffsetsFrom(was, 0n) === 0) return highWatermarkBefore
   if (was.topic.id === null || now.topic.id === null)
     return 'without topic ids, kdr cannot tell whether the topic was recreated'
   // A log that has kept its leader cannot have been truncated.
@@ -287,7 +287,10 @@ const assessSameTopic = (history: PartitionHistory, now: SavedPartition): Partit
   if (typeof end === 'string') return buildUnknownFinding('not-comparable', end)
   if (end < highWatermarkBefore) {
     const because = `the log ended at ${highWatermarkBefore}, but a later leader had records only up to ${end}`
-    return buildFinding('truncated', because, { ...describeLoss(history, countFrom(was, end), trace?.until), cut: end })
+    return buildFinding('truncated', because, {
+      ...buildCountedLoss(history, countOffsetsFrom(was, end), trace?.until),
+      cut: end,
+    })
   }
 
   const completeFinding = assessComplete(history, now)
@@ -302,10 +305,10 @@ const assessSameTopic = (history: PartitionHistory, now: SavedPartition): Partit
  * may have a record twice. So neither equal nor different numbers prove anything.
  */
 const assessMirrored = ({ was, now, against }: PartitionHistory): PartitionLossFinding => {
-  const here = now === null ? 'no topic of this name' : plural(countOffsets(now), 'offset')
+  const here = now === null ? 'no topic of this name' : plural(countCommittedOffsets(now), 'offset')
   return buildUnknownFinding(
     'not-comparable',
-    `${here} here, ${countOffsets(was)} in ${against.name}; the offsets of two clusters cannot be compared`,
+    `${here} here, ${countCommittedOffsets(was)} in ${against.name}; the offsets of two clusters cannot be compared`,
   )
 }
 
@@ -328,6 +331,6 @@ const classifyLoss = (history: PartitionHistory): PartitionLossFinding => {
 export const assessPartition = (history: PartitionHistory): PartitionAssessment => ({
   topic: history.was.topic.name,
   partition: history.was.partition,
-  offsets: countOffsets(history.was),
+  offsets: countCommittedOffsets(history.was),
   ...classifyLoss(history),
 })

@@ -113,7 +113,7 @@ export const listLateReplicas = (now: Survey, broker: number, logs: Iterable<Log
 export const RETENTION_SETTINGS = ['cleanup.policy', 'retention.ms', 'retention.bytes'] as const
 
 /** kdr's clock may be behind those of the brokers by this much. */
-const MAX_CLOCK_SKEW_MS = minutes(10)
+const MAX_RETENTION_CLOCK_SKEW_MS = minutes(10)
 
 interface Retention {
   /** Kafka must still have every record of this time or later. */
@@ -127,7 +127,7 @@ export const parseRetention = (settings: ReadonlyMap<string, string | null>, now
     (settings.get('cleanup.policy') ?? 'delete').includes('delete') ? Number(settings.get(key) ?? -1) : -1
   const maxAge = readLimit('retention.ms')
   return {
-    keepsSince: maxAge < 0 ? 0 : Math.max(0, now - maxAge + MAX_CLOCK_SKEW_MS),
+    keepsSince: maxAge < 0 ? 0 : Math.max(0, now - maxAge + MAX_RETENTION_CLOCK_SKEW_MS),
     hasSizeLimit: readLimit('retention.bytes') >= 0,
   }
 }

@@ -1,6 +1,7 @@
 // Chooses the leader of a partition whose brokers all run, but for which Kafka elects none. That is so for good once a
 // change of min.insync.replicas has erased the eligible leader replicas (KIP-966). Kafka then no longer says which
-// replicas were in sync, so kdr goes by their logs: the one that reaches furthest has every record that any of them has.
+// replicas were in sync, so kdr goes by their logs: the one that reaches furthest has every record that any of them
+// has.
 import { compact } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
@@ -32,7 +33,9 @@ export interface LeaderByLogs extends Pick<PartitionRow, 'topic' | 'partition' |
   readonly logEnd: number
 }
 
-/** The logs as their brokers report them. A broker that only a dry run has started cannot report, so its disk counts. */
+/**
+ * The logs as their brokers report them. A broker that only a dry run has started cannot report, so its disk counts.
+ */
 const listLogs = (now: Survey, facts: ReplicaFacts, { name, copies, replicas }: ReplicaComparison) => {
   const reported = valueOrSafeChoice(applyDiskEpochs(now, facts).logs, null)?.get(name)?.local ?? []
   const isPredicted = now.partitions.by === 'projected' || !now.logs.known
@@ -51,7 +54,7 @@ const describeLogs = (logs: readonly ElectionCandidate[]): string =>
     .join(', ')
 
 /** Says why records may be missing from the chosen log, or returns null if there is no sign of that. */
-const findDoubt = (
+const findChosenLogDoubt = (
   compared: ReplicaComparison,
   logs: readonly ElectionCandidate[],
   isWhole: boolean,
@@ -91,7 +94,7 @@ export const chooseLeaderByLogs = (now: Survey, facts: ReplicaFacts, row: Partit
   const trimmed = compared.behind.flatMap(({ copy, oldRecords }) =>
     oldRecords === undefined ? [] : [`broker ${copy.broker} lacks the oldest ${plural(oldRecords, 'record')}`],
   )
-  const [name, doubt] = [formatPartition(row), findDoubt(compared, logs, whole.length > 0, facts.olderDisks)]
+  const [name, doubt] = [formatPartition(row), findChosenLogDoubt(compared, logs, whole.length > 0, facts.olderDisks)]
   return {
     ...{ topic, partition, leaderEpoch, name, leader },
     reordered: replicas[0] === leader ? null : [leader, ...replicas.filter((id) => id !== leader)],

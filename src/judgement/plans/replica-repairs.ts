@@ -69,7 +69,7 @@ export const hasRepairs = ({ throttled, moves, refetches }: ReplicaRepairPlan): 
  * Plans the next repair of one partition: a move of leadership if the leader's copy is damaged, or else the deletion of
  * one copy. Returns null if no repair is possible.
  */
-const planPartition = (
+const planPartitionRepair = (
   now: Survey,
   row: PartitionRow,
   stalls: readonly ReplicaStall[],
@@ -195,7 +195,7 @@ export const planReplicaRepairs = (
     unique([...stallsOf.keys(), ...movesOf.keys()]).map((name) => {
       const row = findRow(now, parsePartition(name))
       const done = { moves: movesOf.get(name) ?? [], refetches: refetchesOf.get(name) ?? [] }
-      return row === undefined || row.leader < 0 ? null : planPartition(now, row, stallsOf.get(name) ?? [], done)
+      return row === undefined || row.leader < 0 ? null : planPartitionRepair(now, row, stallsOf.get(name) ?? [], done)
     }),
   )
 

@@ -335,7 +335,7 @@ export const listDeadCleaners = (now: SurveyWith<'brokers'>): readonly DeadClean
   })
 
 /** Describes the first finding, and says how many others there are. */
-export const describeFindings = ([first, ...more]: readonly Pick<ReplicaStall, 'because'>[]): string =>
+export const describeStallFindings = ([first, ...more]: readonly Pick<ReplicaStall, 'because'>[]): string =>
   `${first?.because}${more.length > 0 ? `; and ${more.length} more` : ''}`
 
 /** Whether waiting cannot help this replica. */
@@ -346,7 +346,7 @@ export const isHopeless = ({ cause }: ReplicaStall): boolean =>
  * How long a replica must stand still to count as stalled. The time is shorter if its cause is one that waiting cannot
  * cure (`hopeless`).
  */
-const STALL_TIMEOUT_MS = { slow: seconds(30), hopeless: seconds(10) }
+const REPLICA_STALL_TIMEOUT_MS = { slow: seconds(30), hopeless: seconds(10) }
 
 /**
  * How long a recovery waits for a replica that copies nothing. `suspected` applies if the run was started to repair
@@ -399,7 +399,8 @@ const takeStallSample = ({ takenAt }: Survey, lagging: readonly LaggingReplica[]
  * Returns a function that a recovery calls with each new survey while it waits, and that returns the stalled replicas.
  * `isSuspected` means that the run was started to repair these replicas. A replica counts as stalled in these cases:
  * - Its cause is proven, and `isSuspected` is set.
- * - Its cause is proven and cannot be cured by waiting, and it has stood still for the shorter `STALL_TIMEOUT_MS`.
+ * - Its cause is proven and cannot be cured by waiting, and it has stood still for the shorter
+ *   `REPLICA_STALL_TIMEOUT_MS`.
  * - It is throttled, and its broker has not halved its lag within the longer timeout.
  * - It and all other lagging replicas of its broker have stood still for the longer timeout.
  */
@@ -418,7 +419,7 @@ export const createStallDetector = (isSuspected: boolean): ((now: Survey) => rea
 
     const sample = takeStallSample(now, now.lagging.value)
     // For each timeout, find the newest sample that is at least that old. Older samples are no longer needed.
-    const [slowSample, hopelessSample] = [STALL_TIMEOUT_MS.slow, STALL_TIMEOUT_MS.hopeless].map((age) =>
+    const [slowSample, hopelessSample] = [REPLICA_STALL_TIMEOUT_MS.slow, REPLICA_STALL_TIMEOUT_MS.hopeless].map((age) =>
       samples.findLast(({ at }) => sample.at - at >= age),
     )
     samples = [...samples.filter(({ at }) => at >= (slowSample?.at ?? 0)), sample]
@@ -466,7 +467,7 @@ export const createStallDetector = (isSuspected: boolean): ((now: Survey) => rea
 /**
  * Returns why a wait gives up on these replicas, and what to do by hand. Returns null if none of them has timed out.
  */
-export const explainTimeout = (
+export const explainStallTimeout = (
   now: Survey,
   stalls: readonly ReplicaStall[],
 ): { fatalReason: string; repair: Message } | null => {
@@ -474,7 +475,7 @@ export const explainTimeout = (
   const [first] = timedOut
   if (first === undefined) return null
 
-  const fatalReason = `no progress for ${formatDuration(first.timedOutAfter ?? 0)}: ${describeFindings(timedOut)}`
+  const fatalReason = `no progress for ${formatDuration(first.timedOutAfter ?? 0)}: ${describeStallFindings(timedOut)}`
   const hasOwnAdvice = first.cause === 'fetch-error' || first.cause === 'unopened'
   if (hasOwnAdvice && first.instead !== null) return { fatalReason, repair: first.instead }
 
@@ -497,15 +498,15 @@ export const reportStalls = (
   const hopeless = stalls.filter(isHopeless)
   const hopelessFirst = unique([...hopeless, ...stalls])
   const advice = hopelessFirst[0]?.cause === 'unopened' && hopelessFirst[0].instead
-  const detail = joinAdvice(compact([progress.detail, describeFindings(hopelessFirst), advice]), '; ')
+  const detail = joinAdvice(compact([progress.detail, describeStallFindings(hopelessFirst), advice]), '; ')
 
   const givenUp = stalls.filter((stall) => isHopeless(stall) || stall.timedOutAfter !== undefined)
   if (!hasFacts(now, 'lagging', 'partitions') || givenUp.length < explainLaggingReplicas(now).filter(isAwaited).length)
     return { ...progress, detail }
-  const [timeout, [first]] = [explainTimeout(now, stalls), hopeless]
+  const [timeout, [first]] = [explainStallTimeout(now, stalls), hopeless]
   if (timeout !== null || first === undefined) return { ...progress, detail, ...timeout }
   const instead = first.instead ?? `kdr has no further repair: read the log of broker ${first.broker}`
-  return { ...progress, detail, fatalReason: advise`${describeFindings(hopeless)}; ${instead}` }
+  return { ...progress, detail, fatalReason: advise`${describeStallFindings(hopeless)}; ${instead}` }
 }
 
 /** The changes that remove one throttle. `changes` has the new value of each setting, or null to delete it. */

@@ -114,7 +114,7 @@ const listStaleOn = ({ leaderless, live }: StartOrderState, broker: number): rea
  * Lists the partitions for which this broker would lack records if it started now and became leader. If `harmful` is
  * set, only records that were probably acknowledged count.
  */
-const listMissingRecords = (
+const listRecordsMissingAtStart = (
   state: StartOrderState,
   broker: number,
   harmful: boolean,
@@ -155,7 +155,7 @@ const explainStart = (state: StartOrderState, broker: number): string => {
       'and does not start the broker before it can'
     )
 
-  const missing = listMissingRecords(state, broker, true)
+  const missing = listRecordsMissingAtStart(state, broker, true)
   const notCopyable = missing.flatMap(({ detail, canCopy }) => (canCopy ? [] : [detail]))
   if (notCopyable.length > 0) return `no broker with every record can start before it: ${joinTruncated(notCopyable, 3)}`
   if (missing.length > 0) return `kdr first copies ${joinTruncatedNames(missing)} to it from other brokers`
@@ -231,8 +231,8 @@ const explainLateRestart = (survey: Survey, broker: number, dead: readonly numbe
 }
 
 /**
- * Returns the brokers in the order of their pods, if an OrderedReady StatefulSet was scaled down and that order is safe:
- * no broker lacks records that it could lead, or starts before the last known ISR of a partition. Otherwise null.
+ * Returns the brokers in the order of their pods, if an OrderedReady StatefulSet was scaled down and that order is
+ * safe: no broker lacks records that it could lead, or starts before the last known ISR of a partition. Otherwise null.
  */
 const findOrdinalOrder = (state: StartOrderState, brokers: readonly number[]): readonly number[] | null => {
   const pods = brokers.flatMap((broker) => {
@@ -247,7 +247,7 @@ const findOrdinalOrder = (state: StartOrderState, brokers: readonly number[]): r
     const live = new Set([...state.live, ...order.slice(0, at)])
     const isEarly = ({ replicas, lastKnownIsr }: WaitingPartition) =>
       replicas.includes(broker) && !lastKnownIsr.some((id) => id === broker || live.has(id))
-    return listMissingRecords({ ...state, live }, broker, false).length === 0 && !state.leaderless.some(isEarly)
+    return listRecordsMissingAtStart({ ...state, live }, broker, false).length === 0 && !state.leaderless.some(isEarly)
   })
   return isSafe ? order : null
 }
@@ -372,10 +372,10 @@ function* pickBestBrokers(
     // wait for it.
     const ranked = [...remaining].map((broker) => ({
       broker,
-      lacked: listMissingRecords(state, broker, true).flatMap(({ name, canCopy }) => (canCopy ? [] : [name])),
-      copies: listMissingRecords(state, broker, true).length,
+      lacked: listRecordsMissingAtStart(state, broker, true).flatMap(({ name, canCopy }) => (canCopy ? [] : [name])),
+      copies: listRecordsMissingAtStart(state, broker, true).length,
       stale: listStaleOn(state, broker).length,
-      shorter: listMissingRecords(state, broker, false).length,
+      shorter: listRecordsMissingAtStart(state, broker, false).length,
       unlocked: listUnlockedBy(state, broker).length + listRescuedBy(state, broker).length,
     }))
     const [next] = ranked.sort(

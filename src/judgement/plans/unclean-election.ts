@@ -83,7 +83,7 @@ const describeUnreadDisk = (now: Survey, id: number): string => {
 }
 
 /** Names the brokers that could lead but do not, each with the reason. */
-const describeMissingBrokers = (now: Survey, lastKnownIsr: readonly number[], givenUp: readonly number[]): string =>
+const describeAbsentLeaders = (now: Survey, lastKnownIsr: readonly number[], givenUp: readonly number[]): string =>
   lastKnownIsr
     .map((id) => {
       if (isDataProvenLost(now, id, givenUp))
@@ -174,7 +174,7 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
     return {
       can: 'wait',
       name,
-      because: `only ${describeMissingBrokers(now, lastKnownIsr, givenUp)} may lead this partition${reason}`,
+      because: `only ${describeAbsentLeaders(now, lastKnownIsr, givenUp)} may lead this partition${reason}`,
     }
   }
 
@@ -184,7 +184,7 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
   if (lastKnownIsr.length === 0 && awaited.length > 0) {
     const because =
       `Kafka has erased its eligible leader replicas, and kdr compares the logs once ` +
-      `${describeMissingBrokers(now, awaited, givenUp)} is back or named with --gone`
+      `${describeAbsentLeaders(now, awaited, givenUp)} is back or named with --gone`
     return { can: 'wait', name, because }
   }
 
@@ -193,7 +193,7 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
 
   const absent = listAbsentReplicas(facts, live)
   if (absent.length > 0) {
-    const text = describeMissingBrokers(now, absent, givenUp)
+    const text = describeAbsentLeaders(now, absent, givenUp)
     return unelectable(
       `the log end offset of ${text} could not be read, and it may have the most records: ` +
         'bring it back first, or name it with --gone',

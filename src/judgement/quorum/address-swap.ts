@@ -46,8 +46,8 @@ export const adviseOnAddressSwap = (now: Survey, node: ClusterNode): string | nu
     ? 'If two servers have swapped addresses, restart the one that kept running; this interrupts the quorum'
     : null
 
-// With KRaft, a broker may connect to the follower that has got the leader's old address. Its heartbeats find the leader,
-// so it is not fenced. But it fetches no metadata until that follower closes the connection.
+// With KRaft, a broker may connect to the follower that has got the leader's old address. Its heartbeats find the
+// leader, so it is not fenced. But it fetches no metadata until that follower closes the connection.
 
 /** Lists the controllers that may get another address at each start. Nodes that are unread give no suspicion. */
 const listSwappableControllers = (now: Survey): readonly ClusterNode[] =>
@@ -57,7 +57,7 @@ const listSwappableControllers = (now: Survey): readonly ClusterNode[] =>
 
 export const mayControllersSwap = (now: Survey): boolean => listSwappableControllers(now).length > 1
 
-const getStartTime = (node: ClusterNode | undefined): Instant | null =>
+const getRunningSince = (node: ClusterNode | undefined): Instant | null =>
   node !== undefined && isKnownAs(node.state, 'running') ? valueOrSafeChoice(node.startedAt, null) : null
 
 /**
@@ -70,11 +70,11 @@ export const listSuspectFollowers = (now: Survey, brokers: readonly number[]): r
   const leaderId = view && valueOrSafeChoice(view.leaderId, null)
   const controllers = listSwappableControllers(now)
   const leader = controllers.find(({ id }) => leaderId !== null && isKnownAs(id, leaderId))
-  const leaderStart = getStartTime(leader)
-  const firstBrokerStart = Math.min(...brokers.flatMap((id) => getStartTime(findBrokerNode(now, id)) ?? []))
+  const leaderStart = getRunningSince(leader)
+  const firstBrokerStart = Math.min(...brokers.flatMap((id) => getRunningSince(findBrokerNode(now, id)) ?? []))
   if (leaderStart === null || leaderStart < firstBrokerStart) return []
   return controllers.filter((node) => {
-    const start = getStartTime(node)
+    const start = getRunningSince(node)
     return node !== leader && start !== null && start > firstBrokerStart && start < leaderStart + JAVA_DNS_TTL_MS
   })
 }

@@ -8,7 +8,7 @@ import { advise, kdr, kdrNext, kdrWithout, type Message } from '../../model/advi
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isStrayFolder, METADATA_LOG_DIR } from '../../model/disks.ts'
 import { hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
-import { isKnownAs, isKnownTrue, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, isNodeDown, isScaleDownLeftover, parsePodOrdinal } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
 import {
@@ -19,6 +19,7 @@ import {
   type ZooKeeperView,
 } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
+import { getWorkloadName } from '../../survey/zookeeper.ts'
 import { joinTruncated } from '../findings.ts'
 import { getKraftView, getZooKeeperView } from '../survey-views.ts'
 import { findOrphanedFolders } from './forgotten-topics.ts'
@@ -285,10 +286,6 @@ const countVotes = (view: ZooKeeperView | KraftView, nodes: Survey['members']): 
   if (reported?.known !== true) return view.kind === 'kraft' ? countConfiguredVoters(nodes, 'kraft') : null
   return typeof reported.value === 'number' ? reported.value : reported.value.length
 }
-
-/** Returns null if the node has no workload, or kdr could not read it. */
-export const getWorkloadName = ({ workload }: ClusterNode): string | null =>
-  valueOrSafeChoice(workload, null)?.name ?? null
 
 /**
  * Lists which of the scaled-down nodes in `leftovers` have no vote, given that `missingVotes` of them do have one.

@@ -26,10 +26,12 @@ export interface QuorumDeadEnd {
 /** Brokers may still serve over their old connections, so kdr stops no node. */
 const RESTART_RENEWED_ADVICE = `${RENEW_CERTIFICATES_ADVICE}. Then restart each node of the quorum in turn on its own disk, without waiting for it to be ready`
 
-const listNodes = (now: Survey, members: readonly QuorumNode[]): readonly ClusterNode[] =>
+const findNamedNodes = (now: Survey, members: readonly QuorumNode[]): readonly ClusterNode[] =>
   compact(members.map(({ name }) => findNodeByName(now, name)))
 
-/** Whether the node runs without taking part, and has had its time to do so. kdr can reconnect one without a network. */
+/**
+ * Whether the node runs without taking part, and has had its time to do so. kdr can reconnect one without a network.
+ */
 const staysOutside = (now: Survey, { name, state, serves }: QuorumNode): boolean => {
   const node = findNodeByName(now, name)
   if (node === undefined || state !== 'running' || serves !== false) return false
@@ -57,7 +59,7 @@ export const findLeaderlessQuorum = (now: Survey): QuorumDeadEnd | null => {
   if (quorum.kind === 'kraft' && leaderless === undefined) return null
   // The recovery has its own ways for a majority of empty disks, and for the full disk of a broker.
   if (quorum.members.filter(({ disk }) => disk === 'blank').length >= quorum.majority) return null
-  const nodes = listNodes(now, quorum.members)
+  const nodes = findNamedNodes(now, quorum.members)
   const [unwritable] = nodes.flatMap((node) => compact([findDiskObstacle(node)]).map((disk) => ({ node, disk })))
   if (unwritable?.disk.kind === 'disk-full' && unwritable.node.roles.includes('broker')) return null
 
@@ -76,7 +78,7 @@ export const findLeaderlessQuorum = (now: Survey): QuorumDeadEnd | null => {
 export const findMisaddressedNode = (now: Survey): QuorumDeadEnd | null => {
   const quorum = valueOrSafeChoice(getQuorumStatus(now), null)
   if (quorum?.hasQuorum !== true) return null
-  const select = (matches: (member: QuorumNode) => boolean) => listNodes(now, quorum.members.filter(matches))
+  const select = (matches: (member: QuorumNode) => boolean) => findNamedNodes(now, quorum.members.filter(matches))
   const peers = select(({ serves }) => serves === true)
   const outside = select((member) => member.voteless !== true && staysOutside(now, member))
   const wrong = outside.filter((node) => differsFromPeers(node, peers))

@@ -102,7 +102,8 @@ export const hasSecondHistory = (now: SurveyWith<'members'>, controllers: readon
 }
 
 /** Sorts the copy with the later epoch first, then the longer one. */
-const compareCopies = ({ copy: a }: NodeCopy, { copy: b }: NodeCopy): number => b.epoch - a.epoch || b.end - a.end
+const orderNewestCopyFirst = ({ copy: a }: NodeCopy, { copy: b }: NodeCopy): number =>
+  b.epoch - a.epoch || b.end - a.end
 
 /**
  * How many of the last batches are compared to tell whether two copies are of the same log. One is not enough, because
@@ -175,7 +176,7 @@ const findForkedControllers = (
   history: readonly NodeCopy[],
 ): readonly NodeCopy[] => {
   const isBroker = ({ node }: Pick<NodeCopy, 'node'>): boolean => node.roles.includes('broker')
-  const [bestOfBrokers] = history.filter(isBroker).sort(compareCopies)
+  const [bestOfBrokers] = history.filter(isBroker).sort(orderNewestCopyFirst)
   // A fork can be shown only against an undamaged copy, and only if every broker was read.
   if (bestOfBrokers?.copy.damage !== null || allNodes.some((each) => isBroker(each) && !each.copy.known)) return []
   return history.filter(({ copy }) => !isInstalledCopy(copy) && hasForkedFrom(copy, bestOfBrokers.copy))
@@ -193,10 +194,11 @@ export const rankMetadataCopies = (
   const foreign = findForeignCopies(allNodes, nonEmpty, clusterId)
   const history = nonEmpty.filter((each) => !foreign.includes(each))
   const forked = findForkedControllers(allNodes, history)
-  const own = history.filter((each) => !forked.includes(each) && each.copy.damage === null).sort(compareCopies)
+  const own = history.filter((each) => !forked.includes(each) && each.copy.damage === null).sort(orderNewestCopyFirst)
   const [best] = own
   // A copy that sorts before the best one is ahead of it, and could not follow it.
-  const isDiverged = (each: NodeCopy) => foreign.includes(each) || best === undefined || compareCopies(each, best) < 0
+  const isDiverged = (each: NodeCopy) =>
+    foreign.includes(each) || best === undefined || orderNewestCopyFirst(each, best) < 0
 
   return {
     own,

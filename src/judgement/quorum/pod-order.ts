@@ -6,15 +6,15 @@ import { unique } from '../../collections.ts'
 import type { SurveyWith } from '../../model/facts.ts'
 import { listNodesStartedWith, parsePodOrdinal } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { getWorkloadName } from '../../survey/zookeeper.ts'
 import { listNames } from '../findings.ts'
 import { isWaitingFor } from '../survey-views.ts'
-import { getWorkloadName } from './identity.ts'
 import type { QuorumNode, QuorumStatus } from './status.ts'
 
 type NodeDisk = Pick<QuorumNode, 'name' | 'disk'>
 
 const getOrdinal = ({ name }: NodeDisk): number => parsePodOrdinal(name)
-const isEmpty = ({ disk }: NodeDisk): boolean => disk === 'blank'
+const isBlankNode = ({ disk }: NodeDisk): boolean => disk === 'blank'
 
 /** Returns those nodes that wait for one and the same StatefulSet to be scaled up, by ordinal. */
 const listScaledDown = <T extends NodeDisk>(now: Survey, nodes: readonly T[]): readonly T[] => {
@@ -33,7 +33,7 @@ const listScaledDown = <T extends NodeDisk>(now: Survey, nodes: readonly T[]): r
 const findUnbrokenMajority = <T extends NodeDisk>(nodes: readonly T[], majority: number): readonly T[] | null => {
   const sorted = nodes.toSorted((a, b) => getOrdinal(a) - getOrdinal(b))
   const ranges = sorted.map((_, at) => sorted.slice(at, at + majority))
-  return ranges.find((range) => range.length === majority && !range.some(isEmpty)) ?? null
+  return ranges.find((range) => range.length === majority && !range.some(isBlankNode)) ?? null
 }
 
 /**
@@ -48,21 +48,21 @@ export const sortByPodOrder = <T extends NodeDisk>(
 ): readonly T[] => {
   const scaledDown = listScaledDown(now, broken)
   if (scaledDown.length === 0) return broken
-  const [empty, withData] = [scaledDown.filter(isEmpty), scaledDown.filter((node) => !isEmpty(node))]
+  const [empty, withData] = [scaledDown.filter(isBlankNode), scaledDown.filter((node) => !isBlankNode(node))]
   const withPods = members.filter(({ name }) => !listNames(scaledDown).includes(name))
   const sortByDistance = (nodes: readonly T[], from: readonly NodeDisk[]) => {
     const measure = (node: T) => Math.min(...from.map((other) => Math.abs(getOrdinal(other) - getOrdinal(node))))
     return from.length === 0 ? nodes : nodes.toSorted((a, b) => measure(a) - measure(b))
   }
 
-  const isEmptyInTheWay = scaledDown.slice(0, withData.length).some(isEmpty)
+  const isEmptyInTheWay = scaledDown.slice(0, withData.length).some(isBlankNode)
   const first = findUnbrokenMajority(scaledDown, majority) ?? (isEmptyInTheWay ? withData.slice(-1) : [])
   const dataOrder = unique([...first, ...withData])
   const others = broken.filter((node) => !scaledDown.includes(node))
   return [
-    ...others.filter((node) => !isEmpty(node)),
+    ...others.filter((node) => !isBlankNode(node)),
     ...sortByDistance(dataOrder, withPods),
-    ...others.filter(isEmpty),
+    ...others.filter(isBlankNode),
     ...sortByDistance(empty, [...withPods, ...withData]),
   ]
 }
@@ -74,10 +74,10 @@ export const listEnclosedEmptyNodes = (
   majority: number,
 ): readonly string[] => {
   if (findUnbrokenMajority(nodes, majority) !== null) return []
-  const withData = nodes.filter((node) => !isEmpty(node)).map(getOrdinal)
+  const withData = nodes.filter((node) => !isBlankNode(node)).map(getOrdinal)
   const isEnclosed = (node: NodeDisk) =>
     getOrdinal(node) > Math.min(...withData) && getOrdinal(node) < Math.max(...withData)
-  return listNames(listScaledDown(now, nodes).filter(isEmpty).filter(isEnclosed))
+  return listNames(listScaledDown(now, nodes).filter(isBlankNode).filter(isEnclosed))
 }
 
 /**
@@ -97,5 +97,5 @@ export const listEmptyServersAhead = (
 
   const coStarted = listNames(listNodesStartedWith(node, now.members.value))
   const isAhead = (other: NodeDisk) => coStarted.includes(other.name) && getOrdinal(other) < getOrdinal(own)
-  return listNames(listScaledDown(now, members).filter(isEmpty).filter(isAhead))
+  return listNames(listScaledDown(now, members).filter(isBlankNode).filter(isAhead))
 }

@@ -182,7 +182,7 @@ const hasEveryMajority = ({ own, forked }: ChosenCopy, voters: readonly Metadata
 }
 
 /** Whether kdr could not read the node. A folder that looks empty counts too, if its disk may only be unmounted. */
-const isUnread = ({ node, copy, replicas }: NodeMetadata): boolean =>
+const isUnreadController = ({ node, copy, replicas }: NodeMetadata): boolean =>
   !copy.known || !replicas.known || (copy.value.identity === null && node.volumes.some(({ state }) => !state.known))
 
 interface BrokerDisk {
@@ -285,7 +285,7 @@ const describeFork = ({ forked }: ChosenCopy): string =>
   `${joinTruncatedNames(forked.map(({ node }) => node))} went on from an older log, and no broker has followed: ` +
   'the changes since then are dropped'
 
-const listReleasedVolumes = (controllers: readonly NodeCopy[]): readonly string[] =>
+const listReleasedVolumeNames = (controllers: readonly NodeCopy[]): readonly string[] =>
   controllers.flatMap(({ node }) =>
     compact(node.volumes.map(({ backing }) => backing?.phase === 'Released' && backing.volume)),
   )
@@ -316,8 +316,8 @@ export const planQuorumRebuild = (
       hint: 'stop the nodes, copy the folder of that partition to a node of its ISR, and run this again',
     }
 
-  const unread = allNodes.filter(isUnread).map(({ node }) => node)
-  const released = listReleasedVolumes(controllers)
+  const unread = allNodes.filter(isUnreadController).map(({ node }) => node)
+  const released = listReleasedVolumeNames(controllers)
   const isComplete = hasEveryMajority(chosen, voters)
   const doubts = compact([
     lost.length > 0 && `no disk has the records of ${joinTruncated(lost)}: it comes back empty`,

@@ -31,7 +31,7 @@ export interface ZooKeeperMetadata {
   readonly producerIds: bigint | null
 }
 
-const parseZnodeJson = (data: Buffer | undefined): Record<string, unknown> => {
+const parseOptionalZnodeJson = (data: Buffer | undefined): Record<string, unknown> => {
   if (data === undefined || data.length === 0) return {}
   const value: unknown = JSON.parse(data.toString('utf8'))
   return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {}
@@ -46,10 +46,10 @@ export const parseZooKeeperMetadata = (data: ReadonlyMap<string, Buffer>): ZooKe
   const topics = [...data].flatMap(([path, znode]) => {
     const name = TOPIC_PATH_PATTERN.exec(path)?.[1]
     if (name === undefined) return []
-    const { partitions, topic_id: id } = parseZnodeJson(znode)
+    const { partitions, topic_id: id } = parseOptionalZnodeJson(znode)
     const rows = Object.entries((partitions ?? {}) as Record<string, unknown>).map(
       ([index, replicas]): [number, SnapshotPartition] => {
-        const { isr, leader_epoch: epoch } = parseZnodeJson(data.get(`${path}/partitions/${index}/state`))
+        const { isr, leader_epoch: epoch } = parseOptionalZnodeJson(data.get(`${path}/partitions/${index}/state`))
         return [
           Number(index),
           { replicas: toNumbers(replicas), isr: toNumbers(isr), leaderEpoch: typeof epoch === 'number' ? epoch : -1 },
@@ -59,8 +59,8 @@ export const parseZooKeeperMetadata = (data: ReadonlyMap<string, Buffer>): ZooKe
     return [[name, { id: typeof id === 'string' ? id : null, partitions: new Map(rows) }] as const]
   })
 
-  const clusterId = parseZnodeJson(data.get('/cluster/id'))['id']
-  const block = parseZnodeJson(data.get('/latest_producer_id_block'))['block_end']
+  const clusterId = parseOptionalZnodeJson(data.get('/cluster/id'))['id']
+  const block = parseOptionalZnodeJson(data.get('/latest_producer_id_block'))['block_end']
   return {
     clusterId: typeof clusterId === 'string' ? clusterId : null,
     topics: new Map(topics),

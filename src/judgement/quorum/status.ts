@@ -19,6 +19,7 @@ import {
   type ZooKeeperView,
 } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { getWorkloadName } from '../../survey/zookeeper.ts'
 import {
   type CheckOutcome,
   failCheck,
@@ -38,7 +39,6 @@ import {
   findClusterMismatch,
   findForeignEnsemble,
   getClusterMismatchAdvice,
-  getWorkloadName,
   listScaledAwayVoters,
 } from './identity.ts'
 import { refuseDuringMigration } from './migration.ts'
@@ -106,7 +106,7 @@ const getQuorumDiskState = (node: ClusterNode): QuorumDiskState => {
 }
 
 /** Returns the highest zxid on the node's disks. Snapshots and logs may be on separate disks, and either shows one. */
-const findLastZxid = ({ volumes }: ClusterNode): bigint | null =>
+const findNodeLastZxid = ({ volumes }: ClusterNode): bigint | null =>
   volumes.reduce<bigint | null>((last, { zxid }) => (zxid !== undefined && zxid > (last ?? -1n) ? zxid : last), null)
 
 const isZooKeeperServing = (view: ZooKeeperView, { name, state }: ClusterNode): boolean | null => {
@@ -154,7 +154,7 @@ const toQuorumNode = (view: ZooKeeperView | KraftView, node: ClusterNode): Quoru
     disk: getQuorumDiskState(node),
     state: node.state.known ? node.state.value : 'unknown',
     serves,
-    zxid: findLastZxid(node),
+    zxid: findNodeLastZxid(node),
     ...(isCombined(node) ? { combined: true } : {}),
     ...(voteless ? { voteless } : {}),
     ...(lacksMachine(node) && { lacksMachine: true }),

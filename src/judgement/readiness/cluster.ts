@@ -23,7 +23,7 @@ import { joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
 import { isBrokerCordoned, placeReplica } from '../plans/reassignment.ts'
 import { planThrottleRemoval } from '../plans/stalled-replicas.ts'
 import { listServingBrokers } from '../quorum/identity.ts'
-import { isMeasured, listLogDirSizes, listTopicNames } from '../survey-views.ts'
+import { isMeasured, listDistinctTopics, listLogDirSizes } from '../survey-views.ts'
 import {
   failReadiness,
   passReadiness,
@@ -38,7 +38,7 @@ const SERVICE_TOPIC_PATTERN = /^_schemas$|connect[-_.](?:cluster[-_.])?(?:config
 /** The most topics or partitions that an advised command names. With more, it is too long to read or paste. */
 export const MAX_ITEMS_PER_COMMAND = 50
 
-const isInternal = ({ name, internal }: TopicInfo): boolean => internal || SERVICE_TOPIC_PATTERN.test(name)
+const isServiceTopic = ({ name, internal }: TopicInfo): boolean => internal || SERVICE_TOPIC_PATTERN.test(name)
 
 const withPartitionTable =
   (check: (facts: ReadinessFacts, table: PartitionTable) => ReadinessAnswer): ReadinessCheck['evaluate'] =>
@@ -106,7 +106,7 @@ const checkReplicationFactor = (
     return passReadiness(toEvidence(topics.size, 'topic'), `${plural(topics.size, 'topic')} with ${required} replicas`)
 
   const withOneReplica = withTooFewReplicas.filter(({ replicas }) => replicas.length < 2)
-  const formatTopics = (rows: readonly PartitionRow[]) => joinTruncated(listTopicNames(rows))
+  const formatTopics = (rows: readonly PartitionRow[]) => joinTruncated(listDistinctTopics(rows))
   const evidence =
     withOneReplica.length > 0
       ? `${plural(withOneReplica.length, 'partition')} with a single replica, of ${formatTopics(withOneReplica)}: ` +
@@ -208,14 +208,16 @@ export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
     id: 'replication-factor',
     title: 'Replicas of topics',
     severity: 'critical',
-    evaluate: withPartitionTable((facts, table) => checkReplicationFactor(facts, table, (topic) => !isInternal(topic))),
+    evaluate: withPartitionTable((facts, table) =>
+      checkReplicationFactor(facts, table, (topic) => !isServiceTopic(topic)),
+    ),
   },
   {
     id: 'internal-topics',
     title: 'Internal topics',
     severity: 'critical',
     evaluate: withPartitionTable(
-      (facts, table) => checkCompaction(facts, table) ?? checkReplicationFactor(facts, table, isInternal),
+      (facts, table) => checkCompaction(facts, table) ?? checkReplicationFactor(facts, table, isServiceTopic),
     ),
   },
   {

@@ -20,7 +20,7 @@ import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { formatBytes, formatDuration, minutes, plural } from '../../units.ts'
 import { joinTruncated, joinTruncatedNames, listNames } from '../findings.ts'
 import { DATA_NODE_ROLES, listDataNodes } from '../loss/complete-loss.ts'
-import { isWaitingFor, listTopicNames } from '../survey-views.ts'
+import { isWaitingFor, listDistinctTopics } from '../survey-views.ts'
 import {
   failReadiness,
   passReadiness,
@@ -157,7 +157,7 @@ const checkRacks = (facts: ReadinessFacts): ReadinessAnswer => {
   const good = `${plural(replicated.length, 'partition')} with several replicas: each is in two racks or more`
   if (inOneRack.length === 0) return passReadiness(toEvidence(replicated.length, 'partition'), good)
 
-  const topics = listTopicNames(inOneRack)
+  const topics = listDistinctTopics(inOneRack)
   const args = [
     '--generate',
     '--broker-list',
@@ -290,7 +290,7 @@ const checkLivenessProbes = buildNodeSettingCheck({
   good: 'no liveness probe kills a broker that recovers its log',
 })
 
-const checkDisruptionBudgets = buildNodeSettingCheck({
+const checkEvictionReadiness = buildNodeSettingCheck({
   subject: 'evictions',
   read: ({ evictions }) => evictions,
   findProblem: (budget) => {
@@ -461,7 +461,7 @@ export const PLATFORM_READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'racks', title: 'Racks and zones', severity: 'high', evaluate: checkRacks },
   { id: 'data-volumes', title: 'Data volumes', severity: 'high', evaluate: checkDataVolumes },
   { id: 'local-volumes', title: 'Local volumes', severity: 'medium', evaluate: checkLocalVolumes },
-  { id: 'disruption-budget', title: 'Maintenance', severity: 'high', evaluate: checkDisruptionBudgets },
+  { id: 'disruption-budget', title: 'Maintenance', severity: 'high', evaluate: checkEvictionReadiness },
   { id: 'liveness-probe', title: 'Liveness probes', severity: 'high', evaluate: checkLivenessProbes },
   { id: 'grace-period', title: 'Time to stop', severity: 'high', evaluate: checkGracePeriod },
   { id: 'restarts', title: 'Restarts', severity: 'medium', evaluate: checkRestartPolicy },

@@ -88,7 +88,7 @@ const checkUnfinishedRestore = ({ survey, openRestore }: ReadinessFacts): Readin
     : failReadiness(evidence, 'resume that run, unless it still works', [kdr('runs', 'resume', openRestore)])
 }
 
-const checkRebuildLogin = ({ rebuildLogin = null }: ReadinessFacts): ReadinessAnswer => {
+const checkRebuildLoginReadiness = ({ rebuildLogin = null }: ReadinessFacts): ReadinessAnswer => {
   if (rebuildLogin === null) return null
 
   const { state, because } = rebuildLogin
@@ -107,5 +107,5 @@ export const RESTORE_READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'retention', title: 'Retention after a restore', severity: 'high', evaluate: checkSuspendedRetention },
   // This check is only a warning, because the deployment or the team's recovery kit may have another login that kdr
   // cannot see from here.
-  { id: 'rebuild-login', title: 'Login for a complete loss', severity: 'low', evaluate: checkRebuildLogin },
+  { id: 'rebuild-login', title: 'Login for a complete loss', severity: 'low', evaluate: checkRebuildLoginReadiness },
 ]

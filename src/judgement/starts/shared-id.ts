@@ -14,7 +14,7 @@ const hasPartitions = ({ volumes }: ClusterNode): boolean =>
   volumes.some(({ partitionFolders }) => partitionFolders !== undefined)
 
 /** Returns the node to which the id belongs: it is registered with it, or it alone has partitions, or it alone runs. */
-const findOwner = (now: Survey, id: number, twins: readonly ClusterNode[]): ClusterNode | undefined => {
+const findIdOwner = (now: Survey, id: number, twins: readonly ClusterNode[]): ClusterNode | undefined => {
   const broker = findBrokerById(now, id)
   const isRegistered = ({ name }: ClusterNode) =>
     broker !== undefined && isKnownTrue(broker.registered) && isKnownAs(broker.member, name)
@@ -38,7 +38,7 @@ export const findSharedIdObstacle = (now: Survey, node: ClusterNode) => {
   const { value: id, by } = node.id
   const twins = valueForDisplay(now.members, []).filter((each) => runsKafka(each) && isKnownAs(each.id, id))
   if (twins.length < 2) return null
-  const owner = findOwner(now, id, twins)
+  const owner = findIdOwner(now, id, twins)
   if (owner?.name === node.name) return null
 
   const others = joinTruncatedNames(twins.filter(({ name }) => name !== node.name))

@@ -5,10 +5,9 @@
 import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { isKnownAs, isKnownFalse, valueForDisplay } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
+import { MIN_LOOP_RESTARTS } from '../../model/node.ts'
 import { isWaitingFor } from '../survey-views.ts'
 
-/** A single restart may be a kill or a reboot. */
-const MIN_LOOP_RESTARTS = 2
 const UNSTARTABLE_POD_PATTERN = /CrashLoopBackOff|Image|CreateContainer|Unschedulable/
 
 /** Whether the pod exits again and again, or cannot start at all. Between two exits, it may run. */

@@ -37,7 +37,7 @@ const MAX_FREEZE_POLLS = 50
 /** A health check that is already due starts within this time. */
 const HEALTH_CHECK_DELAY_MS = 250
 
-const isRunning = ({ status }: DockerContainer): boolean => status === 'running'
+const isLabContainerRunning = ({ status }: DockerContainer): boolean => status === 'running'
 
 const createDockerPlatform = (
   lab: DockerLabFile,
@@ -191,7 +191,7 @@ const createDockerPlatform = (
       // The lab lists the published addresses in the order of the broker ids, which begin at 1.
       return brokers.map((broker) => ({ ...broker, address: lab.bootstrap[broker.id - 1] ?? '' }))
     },
-    listRunning: async (role) => (await listRole(role)).filter(isRunning),
+    listRunning: async (role) => (await listRole(role)).filter(isLabContainerRunning),
     killQuorum: async (role) => {
       const all = await listRole(role)
       // Also kill a container that is between two restarts, or its restart policy would bring it back.
@@ -201,7 +201,7 @@ const createDockerPlatform = (
     stopRegistries: async () => {
       const all = await listRole('schema-registry')
       // The engine refuses to stop a registry that has ended.
-      await Promise.all(all.filter(isRunning).map(stop))
+      await Promise.all(all.filter(isLabContainerRunning).map(stop))
       return all
     },
     wipeStopped,

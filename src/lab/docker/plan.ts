@@ -42,7 +42,7 @@ export interface DockerLabInput {
 }
 
 /** kdr's default name for a lab: the names of its containers have no prefix. */
-const DEFAULT_LAB_NAME = 'lab'
+const UNSUFFIXED_LAB_NAME = 'lab'
 
 const getPublishedPorts = (base: number) => ({
   broker: (id: number) => base + id,
@@ -177,7 +177,7 @@ export const planDockerLab = (input: DockerLabInput): DockerLabPlan => {
   const { name, release, base, host } = input
   const ports = getPublishedPorts(base)
   const usesZooKeeper = release.mode === 'zookeeper'
-  const prefix = name === DEFAULT_LAB_NAME ? '' : `${name}-`
+  const prefix = name === UNSUFFIXED_LAB_NAME ? '' : `${name}-`
   const services = listComposeServices(input.with)
   const [hasRegistries, hasApplication] = [
     services.includes('schema-registry-2'),

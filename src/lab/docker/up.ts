@@ -9,7 +9,7 @@ import { generateClusterId } from '../../adapters/system/cluster-id.ts'
 import { formatDuration } from '../../units.ts'
 import { INSTALL_PATHS } from '../installed.ts'
 import { getLabStateFile, resolveLabFolder } from '../labs.ts'
-import { isApplicationServing, isRegistryServing, isZooKeeperServing, probeBrokerIds } from '../probe.ts'
+import { isApplicationServing, isRegistryServing, probeBrokerIds, probeZooKeeperServing } from '../probe.ts'
 import { writeLabSampleData } from '../sample-data.ts'
 import {
   claimLabFolder,
@@ -84,7 +84,8 @@ const startLabContainers = async (startup: DockerLabStartup): Promise<void> => {
     waitForComposeServices({ engine, project: lab.project }, service === undefined ? [] : [service], serves, signal)
 
   await start(plan.quorum)
-  for (const [at, address] of lab.zookeeper.entries()) await waitFor(plan.quorum[at], () => isZooKeeperServing(address))
+  for (const [at, address] of lab.zookeeper.entries())
+    await waitFor(plan.quorum[at], () => probeZooKeeperServing(address))
   if (lab.zookeeper.length > 0) progress(`ZooKeeper serves after ${elapsed()}`)
 
   await start(plan.brokers)

@@ -29,18 +29,18 @@ export interface KubeFaultContext {
 }
 
 /** Polls until the condition is true. There is no timeout, so only the signal ends the wait. */
-const waitUntil = ({ signal }: KubeFaultContext, condition: () => Promise<boolean>) =>
+const waitForLabCondition = ({ signal }: KubeFaultContext, condition: () => Promise<boolean>) =>
   pollUntilTrue(condition, { every: FAULT_POLL_INTERVAL_MS, signal })
 
 export const readLabPod = ({ client, signal }: KubeFaultContext, name: string) => readPod(client, name, signal)
 
 const readPodUid = async (cluster: KubeFaultContext, name: string) => (await readLabPod(cluster, name))?.metadata?.uid
 
-export const waitForPodGone = (cluster: KubeFaultContext, name: string) =>
-  waitUntil(cluster, async () => (await readLabPod(cluster, name)) === null)
+export const waitForLabPodGone = (cluster: KubeFaultContext, name: string) =>
+  waitForLabCondition(cluster, async () => (await readLabPod(cluster, name)) === null)
 
 const waitForPodReplaced = (cluster: KubeFaultContext, name: string, uid: string) =>
-  waitUntil(cluster, async () => (await readPodUid(cluster, name)) !== uid)
+  waitForLabCondition(cluster, async () => (await readPodUid(cluster, name)) !== uid)
 
 /** 1 s is the shortest grace that waits for the kubelet. With 0, the old and the new pod may run on one disk. */
 export const KILL_POD_OPTIONS = { gracePeriodSeconds: 1 }
@@ -123,7 +123,7 @@ export const wipePodClaims = async (cluster: KubeFaultContext, node: ClusterNode
   for (const name of claims) await deleteLabClaim(cluster, name)
   await killLabPod(cluster, node)
   const isNew = (name: string) => readUid(name).then((uid) => !oldUids.includes(uid), onCode(false, 'not-found'))
-  await waitUntil(cluster, async () => (await Promise.all(claims.map(isNew))).every(Boolean))
+  await waitForLabCondition(cluster, async () => (await Promise.all(claims.map(isNew))).every(Boolean))
 }
 
 /**
@@ -169,7 +169,7 @@ export const scaleLabWorkload = async (
 export const restoreScaledWorkloads = async (cluster: KubeFaultContext): Promise<void> => {
   for (const workload of cluster.scaled.values()) await scaleLabWorkload(cluster, workload, workload.replicas)
   for (const workload of cluster.scaled.values())
-    await waitUntil(
+    await waitForLabCondition(
       cluster,
       async () => ((await readWorkload(cluster, workload)).status?.readyReplicas ?? 0) >= workload.replicas,
     )
@@ -179,7 +179,7 @@ export const restoreScaledWorkloads = async (cluster: KubeFaultContext): Promise
 const deleteClaimAndVolume = async (cluster: KubeFaultContext, { claim, volume }: VolumeBacking): Promise<void> => {
   const { core, call } = cluster.client
   const deleteUntilGone = (remove: () => Promise<unknown>) =>
-    waitUntil(cluster, () => remove().then(() => false, onCode(true, 'not-found')))
+    waitForLabCondition(cluster, () => remove().then(() => false, onCode(true, 'not-found')))
   await deleteUntilGone(() => deleteLabClaim(cluster, claim))
   if (volume === null) return
   const request = { verb: 'delete', resource: 'persistentvolumes', name: volume, namespace: null }
@@ -206,7 +206,7 @@ export const destroyKubeCluster = async (cluster: KubeFaultContext): Promise<rea
   await Promise.all(
     victims.map(({ name }) => deleteLabPod(cluster, name, KILL_POD_OPTIONS).catch(onCode(null, 'not-found'))),
   )
-  for (const { name } of nodesWithDisks) await waitForPodGone(cluster, name)
+  for (const { name } of nodesWithDisks) await waitForLabPodGone(cluster, name)
   await Promise.all(listBackings(nodesWithDisks).map((backing) => deleteClaimAndVolume(cluster, backing)))
   return victims
 }

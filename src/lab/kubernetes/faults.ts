@@ -29,7 +29,7 @@ import {
   restoreScaledWorkloads,
   scaleDownLastPod,
   scaleLabWorkload,
-  waitForPodGone,
+  waitForLabPodGone,
   wipePodClaims,
 } from './fault-actions.ts'
 import { fillPodDisk } from './fill-disk.ts'
@@ -102,7 +102,7 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
         await scaleKubeWorkload(client, statefulSet, 0, signal)
       }
       await Promise.all(
-        nodes.filter(({ state }) => !isKnownAs(state, 'stopped')).map(({ name }) => waitForPodGone(cluster, name)),
+        nodes.filter(({ state }) => !isKnownAs(state, 'stopped')).map(({ name }) => waitForLabPodGone(cluster, name)),
       )
       return nodes
     },
@@ -110,7 +110,7 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
       const registries = await listRegistries()
       for (const name of getDeploymentReplicas(registries).keys())
         await scaleLabWorkload(cluster, { kind: 'Deployment', name }, 0)
-      for (const { name } of registries) await waitForPodGone(cluster, name)
+      for (const { name } of registries) await waitForLabPodGone(cluster, name)
       return registries
     },
     wipeStopped,

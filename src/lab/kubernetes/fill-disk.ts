@@ -28,7 +28,7 @@ import {
   requireNodeStatefulSet,
   scaleDownLastPod,
   scaleLabWorkload,
-  waitForPodGone,
+  waitForLabPodGone,
 } from './fault-actions.ts'
 
 const DISK_CONTAINER = 'disk'
@@ -51,7 +51,7 @@ interface MemoryDisk {
   run(script: string): Promise<string>
 }
 
-const buildDiskPod = (
+const buildFillDiskPod = (
   name: string,
   { node, image }: DiskPodPlacement,
   script: string,
@@ -79,7 +79,7 @@ const buildDiskPod = (
 const deletePodIfExists = async (cluster: KubeFaultContext, name: string): Promise<void> => {
   if ((await readLabPod(cluster, name)) === null) return
   await deleteLabPod(cluster, name)
-  await waitForPodGone(cluster, name)
+  await waitForLabPodGone(cluster, name)
 }
 
 /** Replaces a pod of the same name, and waits until the new one is in this phase. */
@@ -106,7 +106,7 @@ const createMemoryDisk = async (
   mebibytes: number,
 ): Promise<MemoryDisk> => {
   const volumes = [{ name: 'disk', emptyDir: { medium: 'Memory', sizeLimit: `${mebibytes}Mi` } }]
-  const pod = await runPod(cluster, buildDiskPod(name, placement, 'exec sleep 1000000', volumes), 'Running')
+  const pod = await runPod(cluster, buildFillDiskPod(name, placement, 'exec sleep 1000000', volumes), 'Running')
   return {
     bytes: mebibytes * MIB,
     path: `/var/lib/kubelet/pods/${pod.metadata?.uid}/volumes/kubernetes.io~empty-dir/disk`,
@@ -137,7 +137,7 @@ const copyClaimToDisk = async (
     { name: 'old', persistentVolumeClaim: { claimName: claim } },
     { name: 'new', hostPath: { path: disk.path, type: 'Directory' } },
   ]
-  await runPod(cluster, buildDiskPod(name, placement, 'cp -a /old/. /new/', volumes), 'Succeeded')
+  await runPod(cluster, buildFillDiskPod(name, placement, 'cp -a /old/. /new/', volumes), 'Succeeded')
   await deletePodIfExists(cluster, name)
 }
 
@@ -272,7 +272,7 @@ const FILLER_FILE = '/disk/kdr-lab'
 /** Fills the disk. `cat` runs twice, so that the second one takes any space that the first has left. */
 const FILL_SCRIPT = `for _ in 1 2; do cat /dev/zero >> ${FILLER_FILE}; done 2> /dev/null; true`
 
-const isReady = (pod: V1Pod | null): boolean => pod !== null && isPodReady(pod)
+const isPresentAndReady = (pod: V1Pod | null): boolean => pod !== null && isPodReady(pod)
 
 /**
  * Fills the broker's disk, as the top of this file describes. The broker must be the last pod of its StatefulSet,
@@ -311,7 +311,7 @@ export const fillPodDisk = async (cluster: KubeFaultContext, broker: ClusterNode
   cluster.scaled.delete(statefulSet.name)
   await waitForFaultEffect(
     `the return of ${name} on its own disk`,
-    () => readLabPod(cluster, name).then(isReady),
+    () => readLabPod(cluster, name).then(isPresentAndReady),
     signal,
   )
 

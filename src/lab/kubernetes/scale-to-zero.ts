@@ -42,8 +42,11 @@ const setHoldFinalizer = async (
   )
 }
 
-const waitUntil = ({ signal }: KubeFaultContext, what: string, condition: () => Promise<boolean>): Promise<void> =>
-  requireFaultEffect(`not within ${FAULT_TIMEOUT_MS / 1000} s: ${what}`, condition, signal)
+const waitForScaleFaultEffect = (
+  { signal }: KubeFaultContext,
+  what: string,
+  condition: () => Promise<boolean>,
+): Promise<void> => requireFaultEffect(`not within ${FAULT_TIMEOUT_MS / 1000} s: ${what}`, condition, signal)
 
 /**
  * A condition on Metadata. It gets the ISRs of all partitions that have a replica on the broker, and the number of
@@ -67,7 +70,7 @@ const waitForMetadata = (
   }
   return withLabCluster(
     { bootstrap: [address], dial: cluster.dial },
-    (kafka) => waitUntil(cluster, `broker ${id} ${what}`, () => isMet(kafka)),
+    (kafka) => waitForScaleFaultEffect(cluster, `broker ${id} ${what}`, () => isMet(kafka)),
     seconds(5),
   )
 }
@@ -86,7 +89,7 @@ export const injectScaleToZero = async (
   cluster.scaled.set(statefulSet.name, statefulSet)
   if (lastInIsr.address === '') throw nothingToBreakError(`${lastInIsr.target.name} has no known address`)
   const waitUntilGone = (name: string) =>
-    waitUntil(cluster, `${name} is gone`, async () => (await readLabPod(cluster, name)) === null)
+    waitForScaleFaultEffect(cluster, `${name} is gone`, async () => (await readLabPod(cluster, name)) === null)
 
   // First wait until `lastInIsr` is in sync everywhere. Otherwise another broker would have the only current copy of a
   // partition.

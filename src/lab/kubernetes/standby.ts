@@ -28,7 +28,7 @@ import { buildMirrorProperties, type LabMirrorInput } from '../standby/mirror-se
 import { toPairSettings, toStandbyName } from '../standby/pair-file.ts'
 import { completeLabMirror, grantLabLogin } from '../standby/set-up.ts'
 import { buildPairProfile, KAFKA_RELEASES } from '../versions.ts'
-import { deleteLabPod, KILL_POD_OPTIONS, scaleLabWorkload, waitForPodGone } from './fault-actions.ts'
+import { deleteLabPod, KILL_POD_OPTIONS, scaleLabWorkload, waitForLabPodGone } from './fault-actions.ts'
 import {
   createLabNamespaceName,
   mergePatch,
@@ -178,7 +178,7 @@ export const startNamespacePair = async (options: NamespacePairOptions): Promise
     const kill = (pod: string) =>
       deleteLabPod(cluster, pod, KILL_POD_OPTIONS)
         .catch(onCode(null, 'not-found'))
-        .then(() => waitForPodGone(cluster, pod))
+        .then(() => waitForLabPodGone(cluster, pod))
     await (fault === 'kill-primary'
       ? Promise.all(pods.map(kill))
       : waitForLabLeaders(getAccess('a'), pods.length, faultSignal))

@@ -69,7 +69,7 @@ const applyPatches = (
     return patch === undefined ? object : (mergePatch(object, patch) as KubernetesObject)
   })
 
-const getImageName = (image: string): string => (image.split('/').at(-1) ?? '').split(/[:@]/)[0] ?? ''
+const getBareImageName = (image: string): string => (image.split('/').at(-1) ?? '').split(/[:@]/)[0] ?? ''
 
 const SERVER_IMAGE_PATTERN = /(?:kafka|zookeeper|schema-registry|application)$/
 
@@ -80,13 +80,15 @@ const SERVER_IMAGE_PATTERN = /(?:kafka|zookeeper|schema-registry|application)$/
  */
 const chooseImage = (container: V1Container, { images, kafka }: LabManifestRequest): string => {
   if (container.name === 'application')
-    return images.find((image) => getImageName(image).endsWith('application')) ?? container.image ?? ''
+    return images.find((image) => getBareImageName(image).endsWith('application')) ?? container.image ?? ''
   const server = container.name === 'controller' ? 'kafka' : container.name
   const generalImage =
     server === 'schema-registry'
       ? undefined
-      : images.find((image) => getImageName(image) === 'kafka' || !SERVER_IMAGE_PATTERN.test(getImageName(image)))
-  const userImage = images.find((image) => getImageName(image).endsWith(server)) ?? generalImage
+      : images.find(
+          (image) => getBareImageName(image) === 'kafka' || !SERVER_IMAGE_PATTERN.test(getBareImageName(image)),
+        )
+  const userImage = images.find((image) => getBareImageName(image).endsWith(server)) ?? generalImage
   if (userImage !== undefined) return userImage
   // deploy/ names the newest KRaft version.
   const shipped = container.image ?? ''
@@ -145,9 +147,9 @@ export const buildLabManifests = (request: LabManifestRequest): readonly Kuberne
  * How long the pods may take to become ready. A busy machine needs half of this, because a StatefulSet creates one pod
  * after the other.
  */
-const READY_TIMEOUT_MS: Millis = minutes(10)
-const DELETE_TIMEOUT_MS: Millis = minutes(3)
-const POLL_INTERVAL_MS: Millis = seconds(1)
+const LAB_READY_TIMEOUT_MS: Millis = minutes(10)
+const LAB_DELETE_TIMEOUT_MS: Millis = minutes(3)
+const LAB_POD_POLL_INTERVAL_MS: Millis = seconds(1)
 
 export interface NamespaceLabOptions extends LabTask, Omit<LabManifestRequest, 'namespace'> {
   readonly env: ProgramEnv
@@ -207,22 +209,22 @@ const waitForWorkloads = async (
 
   const pending = await poll(systemClock, listPending, {
     until: ({ length }) => length === 0,
-    every: POLL_INTERVAL_MS,
-    timeout: READY_TIMEOUT_MS,
+    every: LAB_POD_POLL_INTERVAL_MS,
+    timeout: LAB_READY_TIMEOUT_MS,
     signal,
   })
   if (pending.length === 0) return
   const hint =
     `kubectl --context ${client.context} -n ${namespace} describe pods shows why; ` +
     '--keep keeps the namespace for that'
-  throw new KdrError(`${pending.join(', ')} not ready ${formatDuration(READY_TIMEOUT_MS)} after the start`, {
+  throw new KdrError(`${pending.join(', ')} not ready ${formatDuration(LAB_READY_TIMEOUT_MS)} after the start`, {
     code: 'start-failed',
     hint,
   })
 }
 
 const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace: string): Promise<void> => {
-  const signal = systemClock.deadline(DELETE_TIMEOUT_MS)
+  const signal = systemClock.deadline(LAB_DELETE_TIMEOUT_MS)
   const request = { verb: 'delete', resource: 'namespaces', name: namespace }
   // Kill the pods. Otherwise the controllers would end first, and each broker would wait for them for its whole grace
   // period.
@@ -236,7 +238,7 @@ const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace
       () => killPods().then(() => false),
       onCode(true, 'not-found'),
     )
-  await pollUntilTrue(isGone, { every: POLL_INTERVAL_MS, signal }).catch((cause: unknown) => {
+  await pollUntilTrue(isGone, { every: LAB_POD_POLL_INTERVAL_MS, signal }).catch((cause: unknown) => {
     const hint = `kubectl --context ${context} delete namespace ${namespace}`
     throw new KdrError(`cannot remove namespace ${namespace}: ${errorMessage(cause)}`, {
       code: 'lab-not-removed',
@@ -255,7 +257,7 @@ const isApplication = ({ kind, metadata }: KubernetesObject): boolean =>
  * Starts the sample application, and returns false if the cluster lacks its image. That image is not published
  * anywhere, so the drill then continues without the application.
  */
-const startApplication = async (
+const startSampleApplication = async (
   client: KubeClient,
   application: KubernetesObject,
   reported: Set<string>,
@@ -311,7 +313,8 @@ export const startNamespaceLab = async (
     }
 
     const application = deployments.find(isApplication)
-    const hasApplication = application !== undefined && (await startApplication(client, application, reported, options))
+    const hasApplication =
+      application !== undefined && (await startSampleApplication(client, application, reported, options))
     return {
       namespace,
       context,

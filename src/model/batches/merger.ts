@@ -12,10 +12,10 @@ import { buildRecordBatch, type DecodedRecord, encodeBatches } from './records.t
 export const MERGED_BATCH_BYTES = 512 * KIB
 const MAX_PAYLOAD_BYTES = MERGED_BATCH_BYTES - BATCH_FIELD_OFFSET.records
 /** The most bytes before a record's key: its length, its attributes and its two deltas. */
-const MAX_PREFIX_BYTES = 16
+const MAX_RECORD_PREFIX_BYTES = 16
 
 /** `copyRecord` takes records up to this size, and timestamps that are less than `MAX_COPIED_TIMESTAMP` from zero. */
-export const MAX_COPIED_RECORD_BYTES = MAX_PAYLOAD_BYTES - MAX_PREFIX_BYTES
+export const MAX_COPIED_RECORD_BYTES = MAX_PAYLOAD_BYTES - MAX_RECORD_PREFIX_BYTES
 export const MAX_COPIED_TIMESTAMP = 2 ** 51
 
 const toZigzag = (value: number): number => (value < 0 ? -2 * value - 1 : 2 * value)
@@ -44,8 +44,8 @@ const estimateRecordBytes = ({ key, value, headers }: DecodedRecord): number =>
 const MIN_COMPRESSED_SHARE = 0.1
 
 /**
- * Chooses the codec for a mix of records, given their uncompressed bytes by codec. Uncompressed records do not outvote a
- * codec, because a producer with a codec also writes them where the codec gains nothing.
+ * Chooses the codec for a mix of records, given their uncompressed bytes by codec. Uncompressed records do not outvote
+ * a codec, because a producer with a codec also writes them where the codec gains nothing.
  */
 export const chooseCodec = ([plain = 0, ...compressed]: Iterable<number>): number => {
   const bytes = sumBy(compressed, (each) => each)

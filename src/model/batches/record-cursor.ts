@@ -1,7 +1,7 @@
 // Walks through the encoded records of a batch without making an object for any of them.
 
 /** A varint of this many bytes has 49 bits, which a number holds exactly. */
-const MAX_VARINT_BYTES = 7
+const MAX_EXACT_VARINT_BYTES = 7
 
 /** The cursor's fields describe the record that `read` has read last. */
 export class RecordCursor {
@@ -63,7 +63,7 @@ export class RecordCursor {
 
   #readLongVarint(): number {
     let value = 0
-    for (let count = 0, scale = 1; count < MAX_VARINT_BYTES; count += 1, scale *= 0x80) {
+    for (let count = 0, scale = 1; count < MAX_EXACT_VARINT_BYTES; count += 1, scale *= 0x80) {
       const byte = this.bytes[this.#at++] ?? 0x80
       value += (byte & 0x7f) * scale
       if (byte < 0x80) return value % 2 === 0 ? value / 2 : -(value + 1) / 2

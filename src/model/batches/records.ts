@@ -425,3 +425,6 @@ export const getRecordTimeRange = (batch: BatchView): ReturnType<typeof getBatch
     return { min: range.max, max: range.max }
   }
 }
+
+/** A producer's sequence numbers wrap around to 0 here. */
+export const SEQUENCE_MODULUS = 2 ** 31

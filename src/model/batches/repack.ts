@@ -67,7 +67,7 @@ const FIELD = BATCH_FIELD_OFFSET
 
 const readAttributes = (bytes: Buffer, at: number): number => bytes[at + FIELD.attributes + 1] as number
 
-const isDense = (bytes: Buffer, at: number): boolean =>
+const isDenseBatch = (bytes: Buffer, at: number): boolean =>
   readInt32(bytes, at + FIELD.count) === readInt32(bytes, at + FIELD.lastOffsetDelta) + 1
 
 const hasLateRecords = (bytes: Buffer, at: number, toTime: Instant | null): boolean =>
@@ -97,7 +97,7 @@ const goesUnchanged = (bytes: Buffer, at: number, end: number, options: RepackOp
     (options.averageBatchBytes < TINY_BATCH_BYTES || !isCompressed(bytes, at, end)) &&
     !staysUnmerged(bytes, at, options)
   if (isWorthMerging || (attributes & BATCH_ATTRIBUTE.logAppendTime) !== 0) return false
-  return isDense(bytes, at) && !hasLateRecords(bytes, at, options.toTime)
+  return isDenseBatch(bytes, at) && !hasLateRecords(bytes, at, options.toTime)
 }
 
 /** Tells whether repacking costs more than a copy: the batches are tiny, or some must be compressed again. */
@@ -216,7 +216,7 @@ class Repacker {
     let next = start
     for (let index = 0; index < count; index += 1, next = cursor.end) {
       if (!cursor.check(next) || cursor.end - next > MAX_COPIED_RECORD_BYTES) return false
-      if (cursor.offsetDelta !== index && isDense(this.#bytes, at))
+      if (cursor.offsetDelta !== index && isDenseBatch(this.#bytes, at))
         throw corruptBatchError('the records are not in order', this.#bytes.readBigInt64BE(at))
     }
     return codec === 0 ? next === to : isSeparatorAt(cursor.bytes, next)

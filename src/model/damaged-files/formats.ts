@@ -55,7 +55,7 @@ export const SNAPSHOT_NAME_PATTERN = /^\d{20}-\d{10}\.checkpoint$/
 /** The offset with which the name of a segment or a snapshot begins. */
 export const parseFileOffset = ({ name }: Pick<DataFile, 'name'>): number => Number.parseInt(name, 10)
 
-const splitLines = (content: Buffer): readonly string[] =>
+const splitFileLines = (content: Buffer): readonly string[] =>
   content
     .toString('utf8')
     .replace(/\r?\n$/, '')
@@ -63,14 +63,14 @@ const splitLines = (content: Buffer): readonly string[] =>
 
 /** Checks a checkpoint file: a version, a count, and that many entries. The file may end before the count. */
 const isValidCheckpoint = (content: Buffer, entry: RegExp): boolean => {
-  const [version, count, ...entries] = splitLines(content)
+  const [version, count, ...entries] = splitFileLines(content)
   if (content.length === 0 || (version === '0' && count === undefined)) return true
   return version === '0' && count === String(entries.length) && entries.every((line) => entry.test(line))
 }
 
 /** The fields of each entry of a valid checkpoint. */
 export const listCheckpointEntries = (content: Buffer): readonly (readonly string[])[] =>
-  splitLines(content)
+  splitFileLines(content)
     .slice(2)
     .map((line) => line.split(/\s+/))
 
@@ -82,7 +82,7 @@ export const isValidEpochCheckpoint = (content: Buffer): boolean => isValidCheck
 
 /** Checks partition.metadata. A topic id is 16 bytes in Base64, and not all zeros (PartitionMetadataReadBuffer). */
 export const isValidPartitionMetadata = (content: Buffer): boolean => {
-  const [version = '', id = ''] = splitLines(content)
+  const [version = '', id = ''] = splitFileLines(content)
   return /^[^:]*:\s+\d+$/.test(version) && /^[^:]*:\s+(?!A{22})[\w-]{22}(?:==)?$/.test(id)
 }
 

@@ -1,14 +1,14 @@
 // Reads a Java properties file by the rules of java.util.Properties, and in the encodings in which people save one.
 
 /** Detects the encoding by the byte-order mark. */
-const detectEncoding = ([first, second]: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
+const detectByteOrderMark = ([first, second]: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
   if (first === 0xff && second === 0xfe) return 'utf-16le'
   return first === 0xfe && second === 0xff ? 'utf-16be' : 'utf-8'
 }
 
 /** Decodes a file as UTF-8 or UTF-16. If that fails, it uses ISO-8859-1, which Java itself reads. */
 export const decodeJavaProperties = (bytes: Uint8Array): string => {
-  const encoding = detectEncoding(bytes)
+  const encoding = detectByteOrderMark(bytes)
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes)
   } catch {

@@ -15,14 +15,16 @@ const LEVEL_PATTERN = /^(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)/
 const SYSLOG_LEVELS = ['FATAL', 'FATAL', 'FATAL', 'ERROR', 'WARN', 'INFO', 'INFO', 'DEBUG']
 /** A numeric time below this limit is in seconds, and a larger one is in milliseconds. */
 const MAX_EPOCH_SECONDS = 1e11
-const MAX_DEPTH = 12
+const MAX_LOG_FIELD_DEPTH = 12
 
 type Fields = ReadonlyMap<string, unknown>
 
 /** Flattens nested fields into keys with dots, so that `{ log: { level } }` and `{ "log.level" }` give the same key. */
 const flatten = (value: unknown, path: readonly string[] = []): readonly (readonly [string, unknown])[] =>
   typeof value === 'object' && value !== null
-    ? Object.entries(path.length < MAX_DEPTH ? value : {}).flatMap(([key, inner]) => flatten(inner, [...path, key]))
+    ? Object.entries(path.length < MAX_LOG_FIELD_DEPTH ? value : {}).flatMap(([key, inner]) =>
+        flatten(inner, [...path, key]),
+      )
     : [[path.join('.'), value]]
 
 const parseFields = (line: string): Fields => {
@@ -34,7 +36,7 @@ const parseFields = (line: string): Fields => {
 }
 
 /** Formats a time in UTC for the start of a line. A time without a zone stays as it is written. */
-const formatTime = (time: unknown): string => {
+const formatLogLineTime = (time: unknown): string => {
   const unit = Number(time) < MAX_EPOCH_SECONDS ? 1000 : 1
   const text = String(time).replace(',', '.')
   const at = typeof time === 'number' ? time * unit : parseInstant(text.replace(/[T ]([\d:.]+)$/, 'T$1Z'))
@@ -73,7 +75,7 @@ export const unfoldLogLine = (line: string): readonly string[] => {
   const get = (name: keyof typeof FIELDS) => FIELDS[name].map((key) => fields.get(key)).find(Boolean)
   const [message, logger] = [get('message'), get('logger')]
   if (typeof message !== 'string') return [line]
-  const entry = `${formatTime(get('time'))}${formatLevel(get('level'))} ${message}${logger ? ` (${logger})` : ''}`
+  const entry = `${formatLogLineTime(get('time'))}${formatLevel(get('level'))} ${message}${logger ? ` (${logger})` : ''}`
   return `${entry}\n${findStackTrace(fields, message)}`.trimEnd().split(/\r?\n/)
 }
 

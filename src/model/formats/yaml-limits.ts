@@ -5,7 +5,7 @@ import { formatBytes, MIB } from '../../units.ts'
 
 const MAX_VALUES = 1_000_000
 const MAX_CHARS = 64 * MIB
-const MAX_DEPTH = 250
+const MAX_YAML_DEPTH = 250
 
 interface ExpandedSize {
   readonly values: number
@@ -33,7 +33,7 @@ const measureExpansion = (root: unknown, readContent: (node: unknown) => YamlCon
   const measure = (node: unknown, level: number): ExpandedSize => {
     const measured = sizes.get(node)
     if (measured !== undefined) return measured
-    if (level > MAX_DEPTH) return ENDLESS
+    if (level > MAX_YAML_DEPTH) return ENDLESS
 
     const content = readContent(node)
     if (typeof content === 'string') return { values: 1, chars: content.length, depth: 0 }
@@ -63,7 +63,7 @@ export const findExceededYamlLimit = (root: unknown, text: string, readContent =
   const { values, chars, depth } = measureExpansion(root, readContent)
   const maxValues = Math.max(MAX_VALUES, text.length)
 
-  if (depth > MAX_DEPTH) return `more than ${MAX_DEPTH} levels`
+  if (depth > MAX_YAML_DEPTH) return `more than ${MAX_YAML_DEPTH} levels`
   if (values > maxValues) return `more than ${maxValues.toLocaleString('en-US')} keys and values`
   return chars > MAX_CHARS ? `more than ${formatBytes(MAX_CHARS)} of text` : null
 }

@@ -284,7 +284,7 @@ const replayLog = (content: Buffer, data: Map<string, Buffer>, from: ReplayPosit
   return last
 }
 
-const SNAPSHOT_NAME_PATTERN = /^snapshot\.([0-9a-f]+)(?:\.(gz|snappy))?$/
+const ZOOKEEPER_SNAPSHOT_PATTERN = /^snapshot\.([0-9a-f]+)(?:\.(gz|snappy))?$/
 const LOG_NAME_PATTERN = /^log\.([0-9a-f]+)$/
 
 const listByZxid = (files: readonly ZooKeeperFile[], pattern: RegExp) =>
@@ -312,7 +312,7 @@ const readNewestSnapshot = (
   files: readonly ZooKeeperFile[],
 ): { readonly zxid: bigint; readonly data: Map<string, Buffer> } => {
   let why = 'this is not a copy of a ZooKeeper data directory: there is no snapshot'
-  for (const { name, content, compression, zxid } of listByZxid(files, SNAPSHOT_NAME_PATTERN).reverse()) {
+  for (const { name, content, compression, zxid } of listByZxid(files, ZOOKEEPER_SNAPSHOT_PATTERN).reverse()) {
     try {
       return { zxid, data: readSnapshot(decompressSnapshot(content, compression)) }
     } catch (error) {

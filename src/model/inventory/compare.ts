@@ -70,7 +70,7 @@ const countMissingRecords = (earlier: InventoryPartition, later: InventoryPartit
 
 const EMPTY_LOG = { start: 0n, end: 0n }
 
-const compareTopic = (
+const compareInventoryTopic = (
   topic: string,
   [earlier, later]: readonly [InventoryTopic, InventoryTopic],
   gap: InventoryGap,
@@ -182,7 +182,7 @@ export const compareInventories = (earlier: Inventory, later: Inventory, gap: In
   if (!earlier.complete.known) note('topic', 'earlier', earlier.complete)
   const ofTopics = [...earlier.topics].flatMap(([topic, was]): readonly MissingItem[] => {
     const now = later.topics.get(topic)
-    if (now !== undefined) return compareTopic(topic, [was, now], gap, compare)
+    if (now !== undefined) return compareInventoryTopic(topic, [was, now], gap, compare)
     if (!later.complete.known) return note('topic', 'later', later.complete)
     return [{ kind: 'topic', topic, partitions: was.partitions.length }]
   })

@@ -66,7 +66,7 @@ export const toAccessInventory = ({ acls = [], quotas = [], scramUsers = [] }: P
   ),
 })
 
-const toGroupOffsets = (groups: AccessAndGroups['groups']): Inventory['groups'] =>
+const toInventoryGroups = (groups: AccessAndGroups['groups']): Inventory['groups'] =>
   mapKnown(
     groups,
     (all) =>
@@ -80,7 +80,7 @@ const toGroupOffsets = (groups: AccessAndGroups['groups']): Inventory['groups'] 
 
 /** Returns the inventory in a survey. It lacks the schemas. */
 export const surveyToInventory = ({ contents, rights }: Pick<Survey, 'contents' | 'rights'>): Inventory => ({
-  ...(rights.known ? { ...rights.value, groups: toGroupOffsets(rights.value.groups) } : toUnknownInventory(rights)),
+  ...(rights.known ? { ...rights.value, groups: toInventoryGroups(rights.value.groups) } : toUnknownInventory(rights)),
   topics: contents.known ? contents.value.topics : new Map(),
   complete: contents.known ? contents.value.complete : contents,
   schemas: NOT_IN_INVENTORY,

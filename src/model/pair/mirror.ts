@@ -4,6 +4,7 @@
 // The mirror copies from its `source` cluster to its `target`. It either runs as connectors on Kafka Connect, or is
 // "dedicated", which means that it is a process of its own (connect-mirror-maker.sh).
 
+import { splitList } from '../../collections.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { parsePartition } from '../partitions.ts'
 import { isToolTopic } from '../tool-topics.ts'
@@ -121,8 +122,6 @@ export interface MirrorConnectorConfig {
   readonly taskConfigs?: readonly Readonly<Record<string, string>>[] | undefined
   readonly isPaused?: boolean
 }
-
-const splitList = (list: string): string[] => list.split(',').flatMap((item) => item.trim() || [])
 
 const DEFAULT_EXCLUDED_TOPICS = 'mm2.*\\.internal, .*\\.replica, __.*'
 

@@ -26,16 +26,16 @@ import { markAbandonedMove } from './abandoned-move.ts'
 import type { MirrorDiagnosis, RecoveryChoice } from './view.ts'
 
 /** The timeout for each request to one cluster of the pair. */
-const SIDE_TIMEOUT_MS = seconds(3)
+const DIAGNOSE_SIDE_TIMEOUT_MS = seconds(3)
 const PAIR_TIMEOUT_MS = seconds(7)
-const STORE_TIMEOUT_MS = seconds(1)
+const MIRROR_STORE_TIMEOUT_MS = seconds(1)
 
 /**
  * Returns the time of the newest complete backup. Returns null if there is none, if kdr cannot tell in time, or if it
  * cannot tell this cluster's backups from those of others.
  */
 const findLastBackupTime = ({ stores }: DiagnosisPorts, survey: Survey, clock: Clock, signal: AbortSignal) => {
-  const deadline = clock.deadline(STORE_TIMEOUT_MS, signal)
+  const deadline = clock.deadline(MIRROR_STORE_TIMEOUT_MS, signal)
   const read = async (): Promise<Instant | null> => {
     const access = stores.choose().withoutOutageWait()
     return access.use(async (store) => {
@@ -170,7 +170,10 @@ export const startMirrorDiagnosis = async (
   const { clock } = world.ports
   const read = async () => {
     const opened = await ports.openPair(pair.name, 'read')
-    return markAbandonedMove(ports, await glanceAtPair(opened.ports, SIDE_TIMEOUT_MS, signal).finally(opened.close))
+    return markAbandonedMove(
+      ports,
+      await glanceAtPair(opened.ports, DIAGNOSE_SIDE_TIMEOUT_MS, signal).finally(opened.close),
+    )
   }
   const deadline = clock.deadline(PAIR_TIMEOUT_MS, signal)
   const glance = await raceAbort(read(), deadline).catch(unlessAborted(signal, errorMessage))

@@ -33,7 +33,7 @@ const findAnsweringCluster = async (
   return { id: metadata.clusterId, since: Math.min(clock.now(), ...starts) }
 }
 
-const NODE_LIST_TIMEOUT_MS: Millis = seconds(5)
+const BACKUP_CHOICE_NODES_TIMEOUT_MS: Millis = seconds(5)
 
 /**
  * Lists the addresses of this cluster's brokers: the configured ones, which may be a load balancer, and those of the
@@ -43,7 +43,9 @@ export const listOwnBrokerAddresses = async (
   { ports, settings, endpoints, plannedNodes = [] }: World,
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
-  const nodes = await ports.platform.members(ports.clock.deadline(NODE_LIST_TIMEOUT_MS, signal)).catch(() => [])
+  const nodes = await ports.platform
+    .members(ports.clock.deadline(BACKUP_CHOICE_NODES_TIMEOUT_MS, signal))
+    .catch(() => [])
   signal.throwIfAborted()
   return [
     ...settings.bootstrap,

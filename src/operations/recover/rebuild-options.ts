@@ -123,7 +123,7 @@ const resolveDeploymentPaths = (
   )
 }
 
-const NODE_LIST_TIMEOUT_MS: Millis = seconds(10)
+const REBUILD_NODES_TIMEOUT_MS: Millis = seconds(10)
 
 /**
  * Lists what else is gone, given what `--gone` says about one node. If the node is gone, so are its directories that
@@ -164,7 +164,7 @@ export const expandGoneFlag = async (
   if (values.length === 0 || ports.platform.rebuild === null) return declared
 
   // If the nodes cannot be listed now, go on with what the operator has named. The recovery reads them again.
-  const nodes = await ports.platform.members(ports.clock.deadline(NODE_LIST_TIMEOUT_MS, signal)).catch(() => [])
+  const nodes = await ports.platform.members(ports.clock.deadline(REBUILD_NODES_TIMEOUT_MS, signal)).catch(() => [])
   signal.throwIfAborted()
 
   return {
@@ -252,7 +252,7 @@ const useSavedServices = async (
   services.useForRebuild({ running: metadata?.runningServices ?? null, named: applications.map(({ name }) => name) })
 }
 
-const PLAN_TIMEOUT_MS: Millis = minutes(1)
+const REBUILD_PLAN_TIMEOUT_MS: Millis = minutes(1)
 
 /**
  * Decides whether to rebuild from the Kubernetes resources in the backup, and if so, on `new` or on `kept` volumes.
@@ -265,7 +265,7 @@ const chooseRebuildSource = async (
 ): Promise<Pick<RebuildOptions, 'fromBackup'>> => {
   if (!(await useSavedDeployment(ports, world, options))) return {}
   const { platform, clock } = world.ports
-  const signal = clock.deadline(PLAN_TIMEOUT_MS, ports.interrupt.signal)
+  const signal = clock.deadline(REBUILD_PLAN_TIMEOUT_MS, ports.interrupt.signal)
   const plan = await platform.rebuild?.plan([], signal)
   const limit = (await platform.rebuild?.saved?.support(signal))?.limits.find(({ task }) => task === 'rebuild')
   if (limit !== undefined)

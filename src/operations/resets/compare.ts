@@ -63,7 +63,9 @@ export interface ResetContext extends ResetTarget, Pick<TruncationSearch, 'table
 const omitToolTopics = ({ reporterTopics }: ResetContext, topics: readonly string[]): readonly string[] =>
   topics.filter((topic) => !isToolTopic(topic, reporterTopics))
 
-/** Whether a broker is seen to run since before this time. A backup of that time with another id is then not its own. */
+/**
+ * Whether a broker is seen to run since before this time. A backup of that time with another id is then not its own.
+ */
 const hasBrokerSince = async ({ world, signal }: ResetContext, time: Instant): Promise<boolean> => {
   const nodes = await world.ports.platform.members(signal).catch(() => [])
   const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
@@ -160,7 +162,7 @@ export const checkBackedUpTopics = async (context: ResetContext, backup: Earlier
 }
 
 /** Returns what is left of a reset with new ids: all of it (`{}`), only metadata, or nothing (null). */
-const findRemainder = async (
+const findResetRemainder = async (
   context: ResetContext,
   found: FoundReset,
   pair: PairSettings | null,
@@ -214,7 +216,7 @@ const judgeNewIds = async (context: ResetContext, found: FoundReset): Promise<Cl
   const pair = await context.ports.findPair(context.world.name)
   const { before } = found
   // The store has shown a reset. It stays open if kdr cannot find out whether it was undone.
-  const remainder = await raceAbort(findRemainder(context, found, pair), signal).catch(
+  const remainder = await raceAbort(findResetRemainder(context, found, pair), signal).catch(
     unlessAborted(context.interrupt, () => ({})),
   )
   if (remainder === null) return null
@@ -276,11 +278,11 @@ const findClosingReason = async (
 }
 
 /** Whether more may be gone than kdr has counted for this loss. */
-const hasUnknownSize = ({ note, lacking }: Truncation): boolean =>
+const mayExceedCount = ({ note, lacking }: Truncation): boolean =>
   note.truncation?.suspected !== undefined || lacking.some(({ atLeast }) => atLeast !== undefined)
 
 /** Counts the most records that these topics can have lost, or else the fewest. Not every lost offset had a record. */
-const countLostRecords = (topics: readonly ShrunkenTopic[], isMinimum: boolean) => {
+const countLostTopicRecords = (topics: readonly ShrunkenTopic[], isMinimum: boolean) => {
   if (!isMinimum) return { records: sumBy(topics, ({ lost, records }) => Math.min(lost, records?.had ?? lost)) }
   // Notes against different backups may count the same records, so only the largest loss of each topic is sure.
   const counts = Array.from(groupBy(topics, ({ name }) => name).values(), (same) =>
@@ -310,7 +312,7 @@ const toTruncationReset = async (
     hasTopics: true,
     isInPair,
     logs: lacking.every(({ isEmptied }) => isEmptied) ? 'emptied' : 'shortened',
-    ...countLostRecords(lacking, hasUnknownSize(oldest) || later.length > 0),
+    ...countLostTopicRecords(lacking, mayExceedCount(oldest) || later.length > 0),
     newRecords: await countRecordsSince(context, name, lacking),
   }
 }
@@ -355,7 +357,7 @@ const toSmallLoss = async (
     sources: sources.filter((source) => source.topics.length > 0),
     topics: names,
     suspected: unique(losses.flatMap(({ suspected }) => suspected)).filter((name) => !names.includes(name)),
-    ...countLostRecords(topics, small.some(hasUnknownSize)),
+    ...countLostTopicRecords(topics, small.some(mayExceedCount)),
     newRecords: await countRecordsSince(context, last.backup, last.topics),
   }
 }

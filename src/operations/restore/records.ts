@@ -17,7 +17,7 @@ import { seconds } from '../../units.ts'
 import type { OperationPorts, StoreAccess } from '../ports.ts'
 import type { LocalState } from '../world.ts'
 
-const STORE_TIMEOUT_MS = seconds(15)
+const RESTORE_RECORDS_TIMEOUT_MS = seconds(15)
 
 /** Reads the restore records of this machine and of the store. A source that cannot be read is skipped. */
 export const readRestoreRecords = async (
@@ -31,7 +31,7 @@ export const readRestoreRecords = async (
       ? []
       : chosen
           .withoutOutageWait()
-          .use((store) => listStoredRestoreRecords(store, clock.deadline(STORE_TIMEOUT_MS, signal)))
+          .use((store) => listStoredRestoreRecords(store, clock.deadline(RESTORE_RECORDS_TIMEOUT_MS, signal)))
   return (
     await Promise.all([readLocal(), readStored()].map((read) => read.catch(unlessAborted(signal, () => []))))
   ).flat()
@@ -54,7 +54,9 @@ export const shareRestoreRecord = async (ports: OperationPorts, where: string, r
     await ports.stores
       .at(where)
       .withoutOutageWait()
-      .use((store) => storeRestoreRecord(store, record, summary.lines.length, clock.deadline(STORE_TIMEOUT_MS)))
+      .use((store) =>
+        storeRestoreRecord(store, record, summary.lines.length, clock.deadline(RESTORE_RECORDS_TIMEOUT_MS)),
+      )
   } catch (error) {
     ports.note(`note: the readiness checks of other machines will not know of this restore: ${errorMessage(error)}`)
   }

@@ -1,12 +1,17 @@
 // Holds the instructions that `kdr show complete-loss` prints for doing each step of steps.ts by hand. A person can
 // build the cluster, but only kdr can read its backups.
 import type { StepIdOf } from '../../engine/outline.ts'
-import { checkQuorum, describeGroups, listBrokers, verifyCluster } from '../shared/by-hand/shared.ts'
+import {
+  checkQuorumByHand,
+  formatDescribeGroupsCommand,
+  formatListBrokersCommand,
+  verifyCluster,
+} from '../shared/by-hand/shared.ts'
 import type { PageSite } from '../shared/by-hand/site.ts'
 import { continueRun, kdrLine, nameStep, type PageTexts } from '../shared/by-hand/text.ts'
 import { COMPLETE_LOSS_STEPS } from './steps.ts'
 
-const step = (id: StepIdOf<typeof COMPLETE_LOSS_STEPS>): string => nameStep(COMPLETE_LOSS_STEPS, id)
+const citeStep = (id: StepIdOf<typeof COMPLETE_LOSS_STEPS>): string => nameStep(COMPLETE_LOSS_STEPS, id)
 
 export const writeCompleteLossPage = (site: PageSite): PageTexts<typeof COMPLETE_LOSS_STEPS> => {
   const showBackup = kdrLine('backup', 'show', 'BACKUP')
@@ -84,10 +89,10 @@ export const writeCompleteLossPage = (site: PageSite): PageTexts<typeof COMPLETE
     'wait-for-cluster': {
       why: 'A node that is ready may not have joined the cluster yet.',
       actions: [
-        ...checkQuorum(site),
+        ...checkQuorumByHand(site),
         {
           text: 'List the brokers and the topics:',
-          commands: [listBrokers(site), site.kafka('kafka-topics', ['--list'])],
+          commands: [formatListBrokersCommand(site), site.kafka('kafka-topics', ['--list'])],
         },
       ],
       workedIf: 'the quorum has a leader, every broker is registered, and no topic of an application exists.',
@@ -114,7 +119,7 @@ export const writeCompleteLossPage = (site: PageSite): PageTexts<typeof COMPLETE
     },
     'create-topics': {
       why: 'A topic needs its old number of partitions, or keys would go to other partitions than before.',
-      actions: [continueRun(step('restore-settings'))],
+      actions: [continueRun(citeStep('restore-settings'))],
       workedIf: 'the cluster has the topics of the backup, with the same numbers of partitions.',
       check: [showBackup, describeTopics],
     },
@@ -123,7 +128,7 @@ export const writeCompleteLossPage = (site: PageSite): PageTexts<typeof COMPLETE
       actions: [
         {
           text:
-            `Skip this step if no topic is urgent. Otherwise run this command instead of that of ${step('restore-records')}. ` +
+            `Skip this step if no topic is urgent. Otherwise run this command instead of that of ${citeStep('restore-records')}. ` +
             'It restores the matching topics first, and then all others:',
           commands: [kdrLine('backup', 'restore', 'BACKUP', 'data', '--first', 'TOPIC_GLOB')],
         },
@@ -144,13 +149,13 @@ export const writeCompleteLossPage = (site: PageSite): PageTexts<typeof COMPLETE
     },
     'restore-groups': {
       why: 'A consumer group without offsets reads everything again, or skips to the end.',
-      actions: [continueRun(step('restore-records'))],
+      actions: [continueRun(citeStep('restore-records'))],
       workedIf: 'every group has offsets, and none is beyond the log end offset.',
-      check: [describeGroups(site)],
+      check: [formatDescribeGroupsCommand(site)],
     },
     'open-topics': {
       why: 'During the load, the topics have other settings, so that retention deletes no restored record.',
-      actions: [continueRun(step('restore-records'))],
+      actions: [continueRun(citeStep('restore-records'))],
       workedIf: 'the restore has exited 0, and the topics have their old settings. Do what its last lines list.',
       check: [describeTopics],
     },
@@ -172,7 +177,7 @@ export const writeCompleteLossPage = (site: PageSite): PageTexts<typeof COMPLETE
         },
       ],
       workedIf: 'the consumer groups have members, and their lag falls.',
-      check: [describeGroups(site)],
+      check: [formatDescribeGroupsCommand(site)],
     },
     verify: verifyCluster(site, {
       text: 'The new cluster has a new id, so its next backup must be a full one:',

@@ -1,6 +1,6 @@
 // Builds the tasks of the complete-loss recovery, which steps.ts arranges into numbered steps. There are two variants:
-// `wireRestore` rebuilds the cluster and restores a backup, and `wireKeptVolumes` starts it again on volumes that have
-// survived.
+// `wireRebuildAndRestore` rebuilds the cluster and restores a backup, and `wireKeptVolumes` starts it again on volumes
+// that have survived.
 //
 // In this file:
 // - The `first` stages have the urgent topics, and the `main` stage has the rest.
@@ -118,7 +118,7 @@ const wireKeptVolumes = (
   }
 }
 
-export type CompleteLossTasks = Record<keyof ReturnType<typeof wireRestore>, Tasks>
+export type CompleteLossTasks = Record<keyof ReturnType<typeof wireRebuildAndRestore>, Tasks>
 
 /** Returns the function that builds the tasks for the options of a run. */
 export const wireCompleteLoss = (sources: ScenarioSources) => {
@@ -129,7 +129,7 @@ export const wireCompleteLoss = (sources: ScenarioSources) => {
     const backup = recoveryOptions.rebuild?.backup ?? NO_BACKUP
     return recoveryOptions.rebuild?.fromBackup === 'kept'
       ? wireKeptVolumes(recoveryOptions, createKeptVolumesLossMeter(sources.openStore, backup.name))
-      : wireRestore(recoveryOptions, sources, backup, getChainOpener(backup))
+      : wireRebuildAndRestore(recoveryOptions, sources, backup, getChainOpener(backup))
   }
 }
 
@@ -155,7 +155,7 @@ const restoreGroupsOfStage = (stage: WatchedStage): readonly Step[] => [
  * `passwordOf` the passwords of SCRAM users. They are not among the options, because the options are written to the
  * journal.
  */
-const wireRestore = (
+const wireRebuildAndRestore = (
   { gone, rebuild, thresholds, stability }: RecoveryOptions,
   { passwordOf, openStore, sharing }: ScenarioSources,
   options: RestoreOptions,

@@ -1,8 +1,8 @@
 // Holds the instructions that `kdr show disk-full` prints for doing each step of steps.ts by hand.
 import {
   checkBrokerDisks,
-  electPreferredLeaders,
-  inspectCluster,
+  electPreferredLeadersByHand,
+  inspectClusterByHand,
   startBroker,
   stopBroker,
   verifyCluster,
@@ -27,7 +27,7 @@ export const writeDiskFullPage = (site: PageSite): PageTexts<typeof DISK_FULL_ST
     'check-cluster': {
       why: 'A broker with a full disk exits again after each restart. Find out what fills the disk before you change it.',
       actions: [
-        ...inspectCluster(site),
+        ...inspectClusterByHand(site),
         {
           text: 'Measure the disk, and read the log. If the container does not run, the dry run shows what fills the disk:',
           commands: [...measureDisk, ...site.logs(node), kdrLine('recover', 'disk-full', '--broker', id, '--dry-run')],
@@ -88,6 +88,6 @@ export const writeDiskFullPage = (site: PageSite): PageTexts<typeof DISK_FULL_ST
       check: [site.kafka('kafka-reassign-partitions', ['--list']), ...measureDisk],
     },
     'wait-for-replicas': waitForReplicas(site),
-    verify: verifyCluster(site, electPreferredLeaders(site)),
+    verify: verifyCluster(site, electPreferredLeadersByHand(site)),
   }
 }

@@ -3,7 +3,12 @@
 // instructions start one run of kdr, and say how to check each of its steps.
 import type { StepIdOf } from '../../engine/outline.ts'
 import type { PairRunKind } from '../../model/pair/pair.ts'
-import { describeGroups, listBrokers, listPartitions, sendTestRecord } from '../shared/by-hand/shared.ts'
+import {
+  formatDescribeGroupsCommand,
+  formatListBrokersCommand,
+  formatListPartitionsCommand,
+  sendTestRecord,
+} from '../shared/by-hand/shared.ts'
 import type { PageSite } from '../shared/by-hand/site.ts'
 import { continueRun, type KdrLine, kdrLine, nameStep, type PageTexts } from '../shared/by-hand/text.ts'
 import { listPairSteps } from './steps.ts'
@@ -47,7 +52,7 @@ export const writePairPage = (kind: PairRunKind, source: PageSide, target: PageS
         { text: 'Diagnose both clusters:', commands: [diagnose(source), diagnose(target)] },
         {
           text: `List the brokers of ${target.cluster}, and its partitions without a leader:`,
-          commands: [listBrokers(target), listPartitions(target, 'unavailable')],
+          commands: [formatListBrokersCommand(target), formatListPartitionsCommand(target, 'unavailable')],
         },
         { text: 'Read the plan:', commands: [{ words: [...move.words, '--dry-run'] }] },
       ],
@@ -100,7 +105,7 @@ export const writePairPage = (kind: PairRunKind, source: PageSide, target: PageS
       why: 'A record has different offsets on the two clusters. Groups with untranslated offsets would skip records.',
       actions: [sameRun],
       workedIf: `the consumer groups have offsets on ${target.cluster}.`,
-      check: [describeGroups(target)],
+      check: [formatDescribeGroupsCommand(target)],
     },
     'redirect-clients': {
       why: 'kdr does not know how your clients find their cluster.',
@@ -119,7 +124,7 @@ export const writePairPage = (kind: PairRunKind, source: PageSide, target: PageS
       why: 'Only a record that is written and read back shows that clients can work.',
       actions: [sendTestRecord(target)],
       workedIf: 'the consumer prints `hello`, and the lag of the consumer groups falls.',
-      check: [describeGroups(target)],
+      check: [formatDescribeGroupsCommand(target)],
     },
     'mirror-back': {
       why: `Without a mirror, the new records of ${target.cluster} have no second copy.`,

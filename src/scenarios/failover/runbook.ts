@@ -98,7 +98,7 @@ const startTargetApplications = ({ target }: PairMove): readonly Step[] => {
 }
 
 /** Builds the tasks that all three moves share. From the cut on, the moves are the same. */
-const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
+const buildSharedMoveTasks = (move: PairMove, { thresholds }: PairRunOptions) => {
   const plan = checkPair(move)
   const readSettings = createSourceSettingsReader(move)
   const schemas = moveSchemas(move, readSettings)
@@ -177,7 +177,7 @@ const wireFailover = (move: PairMove, options: PairRunOptions): PairTasks => {
     blockSource,
     stopMirror,
     switchOver,
-  } = prepareMove(move, options)
+  } = buildSharedMoveTasks(move, options)
   const forecast = forecastLoss(move, readSettings)
   const uncopied = findUncopiedTopics(move, readSettings)
   const closeSource = [
@@ -248,7 +248,7 @@ const wirePlannedMove = (move: PairMove, options: PairRunOptions): PairTasks => 
     blockSource,
     stopMirror: stopIncoming,
     switchOver,
-  } = prepareMove(move, options)
+  } = buildSharedMoveTasks(move, options)
   const stopOutgoing = stopMirror(move, {
     id: 'stop-outgoing-mirror',
     which: 'outgoing',

@@ -2,11 +2,11 @@
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import {
   EMPTY_LEADER_RISK,
-  electPreferredLeaders,
-  findHangingTransactions,
-  inspectCluster,
-  listBrokers,
-  listPartitions,
+  electPreferredLeadersByHand,
+  formatFindHangingCommands,
+  formatListBrokersCommand,
+  formatListPartitionsCommand,
+  inspectClusterByHand,
   readLogs,
   verifyCluster,
   warnOfPodDeletion,
@@ -19,7 +19,7 @@ const UNCLEAN_ELECTION = 'unclean.leader.election.enable'
 
 export const writeMultiBrokerPage = (site: PageSite): PageTexts<typeof MULTI_BROKER_STEPS> => {
   const recover = kdrLine('recover', 'multi-broker')
-  const leaderless = listPartitions(site, 'unavailable')
+  const leaderless = formatListPartitionsCommand(site, 'unavailable')
   const findUnclean = `${site.kafka('kafka-topics', ['--describe'])} | grep -F ${UNCLEAN_ELECTION}=true`
   const startEach = site.failedBrokers.map(({ id, node }) => ({ text: `Broker ${id}:`, commands: site.start(node) }))
 
@@ -27,7 +27,7 @@ export const writeMultiBrokerPage = (site: PageSite): PageTexts<typeof MULTI_BRO
     'check-cluster': {
       why: 'The brokers that still run may have the last in-sync replicas. Never stop them, and never scale them to 0.',
       actions: [
-        ...inspectCluster(site),
+        ...inspectClusterByHand(site),
         {
           text: 'Read the log of each broker that is down, and repair the cause of its failure:',
           commands: site.failedBrokers.flatMap(({ node }) => readLogs(site, node)),
@@ -71,7 +71,7 @@ export const writeMultiBrokerPage = (site: PageSite): PageTexts<typeof MULTI_BRO
         ...startEach,
       ],
       workedIf: 'each broker that you have started is in the list of brokers.',
-      check: [listBrokers(site)],
+      check: [formatListBrokersCommand(site)],
     },
     'elect-leaders': {
       why: 'If every in-sync replica of a partition is lost, any other leader lacks records. That loss is your decision.',
@@ -93,7 +93,7 @@ export const writeMultiBrokerPage = (site: PageSite): PageTexts<typeof MULTI_BRO
         {
           text: `Start the brokers that are still down, with the commands of ${nameStep(MULTI_BROKER_STEPS, 'start-brokers')}. Then repeat this every minute:`,
           warning: 'Start them only if every partition has a leader. Leave an unformatted KRaft disk to kdr.',
-          commands: [listBrokers(site), listPartitions(site, 'under-replicated')],
+          commands: [formatListBrokersCommand(site), formatListPartitionsCommand(site, 'under-replicated')],
         },
       ],
       workedIf: 'every broker that will come back is registered, and no partition lacks a replica of such a broker.',
@@ -108,12 +108,15 @@ export const writeMultiBrokerPage = (site: PageSite): PageTexts<typeof MULTI_BRO
         },
       ],
       workedIf: 'no reassignment is running, and no partition is under-replicated.',
-      check: [site.kafka('kafka-reassign-partitions', ['--list']), listPartitions(site, 'under-replicated')],
+      check: [
+        site.kafka('kafka-reassign-partitions', ['--list']),
+        formatListPartitionsCommand(site, 'under-replicated'),
+      ],
     },
     'clean-up': {
       why: 'A lost transaction marker stops consumers with `read_committed`, although every broker looks healthy.',
       actions: [
-        { text: 'Ask each broker for hanging transactions:', commands: findHangingTransactions(site) },
+        { text: 'Ask each broker for hanging transactions:', commands: formatFindHangingCommands(site) },
         { text: 'If there are any, end them:', commands: [kdrLine('recover', 'partitions')] },
         {
           text: 'Resume the operators or GitOps tools that you have paused. Turn unclean leader election on again only if you want it.',
@@ -122,7 +125,7 @@ export const writeMultiBrokerPage = (site: PageSite): PageTexts<typeof MULTI_BRO
       ],
       workedIf: 'each broker prints only the header of the table.',
     },
-    verify: verifyCluster(site, electPreferredLeaders(site), {
+    verify: verifyCluster(site, electPreferredLeadersByHand(site), {
       text: 'Count the lost records. This needs a saved state of the cluster or a backup from before the failure:',
       commands: [kdrLine('assess')],
     }),

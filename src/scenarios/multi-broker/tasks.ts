@@ -1,6 +1,6 @@
 // Builds the tasks of the recovery of several brokers, which steps.ts arranges into numbered steps.
 //
-// `declareDecisions` creates the decisions, and `wireMultiBroker` passes them to the other tasks.
+// `declareMultiBrokerDecisions` creates the decisions, and `wireMultiBroker` passes them to the other tasks.
 //
 // The brokers start in two rounds. The "safe" starts come first. The "later" starts follow the elections, when brokers
 // on empty disks may start too.
@@ -65,7 +65,7 @@ export type MultiBrokerTasks = ReturnType<typeof wireMultiBroker>
 
 export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSources) => {
   const { stability, gone, parallelPods = false } = options
-  const decisions = declareDecisions(options, sources)
+  const decisions = declareMultiBrokerDecisions(options, sources)
   const { outage, disks, leaderless, moves, proof, priorProblems, fullDisks, podOrder } = decisions
   const watchedNodes = { brokers: () => (outage.valueOrNull() === null ? null : proof.through()), gone, priorProblems }
 
@@ -126,7 +126,7 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
 /** Builds the choice that moves replicas off the brokers that `--gone` names. Without that flag it does nothing. */
 const moveReplicasOfGoneBrokers = (
   gone: readonly number[],
-  { outage, moves }: ReturnType<typeof declareDecisions>,
+  { outage, moves }: ReturnType<typeof declareMultiBrokerDecisions>,
 ): RunbookPart =>
   choose({
     id: 'replace',
@@ -153,7 +153,7 @@ const moveReplicasOfGoneBrokers = (
   })
 
 /** Creates the decisions that later tasks read, and the criteria by which the recovery is verified (`proof`). */
-const declareDecisions = (
+const declareMultiBrokerDecisions = (
   { thresholds, gone, maxStarts, parallelPods = false, ifNeeded = false }: RecoveryOptions,
   sources: ScenarioSources,
 ) => {

@@ -6,7 +6,11 @@ import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import { type DiagnosisRule, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
 import { KEEP_FILES_OF_RUNNING_BROKERS } from '../../judgement/diagnosis/warnings.ts'
 import { sortIds } from '../../judgement/findings.ts'
-import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../../judgement/plans/stalled-replicas.ts'
+import {
+  describeStallFindings,
+  listDeadCleaners,
+  listUncleanableReplicas,
+} from '../../judgement/plans/stalled-replicas.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { projectThrottleLeft } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
@@ -34,7 +38,7 @@ const stoppedCleanerRule: DiagnosisRule = {
     const [first] = curableFirst
     if (first === undefined) return RULE_NOT_APPLICABLE
     const brokers = sortIds(unique(findings.map(({ broker }) => broker)))
-    const match = ruleMatches('at-risk', describeFindings(curableFirst), 'logs of the brokers', brokers)
+    const match = ruleMatches('at-risk', describeStallFindings(curableFirst), 'logs of the brokers', brokers)
     return first.instead === null ? match : { ...match, advice: first.instead }
   },
 }

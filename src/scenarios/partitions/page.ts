@@ -2,10 +2,10 @@
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
 import {
-  electPreferredLeaders,
-  findHangingTransactions,
-  listBrokers,
-  listPartitions,
+  electPreferredLeadersByHand,
+  formatFindHangingCommands,
+  formatListBrokersCommand,
+  formatListPartitionsCommand,
   verifyCluster,
 } from '../shared/by-hand/shared.ts'
 import type { PageSite } from '../shared/by-hand/site.ts'
@@ -14,7 +14,7 @@ import type { PARTITIONS_STEPS } from './steps.ts'
 
 export const writePartitionsPage = (site: PageSite): PageTexts<typeof PARTITIONS_STEPS> => {
   const recover = kdrLine('recover', 'partitions')
-  const underReplicated = listPartitions(site, 'under-replicated')
+  const underReplicated = formatListPartitionsCommand(site, 'under-replicated')
   const noThrottle = Object.fromEntries(THROTTLE_KEYS.broker.map((key) => [key, null]))
 
   return {
@@ -23,9 +23,9 @@ export const writePartitionsPage = (site: PageSite): PageTexts<typeof PARTITIONS
       actions: [
         {
           text: 'List the brokers, and the partitions whose replicas lag:',
-          commands: [listBrokers(site), underReplicated],
+          commands: [formatListBrokersCommand(site), underReplicated],
         },
-        { text: 'Ask each broker for hanging transactions:', commands: findHangingTransactions(site) },
+        { text: 'Ask each broker for hanging transactions:', commands: formatFindHangingCommands(site) },
         {
           text: "Let kdr search the brokers' logs for failed fetchers, damaged copies and dead log cleaners:",
           commands: [kdrLine('diagnose')],
@@ -43,7 +43,7 @@ export const writePartitionsPage = (site: PageSite): PageTexts<typeof PARTITIONS
         },
       ],
       workedIf: 'each broker prints only the header of the table.',
-      check: findHangingTransactions(site),
+      check: formatFindHangingCommands(site),
     },
     'restart-cleaners': {
       why: 'Without its log cleaner, a broker compacts nothing and its disk fills up. Skip this step if none is dead.',
@@ -80,6 +80,6 @@ export const writePartitionsPage = (site: PageSite): PageTexts<typeof PARTITIONS
       workedIf: 'no partition is under-replicated.',
       check: [underReplicated],
     },
-    verify: verifyCluster(site, electPreferredLeaders(site)),
+    verify: verifyCluster(site, electPreferredLeadersByHand(site)),
   }
 }

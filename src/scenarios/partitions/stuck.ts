@@ -10,7 +10,7 @@ import {
 } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { describeUnelectedPartitions, listUnelectedPartitions } from '../../judgement/diagnosis/leaderless.ts'
 import {
-  describeFindings,
+  describeStallFindings,
   explainLaggingReplicas,
   listDeadCleaners,
   listUncleanableReplicas,
@@ -57,7 +57,7 @@ export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResol
   const because = compact([
     unelected.length > 0 && describeUnelectedPartitions(unelected),
     hanging.length > 0 && describeHangingTransactions(hanging),
-    findings.length > 0 && describeFindings(findings),
+    findings.length > 0 && describeStallFindings(findings),
     findings.length === 0 && lagging.length > 0 && `${plural(lagging.length, 'replica lags', 'replicas lag')}`,
   ]).join('; ')
 

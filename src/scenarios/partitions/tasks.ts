@@ -10,7 +10,11 @@ import {
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
-import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../../judgement/plans/stalled-replicas.ts'
+import {
+  describeStallFindings,
+  listDeadCleaners,
+  listUncleanableReplicas,
+} from '../../judgement/plans/stalled-replicas.ts'
 import { kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
@@ -196,7 +200,8 @@ const requireCleanersWork = (): Step =>
       // cannot repair, which are those with advice for the operator (`instead`).
       const remaining = isProjected(now) ? stopped.filter(({ instead }) => instead !== null) : stopped
       const [first] = remaining
-      if (first !== undefined) return { blocked: describeFindings(remaining), hint: first.instead ?? kdr('diagnose') }
+      if (first !== undefined)
+        return { blocked: describeStallFindings(remaining), hint: first.instead ?? kdr('diagnose') }
       const readLogCount = now.members.value.filter(({ replicaEvents }) => replicaEvents !== undefined).length
       if (readLogCount === 0) return { unknown: 'kdr could not read the log of any broker', mayContinue: true }
       return { target: `the last lines of ${plural(readLogCount, 'broker')} show none` }

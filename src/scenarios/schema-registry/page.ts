@@ -1,6 +1,6 @@
 // Holds the instructions that `kdr show schema-registry` prints for doing each step of steps.ts by hand.
 import { shellQuote } from '../../model/escaping.ts'
-import { listPartitions, readLogs, verifyCluster } from '../shared/by-hand/shared.ts'
+import { formatListPartitionsCommand, readLogs, verifyCluster } from '../shared/by-hand/shared.ts'
 import type { PageSite } from '../shared/by-hand/site.ts'
 import { kdrLine, type PageTexts } from '../shared/by-hand/text.ts'
 import type { SCHEMA_REGISTRY_STEPS } from './steps.ts'
@@ -51,7 +51,7 @@ export const writeSchemaRegistryPage = (site: PageSite): PageTexts<typeof SCHEMA
           commands: [
             site.kafka('kafka-topics', ['--describe', ...topicArgs]),
             site.kafka('kafka-get-offsets', topicArgs),
-            listPartitions(site, 'unavailable'),
+            formatListPartitionsCommand(site, 'unavailable'),
           ],
         },
       ],

@@ -7,7 +7,7 @@ import { buildDiagnosisTable } from '../../judgement/diagnosis/table.ts'
 import { addTrimmedReplicas } from '../../judgement/diagnosis/trimmed-replicas.ts'
 import { adviseExportFirst, mayHoldLastSchemas } from '../../judgement/schema-registry.ts'
 import {
-  addLostRecords,
+  addLostRecordsLine,
   addStoreFinding,
   judgeStoreEvidence,
   type StoreEvidence,
@@ -37,10 +37,12 @@ const diagnoseWithEvidence = (survey: Survey, { store = null, ...context }: Clus
   if (store === null) return applyRules(survey, context)
   const finding = judgeStoreEvidence(store)
   const lostSchemas = finding.kind === 'lost-schemas' ? finding.lost : undefined
-  return addLostRecords(addStoreFinding(applyRules(survey, { ...context, lostSchemas }), finding), store)
+  return addLostRecordsLine(addStoreFinding(applyRules(survey, { ...context, lostSchemas }), finding), store)
 }
 
-/** A restore stops the registry, which erases the schemas that are newer than the backup. So their export comes first. */
+/**
+ * A restore stops the registry, which erases the schemas that are newer than the backup. So their export comes first.
+ */
 const putExportFirst = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
   const { verdict, isStoreVerdict, storedData, recovery, because, instead } = diagnosis
   const hasLostData = verdict === 'complete-loss' || (isStoreVerdict === true && storedData === 'missing')

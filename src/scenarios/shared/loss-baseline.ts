@@ -235,7 +235,7 @@ const listSurveyCandidates = async (
 }
 
 /** The most manifests that kdr reads to find a backup with every topic. */
-const MAX_MANIFEST_READS = 20
+const MAX_LOSS_BASELINE_MANIFESTS = 20
 
 /** Lists the newest undamaged backups from before the cutoff. Their manifests are read only on demand. */
 const listBackupCandidates = async (
@@ -257,7 +257,7 @@ const listBackupCandidates = async (
       : { ...baseline, survey: fillInLostTopics(baseline.survey, lost) }
   }
   return filterComparableBackups(undamaged, now.clusterId)
-    .slice(-MAX_MANIFEST_READS)
+    .slice(-MAX_LOSS_BASELINE_MANIFESTS)
     .map(({ name, date }) => ({ takenAt: parseInstant(date), read: () => read(name) }))
 }
 

@@ -117,7 +117,7 @@ export interface RecoveryLoopResult<State> {
 }
 
 /** The most runs in one loop. Without this limit, nodes that keep crashing would show a new state for ever. */
-const MAX_RUNS = 10
+const MAX_RUNS_PER_LOOP = 10
 /**
  * How kdr waits for a cluster to settle: how often it looks, how long the state may stay unchanged, and how long it
  * waits in all. `unchanged` is longer than an election or the expiry of a session.
@@ -132,16 +132,16 @@ const countMissingReplicas = (survey: Survey) =>
   sumPartitions(survey, ({ replicas, isr }) => replicas.length - isr.length)
 
 /** Nodes are only reasons to wait or to run again. Without them, the loop ends sooner, as not recovered. */
-const listSeenNodes = ({ members }: Survey): readonly ClusterNode[] => valueOrSafeChoice(members, [])
+const listNodesOrNone = ({ members }: Survey): readonly ClusterNode[] => valueOrSafeChoice(members, [])
 
-const listRunningNodes = (survey: Survey): readonly string[] =>
-  listSeenNodes(survey).flatMap(({ name, state }) => (isKnownAs(state, 'running') ? [name] : []))
+const listRunningNodeNames = (survey: Survey): readonly string[] =>
+  listNodesOrNone(survey).flatMap(({ name, state }) => (isKnownAs(state, 'running') ? [name] : []))
 
 /** Summarises a state, to recognise it later. Times and restart counts are left out: a failed start is no change. */
 const computeStateKey = ({ survey, diagnosis }: DiagnosedState): string =>
   JSON.stringify([
     diagnosis.incidents.map(({ layer, verdict, brokers }) => [layer, verdict, brokers]),
-    listSeenNodes(survey)
+    listNodesOrNone(survey)
       .map(({ name, state }) => `${name} ${state.known ? state.value : 'unknown'}`)
       .sort(),
     sumPartitions(survey, ({ leader }) => Number(leader < 0)),
@@ -179,7 +179,7 @@ const maySettle = ({ survey, diagnosis: { verdict, isStoreVerdict }, action, ope
   action === null &&
   isStoreVerdict !== true &&
   openRun?.mayWork !== true &&
-  listRunningNodes(survey).length > 0 &&
+  listRunningNodeNames(survey).length > 0 &&
   (verdict === 'unknown' || (verdict === 'at-risk' && countMissingReplicas(survey) !== 0))
 
 /** Tells whether the only dead broker still leads with a lost disk. A plan would lack the elections that this needs. */
@@ -275,7 +275,7 @@ const listStartedNodes = ({ events }: RecoveryAttempt): readonly string[] => {
  */
 const listNodesFailedAgain = (survey: Survey, attempts: readonly RecoveryAttempt[]): readonly string[] => {
   const started = attempts.flatMap(listStartedNodes)
-  return listSeenNodes(survey)
+  return listNodesOrNone(survey)
     .filter((node) => isKnownAs(node.state, 'paused') || (isKnownAs(node.state, 'stopped') && wasKilled(node)))
     .flatMap(({ name }) => (started.includes(name) ? [name] : []))
 }
@@ -289,7 +289,7 @@ const findFailedStep = ({ events }: RecoveryAttempt) => events.findLast((event) 
  *   whose start a new run would also have to postpone does not count.
  */
 const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => {
-  const [running, started] = [listRunningNodes(survey), listStartedNodes(attempt)]
+  const [running, started] = [listRunningNodeNames(survey), listStartedNodes(attempt)]
   // A new run would stop at the same node of the quorum, before it comes to any broker.
   const requiredNode = findFailedStep(attempt)?.requiredNode
   const isBlockedByQuorumNode = ({ name, roles }: ClusterNode) =>
@@ -298,7 +298,7 @@ const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => 
   const isHandled = (node: ClusterNode) =>
     started.includes(node.name) ||
     (node.roles.join() === 'broker' && postponedBrokers.some((each) => each?.name === node.name))
-  return listSeenNodes(survey)
+  return listNodesOrNone(survey)
     .filter((node) => !running.includes(node.name) && !isBlockedByQuorumNode(node))
     .some((node) => (attempt.request.resume === null ? attempt.running.includes(node.name) : !isHandled(node)))
 }
@@ -312,7 +312,7 @@ const isFirstStartRefused = (attempt: RecoveryAttempt, survey: Survey): boolean 
   return (
     failed?.step === 'start-broker' &&
     failed.kind === 'refused' &&
-    listSeenNodes(survey).every(({ roles, state }) => !roles.includes('broker') || isKnownAs(state, 'stopped'))
+    listNodesOrNone(survey).every(({ roles, state }) => !roles.includes('broker') || isKnownAs(state, 'stopped'))
   )
 }
 
@@ -423,9 +423,14 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
     const request = compact([diagnosed, chosen !== 'healthy' && findAdvisedRecovery(attempts.at(-1))]).find(
       (candidate) => !attempts.some((each) => each.stateKey === stateKey && isRepetition(candidate, each)),
     )
-    if (request === undefined || attempts.length === MAX_RUNS) return finish('no-progress')
+    if (request === undefined || attempts.length === MAX_RUNS_PER_LOOP) return finish('no-progress')
 
-    const attempt = { request, stateKey, running: listRunningNodes(state.survey), ...(await deps.run(request, state)) }
+    const attempt = {
+      request,
+      stateKey,
+      running: listRunningNodeNames(state.survey),
+      ...(await deps.run(request, state)),
+    }
     attempts.push(attempt)
     if (deps.isDryRun) return { ...finish('dry-run'), exit: attempt.exit }
     if (!mayContinueAfter(attempt)) return finish('run-stopped')

@@ -3,8 +3,8 @@
 import { nameCommand } from '../../model/kdr-command.ts'
 import {
   checkBrokerDisks,
-  electPreferredLeaders,
-  inspectCluster,
+  electPreferredLeadersByHand,
+  inspectClusterByHand,
   readLogs,
   startBroker,
   stopBroker,
@@ -23,7 +23,7 @@ export const writeSingleBrokerPage = (site: PageSite): PageTexts<typeof SINGLE_B
   return {
     'check-cluster': {
       why: 'These steps are safe only if one broker is down, and the other brokers and the quorum work.',
-      actions: inspectCluster(site),
+      actions: inspectClusterByHand(site),
       workedIf: `only broker ${id} is missing, and the quorum has a leader. Otherwise \`${nameCommand('diagnose')}\` names the right page.`,
     },
     'find-cause': {
@@ -55,6 +55,6 @@ export const writeSingleBrokerPage = (site: PageSite): PageTexts<typeof SINGLE_B
     'check-disks': checkBrokerDisks(site, recover),
     'start-broker': startBroker(site, recover),
     'wait-for-replicas': waitForReplicas(site),
-    verify: verifyCluster(site, electPreferredLeaders(site)),
+    verify: verifyCluster(site, electPreferredLeadersByHand(site)),
   }
 }

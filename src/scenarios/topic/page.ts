@@ -1,6 +1,6 @@
 // Holds the instructions that `kdr show topic` prints for each step of steps.ts. Only kdr can read its backups, so the
 // instructions start one run of kdr, and say how to check each of its steps.
-import { describeGroups } from '../shared/by-hand/shared.ts'
+import { formatDescribeGroupsCommand } from '../shared/by-hand/shared.ts'
 import type { PageSite } from '../shared/by-hand/site.ts'
 import { continueRun, kdrLine, nameStep, type PageTexts } from '../shared/by-hand/text.ts'
 import { TOPIC_STEPS } from './steps.ts'
@@ -66,13 +66,13 @@ export const writeTopicPage = (site: PageSite): PageTexts<typeof TOPIC_STEPS> =>
       why: 'Kafka deletes the offsets of consumer groups with their topic.',
       actions: [sameRun],
       workedIf: 'each group of the topic has offsets, and none is beyond the log end offset.',
-      check: [describeGroups(site)],
+      check: [formatDescribeGroupsCommand(site)],
     },
     verify: {
       why: 'The records between the last backup and the deletion stay lost. The end of the run says what is missing.',
       actions: [sameRun, { text: 'Then start the consumers, and after them the producers.', commands: [] }],
       workedIf: 'the run has ended as verified, and the lag of the groups falls.',
-      check: [describeGroups(site)],
+      check: [formatDescribeGroupsCommand(site)],
     },
   }
 }

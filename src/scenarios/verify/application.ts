@@ -60,10 +60,10 @@ const LAG_SAMPLE_COUNT = 3
 /** With the default interval, this many samples span the longest pause between the commits of a working consumer. */
 const MAX_LAG_SAMPLE_COUNT = 8
 /** How often kdr tries to read the offsets. A busy coordinator may answer late once. */
-const MAX_ATTEMPTS = 3
-const RETRY_INTERVAL_MS = seconds(2)
-const METADATA_TIMEOUT_MS = minutes(1)
-const FETCH_TIMEOUT_MS = seconds(15)
+const MAX_GROUP_OFFSET_ATTEMPTS = 3
+const GROUP_OFFSETS_RETRY_INTERVAL_MS = seconds(2)
+const APPLICATION_METADATA_TIMEOUT_MS = minutes(1)
+const APPLICATION_FETCH_TIMEOUT_MS = seconds(15)
 
 type ApplicationToVerify = Pick<KafkaApplication, 'name' | 'role' | 'selectedBy'>
 
@@ -74,7 +74,8 @@ type ApplicationToVerify = Pick<KafkaApplication, 'name' | 'role' | 'selectedBy'
 export const selectApplications =
   ({ applications }: Pick<VerifyOptions, 'applications'>) =>
   (now: Survey): readonly ApplicationToVerify[] => {
-    // Without the platform's list, the configured applications are still checked, and the report says if there are none.
+    // Without the platform's list, the configured applications are still checked, and the report says if there are
+    // none.
     if (!now.applications.known) return applications.map(({ name }) => ({ name, role: 'application' }))
     const discovered = now.applications.value
     if (applications.length === 0) return discovered.filter(({ role, finished }) => role === 'application' && !finished)
@@ -90,7 +91,7 @@ export const selectApplications =
 const appendSample = async ({ backup, clock }: ReadWorld, earlier: readonly LagSample[], sample: LagSample) => {
   const previous = earlier.at(-1)
   const unmoved = previous === undefined ? [] : listUnmovedPositions(previous, sample)
-  const tails = await findAbortedTails(backup, unmoved, clock.deadline(FETCH_TIMEOUT_MS))
+  const tails = await findAbortedTails(backup, unmoved, clock.deadline(APPLICATION_FETCH_TIMEOUT_MS))
   return [...earlier, sample].map((each) => endLogsAt(each, tails))
 }
 
@@ -102,9 +103,9 @@ const sampleLag = async (
   const ignored = thresholds.ignoreGroups.map(topicGlobToRegExp)
   let samples: readonly LagSample[] = []
   // All samples share one budget of attempts: each retry leaves one fewer for the later samples.
-  let attempts = MAX_ATTEMPTS
+  let attempts = MAX_GROUP_OFFSET_ATTEMPTS
   const takeSample = async () => {
-    const options = { every: RETRY_INTERVAL_MS, attempts, onWait: () => attempts-- }
+    const options = { every: GROUP_OFFSETS_RETRY_INTERVAL_MS, attempts, onWait: () => attempts-- }
     const { progress, takenAt: at } = await poll(world.clock, () => world.survey(['progress']), {
       ...options,
       until: (now) => now.progress.known,
@@ -140,7 +141,7 @@ const sampleLag = async (
 const watchGroups = async ({ backup, clock }: ReadWorld, samples: readonly LagSample[]): Promise<WatchedGroups> => {
   const positions = samples.reduce(watchPositions, [])
   if (!positions.some((each) => isStalled(each) || shouldReturnToLog(each))) return { positions }
-  const running = await toKnown(backup.runningGroups(clock.deadline(METADATA_TIMEOUT_MS)), 'ListGroups')
+  const running = await toKnown(backup.runningGroups(clock.deadline(APPLICATION_METADATA_TIMEOUT_MS)), 'ListGroups')
   return running.known ? { positions: keepSubscribed(positions, running.value) } : { positions, why: running.why }
 }
 
@@ -158,7 +159,7 @@ const explainSilentGroups = async (
   const silent = listSilentGroups(samples)
   const configured = silent.filter((group) => patterns.some((pattern) => pattern.test(group)))
   if (configured.length === silent.length) return { memberless: configured }
-  return findSaved(silent, clock.deadline(METADATA_TIMEOUT_MS)).then(
+  return findSaved(silent, clock.deadline(APPLICATION_METADATA_TIMEOUT_MS)).then(
     (saved) => ({ memberless: [...configured, ...saved] }),
     (error: unknown) => ({ memberless: configured, whyNoHistory: errorMessage(error) }),
   )
@@ -177,7 +178,7 @@ const describeMissingHealthUrls = (
     : `; only the platform was asked about ${joinTruncated(withoutUrl)}: no health URL is configured`
 }
 
-const checkApplicationHealth = (
+const verifyApplicationHealth = (
   now: Survey,
   options: VerifyOptions,
   problems: ApplicationProblems,
@@ -235,7 +236,7 @@ const downgradeIfTopicsHidden = async (
   { clock }: ReadWorld,
   checks: readonly GradedCheck[],
 ): Promise<readonly GradedCheck[]> => {
-  const complete = await kafka.metadata(clock.deadline(METADATA_TIMEOUT_MS)).then(
+  const complete = await kafka.metadata(clock.deadline(APPLICATION_METADATA_TIMEOUT_MS)).then(
     (view) => view.complete,
     (error: unknown) => unknown(errorMessage(error), 'Metadata'),
   )
@@ -271,7 +272,7 @@ export const verifyApplications = (
       }
       const found = mergeVerifyChecks(
         checkServices(now, options),
-        checkApplicationHealth(now, options, problems, probeFailures.get('ask-applications')),
+        verifyApplicationHealth(now, options, problems, probeFailures.get('ask-applications')),
         checkTestEvent(options, problems, probeFailures.get('send-event')),
         toVerifyChecks(...(await downgradeIfTopicsHidden(kafka, world, checkConsumerLag(samples, watched)))),
       )

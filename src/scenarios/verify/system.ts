@@ -213,8 +213,8 @@ const checkSystem = (
 // The system is checked up to three times, and only problems that last count. Right after a probe, its topic is still
 // being deleted, and a busy broker may answer late.
 
-const MAX_ATTEMPTS = 3
-const RETRY_INTERVAL_MS = seconds(2)
+const MAX_SYSTEM_CHECK_ATTEMPTS = 3
+const SYSTEM_CHECK_RETRY_INTERVAL_MS = seconds(2)
 const QUORUM_PROOF_TIMEOUT_MS = seconds(20)
 
 /** The schemas of the operator's manifest, or those that an earlier verification has kept. */
@@ -256,8 +256,8 @@ export const verifySystem = (
       }
       return poll(world.clock, judgeOnce, {
         until: ({ checks }) => !checks.some(isFailedOrUnknown),
-        every: RETRY_INTERVAL_MS,
-        attempts: MAX_ATTEMPTS,
+        every: SYSTEM_CHECK_RETRY_INTERVAL_MS,
+        attempts: MAX_SYSTEM_CHECK_ATTEMPTS,
       })
     },
   })

@@ -195,7 +195,8 @@ const brokerDetachedRule: DiagnosisRule = {
 const areAllDown = (status: DiagnosisFacts['status']): boolean =>
   status.size > 0 && [...status.values()].every((broker) => broker.status === 'down' || broker.status === 'hung')
 
-const isRunning = (node: ClusterNode): boolean | null => (node.state.known ? node.state.value === 'running' : null)
+const isRunningOrUnknown = (node: ClusterNode): boolean | null =>
+  node.state.known ? node.state.value === 'running' : null
 
 /** Returns the end of a sentence about the quorum's data. `intact` lists the nodes that still have theirs. */
 const describeQuorumData = (allBlank: boolean, intact: readonly string[]): string => {
@@ -256,7 +257,7 @@ const quorumLostRule: DiagnosisRule = {
     if (!hasFacts(survey, 'members')) return ruleUnknown(`the ${quorumName}: ${view.quorum.why}`)
     // When every broker is down, none can report the KRaft quorum. The running controller processes then count.
     const controllers = listNodesWithRole(survey, 'controller')
-    const running = controllers.filter((node) => isRunning(node) === true).length
+    const running = controllers.filter((node) => isRunningOrUnknown(node) === true).length
     if (
       view.kind === 'kraft' &&
       (areAllDown(status) || (status.size === 0 && uninspectedNodes.length > 0)) &&
@@ -340,14 +341,14 @@ const diagnoseControllers = ({ survey, status, nodesWithoutId }: DiagnosisFacts,
   const allControllers = listNodesWithRole(survey, 'controller')
   const scaledAway = listScaledAwayVoters(survey)
   const controllers = allControllers.filter((node) => !node.roles.includes('broker') && !scaledAway.has(node.name))
-  const down = controllers.filter((node) => isRunning(node) === false)
+  const down = controllers.filter((node) => isRunningOrUnknown(node) === false)
   if (down.length > 0)
     return ruleMatches(
       'at-risk',
       `there is a controller quorum, but ${joinTruncatedNames(down)} does not run${describeLoggedDamage(survey, ...down)}`,
       survey.members.by,
     )
-  const unreadable = controllers.filter((node) => isRunning(node) === null)
+  const unreadable = controllers.filter((node) => isRunningOrUnknown(node) === null)
   if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncatedNames(unreadable)} runs`)
 
   if (!view.voters.known) return ruleUnknown(`the voters: ${view.voters.why}`)

@@ -1,8 +1,8 @@
 // Holds the instructions that `kdr show zookeeper` prints for doing each step of steps.ts by hand.
 import {
-  checkQuorum,
-  listBrokers,
-  listPartitions,
+  checkQuorumByHand,
+  formatListBrokersCommand,
+  formatListPartitionsCommand,
   readLogs,
   verifyCluster,
   warnOfPodDeletion,
@@ -20,7 +20,7 @@ export const writeQuorumPage = (site: PageSite): PageTexts<typeof QUORUM_STEPS> 
       why: 'Brokers that run keep serving without the quorum, but a broker that stops cannot start again. Restart no broker.',
       actions: [
         { text: 'List the nodes:', commands: site.listNodes() },
-        ...checkQuorum(site),
+        ...checkQuorumByHand(site),
         {
           text: 'Read the log of each node of the quorum that fails, and repair the cause:',
           commands: site.failedVoters.flatMap((node) => readLogs(site, node)),
@@ -68,7 +68,7 @@ export const writeQuorumPage = (site: PageSite): PageTexts<typeof QUORUM_STEPS> 
     },
     'wait-for-quorum': {
       why: 'A node that runs may not have joined. Until all have, one more failure ends the quorum again.',
-      actions: checkQuorum(site),
+      actions: checkQuorumByHand(site),
       workedIf: 'one node is the leader, and all others follow it. KRaft controllers also show a lag near 0.',
     },
     'reconnect-brokers': {
@@ -77,7 +77,7 @@ export const writeQuorumPage = (site: PageSite): PageTexts<typeof QUORUM_STEPS> 
         {
           text: 'Wait a minute. Then list the brokers and the topics:',
           warning: 'If topics are missing, restart no broker: it would discard its copy of the metadata.',
-          commands: [listBrokers(site), listTopics],
+          commands: [formatListBrokersCommand(site), listTopics],
         },
         {
           text: 'Only kdr also compares the metadata with what the brokers have, and finds a stalled controller:',
@@ -96,7 +96,7 @@ export const writeQuorumPage = (site: PageSite): PageTexts<typeof QUORUM_STEPS> 
         },
       ],
       workedIf: 'every broker is registered, and no partition is under-replicated.',
-      check: [listBrokers(site), listPartitions(site, 'under-replicated')],
+      check: [formatListBrokersCommand(site), formatListPartitionsCommand(site, 'under-replicated')],
     },
     verify: verifyCluster(site),
   }

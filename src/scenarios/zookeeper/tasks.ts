@@ -1,6 +1,6 @@
 // Builds the tasks of the quorum's recovery, which steps.ts arranges into numbered steps.
 //
-// `declareDecisions` creates the decisions, and `wireQuorum` passes them to the other tasks.
+// `declareQuorumDecisions` creates the decisions, and `wireQuorum` passes them to the other tasks.
 
 import { compact } from '../../collections.ts'
 import type { Step } from '../../engine/step.ts'
@@ -48,7 +48,7 @@ import { repairQuorumByCase } from './cases.ts'
 export type QuorumTasks = ReturnType<typeof wireQuorum>
 
 export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) => {
-  const decisions = declareDecisions(options, sources)
+  const decisions = declareQuorumDecisions(options, sources)
   const { inputs, snapshotPlan, watchedNodes, proof, fullDisks, isCase, hasMetadata } = decisions
   const { failedQuorum: quorum, disks } = inputs
 
@@ -104,7 +104,10 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
 }
 
 /** Creates the decisions that later tasks read, and the criteria by which the recovery is verified (`proof`). */
-const declareDecisions = ({ thresholds, snapshot, ifNeeded, maxStarts }: RecoveryOptions, sources: ScenarioSources) => {
+const declareQuorumDecisions = (
+  { thresholds, snapshot, ifNeeded, maxStarts }: RecoveryOptions,
+  sources: ScenarioSources,
+) => {
   const confirmed = confirmFailedQuorum(identifyFailedQuorum(snapshot !== null, ifNeeded))
   const { quorum } = confirmed
   const outage = identifyDeadBrokers()

@@ -21,7 +21,7 @@ import { findMixedPartitions } from '../restore/client-writes.ts'
 import { cacheChainOpener, getPlannedEndOffset, hasSameArchives, indexStoredPartitions } from '../restore/context.ts'
 import { sumTopicEnds } from '../restore/fence.ts'
 import { createReadReporter } from '../restore/precheck.ts'
-import { SILENCE_MS } from '../restore/replace-written.ts'
+import { TOPIC_SILENCE_MS } from '../restore/replace-written.ts'
 import {
   type AbandonedRestore,
   BREACHED_FENCE,
@@ -97,7 +97,7 @@ const countIdPlaceholders = async (
 }
 
 /** Returns the topics that have records of a client, by the journal or by their offsets alone. */
-const listWrittenTopics = (
+const listTopicsWithClientRecords = (
   restore: AbandonedRestore,
   topics: readonly RestoredTopic[],
   placeholders: bigint,
@@ -118,7 +118,7 @@ const listWrittenTopics = (
  * Reads the backup of these topics, and returns those that have other records. It opens the backup each time, because
  * a prune may delete it while kdr waits for an answer. Throws if the backup cannot be read.
  */
-const compareWithBackup = async (
+const findTopicsDifferingFromBackup = async (
   world: ReadWorld,
   restore: AbandonedRestore,
   source: ArchiveSource,
@@ -182,7 +182,7 @@ export const resolveDeletableTopics = async (
 ): Promise<StepResolution<readonly DeletableTopic[]>> => {
   // The survey's own search for producers skips the topics of a restore, so watch them here.
   const before = await world.survey(TOPIC_ASPECTS)
-  await world.clock.sleep(SILENCE_MS)
+  await world.clock.sleep(TOPIC_SILENCE_MS)
   const now = await world.survey(TOPIC_ASPECTS)
   const found = findRestoredTopics(restore, now)
   if (!('target' in found)) return found
@@ -197,9 +197,9 @@ export const resolveDeletableTopics = async (
     ({ topic }) => explainUnfenced(restore, now, topic) === null && !restore.replaced.has(topic),
   )
   const placeholders = await countIdPlaceholders(world, restore, fenced, signal)
-  const written = new Set(listWrittenTopics(restore, fenced, placeholders))
+  const written = new Set(listTopicsWithClientRecords(restore, fenced, placeholders))
   const compared = new Set(fenced.filter(({ topic }) => !written.has(topic)))
-  const mixed = await compareWithBackup(world, restore, sources.archives, [...compared], signal).catch(
+  const mixed = await findTopicsDifferingFromBackup(world, restore, sources.archives, [...compared], signal).catch(
     onKdrError(signal, (error) => error),
   )
   if (hasCode(mixed, 'record-not-read')) return { unknown: (mixed as KdrError).message }

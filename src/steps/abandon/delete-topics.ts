@@ -48,13 +48,14 @@ const BUDGET = { expected: minutes(1), deadline: STORE_READ_TIMEOUT_MS }
 const REQUIRE_DELETED_ID = 'abandon-require-deleted'
 const PARALLEL_DELETIONS = 8
 
-const formatNames = (topics: readonly { readonly topic: string }[]): string => joinTruncated(listTopicNames(topics), 10)
+const joinDeletedTopicNames = (topics: readonly { readonly topic: string }[]): string =>
+  joinTruncated(listTopicNames(topics), 10)
 
 const adviseStoppingProducers = ({ run }: AbandonedRestore, topics: readonly string[]): Message =>
   advise`stop the producers of ${joinTruncated(topics, 10)}, then confirm that with
     ${asNext(kdr('runs', 'abandon', run, '--topics', 'delete', '--producers-stopped'))}`
 
-const describeUnsaved = (topics: readonly string[]): string =>
+const describeUnsavedTopics = (topics: readonly string[]): string =>
   `the backup store lacks some records of ${joinTruncated(topics, 10)}`
 
 /** Refuses while a topic grows, whatever the operator has confirmed, or if the fence that kdr relies on is gone. */
@@ -95,7 +96,7 @@ const savedGuard = (restore: AbandonedRestore): Guard<Deletion> =>
           : [topic]
       })
       if (unsaved.length === 0) return null
-      return buildRefusal('SAVED', describeUnsaved(unsaved), unsaved, adviseStoppingProducers(restore, unsaved))
+      return buildRefusal('SAVED', describeUnsavedTopics(unsaved), unsaved, adviseStoppingProducers(restore, unsaved))
     },
   })
 
@@ -118,7 +119,7 @@ const saveTopics = (restore: AbandonedRestore, sources: CopySources): Step =>
       return topics.length === 0 ? { nothing: 'the store has all their records' } : { target: { topics } }
     },
     preview: ({ topics }) => ({
-      sentence: `back up ${formatNames(topics)} into the store`,
+      sentence: `back up ${joinDeletedTopicNames(topics)} into the store`,
       changes: unique(compact(topics.map(({ needsCopy }) => needsCopy))),
     }),
     act: async (world, { topics }, signal) => {
@@ -134,7 +135,7 @@ const saveTopics = (restore: AbandonedRestore, sources: CopySources): Step =>
     // The topics stay the same, but count as predicted from here on. See `assumeSaved`.
     expect: (now) => projectPart(now, 'contents', (contents) => contents),
     summary: ({ name, records }, { topics }) =>
-      `${plural(records, 'record')} of ${formatNames(topics)} saved as ${name}`,
+      `${plural(records, 'record')} of ${joinDeletedTopicNames(topics)} saved as ${name}`,
   })
 
 /** A dry run has saved nothing, so it assumes a copy that ends where the topic ends. */
@@ -161,22 +162,24 @@ const describeDeletion = (
   const unsaved = topics.filter(({ needsCopy }) => needsCopy === null)
   const open = topics.filter(({ unfenced }) => unfenced !== null)
   return compact([
-    unsaved.length > 0 && `${formatNames(unsaved)}: empty, or only records of ${chosen?.name ?? 'the backup'}`,
+    unsaved.length > 0 &&
+      `${joinDeletedTopicNames(unsaved)}: empty, or only records of ${chosen?.name ?? 'the backup'}`,
     ...Array.from(
       groupBy(saved, ({ copy }) => copy),
-      ([copy, same]) => `${formatNames(same)}: ${copy === null ? 'kdr saves the records first' : `saved as ${copy}`}`,
+      ([copy, same]) =>
+        `${joinDeletedTopicNames(same)}: ${copy === null ? 'kdr saves the records first' : `saved as ${copy}`}`,
     ),
     'Kafka also deletes the offsets that groups have in these topics',
     fence.obstacle === null && 'the DENY ACLs stay until the next rebuild has restored the topics',
     open.length > 0 &&
-      `you confirm that the producers of ${formatNames(open)} are stopped (${open[0]?.unfenced}): ` +
+      `you confirm that the producers of ${joinDeletedTopicNames(open)} are stopped (${open[0]?.unfenced}): ` +
         'a record that arrives during the deletion is lost',
   ])
 }
 
 const describeStayingTopics = (topics: readonly RestoredTopic[]): readonly string[] =>
   [...groupBy(topics, ({ stays }) => stays)].flatMap(([reason, same]) =>
-    reason === null ? [] : `these topics stay, because ${REASONS_TO_STAY[reason]}: ${formatNames(same)}`,
+    reason === null ? [] : `these topics stay, because ${REASONS_TO_STAY[reason]}: ${joinDeletedTopicNames(same)}`,
   )
 
 const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producersStopped: boolean): Step =>
@@ -190,7 +193,7 @@ const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producers
     aspects: TOPIC_ASPECTS,
     guards: [noProducersGuard(restore), savedGuard(restore)],
     budget: BUDGET,
-    challenge: ({ topics }) => (topics.length === 1 ? formatNames(topics) : String(topics.length)),
+    challenge: ({ topics }) => (topics.length === 1 ? joinDeletedTopicNames(topics) : String(topics.length)),
     needsConfirmation: ({ topics }) => !producersStopped && topics.some(({ unfenced }) => unfenced !== null),
     confirmationRequestedBy: REQUIRE_DELETED_ID,
     resolve: async (world) => {
@@ -203,7 +206,7 @@ const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producers
       return { target: { topics, staying: describeStayingTopics(all.target.present) } }
     },
     preview: ({ topics, staying }, commands) => ({
-      sentence: `delete ${plural(topics.length, 'topic')}: ${formatNames(topics)}`,
+      sentence: `delete ${plural(topics.length, 'topic')}: ${joinDeletedTopicNames(topics)}`,
       changes: [...describeDeletion(restore, topics), ...staying],
       commands: topics.slice(0, 5).map(({ topic }) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
     }),
@@ -217,7 +220,7 @@ const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producers
       })
       if (grown.length === 0) return done
       const hint = adviseStoppingProducers(restore, grown)
-      throw new KdrError(describeUnsaved(grown), { code: 'records-unsaved', exit: 'stopped', hint })
+      throw new KdrError(describeUnsavedTopics(grown), { code: 'records-unsaved', exit: 'stopped', hint })
     },
     expect: (now, { topics }) => projectDeletion(now, listTopicNames(topics)),
     summary: (count) => `${plural(count, 'topic')} deleted`,
@@ -237,7 +240,7 @@ const requireTopicsDeleted = (restore: AbandonedRestore): Step =>
       if (left.length === 0) return { target: null }
       return {
         blocked:
-          `kdr has not deleted ${formatNames(left)}, because producers may still write there. ` +
+          `kdr has not deleted ${joinDeletedTopicNames(left)}, because producers may still write there. ` +
           'By resuming this run, you confirm that they are stopped',
         hint: adviseStoppingProducers(restore, listTopicNames(left)),
       }

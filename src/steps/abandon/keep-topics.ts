@@ -35,7 +35,7 @@ import {
   toTargetPartition,
 } from '../restore/context.ts'
 import { formatBackupCommand } from '../restore/note-restore.ts'
-import { alterTopicConfigs, checkConfigsChanged } from '../restore/topic-configs.ts'
+import { applyTopicConfigChanges, checkConfigsChanged } from '../restore/topic-configs.ts'
 import { listPlannedExtents } from './copies.ts'
 import {
   type AbandonedRestore,
@@ -50,7 +50,7 @@ import {
 
 const ASPECTS = [...TOPIC_ASPECTS, 'declarations'] as const
 const BUDGET = { expected: seconds(10), deadline: minutes(30) }
-const MAX_LISTED_TOPICS = 20
+const MAX_LISTED_KEPT_TOPICS = 20
 
 const getOverrides = ({ live }: RestoredTopic) => new Map(Object.entries(live.shape.configs ?? {}))
 
@@ -78,7 +78,9 @@ const listUnsettled = (restore: AbandonedRestore, now: Survey, topics: readonly 
   )
 }
 
-/** Deletes the filler of an interrupted restore, which consumers would read. It stops at the first record of a client. */
+/**
+ * Deletes the filler of an interrupted restore, which consumers would read. It stops at the first record of a client.
+ */
 const deleteFiller = async (
   world: WriteWorld,
   restore: AbandonedRestore,
@@ -118,7 +120,7 @@ const applyFinalSettings = async (
   if (topics.length === 0) return
   // This comes first, because a compacted topic refuses the deletion of records.
   await deleteFiller(world, restore, topics, signal)
-  await alterTopicConfigs(world, new Map(topics.map((each) => [each.topic, computeChanges(each)])), signal)
+  await applyTopicConfigChanges(world, new Map(topics.map((each) => [each.topic, computeChanges(each)])), signal)
 }
 
 const projectFinalSettings = (restore: AbandonedRestore, now: Survey, names: readonly string[]): Survey => {
@@ -183,7 +185,10 @@ const findExpiries = async (
 }
 
 /** Says for each topic which records of the backup it lacks. */
-const listMissingRecords = (restore: AbandonedRestore, { present, absent }: RestoredTopics): readonly string[] => {
+const describeTopicsLackingRecords = (
+  restore: AbandonedRestore,
+  { present, absent }: RestoredTopics,
+): readonly string[] => {
   const plans = groupBy(restore.plan?.partitions ?? [], ({ target }) => target)
   const countAll = (topic: string) => sumBy(plans.get(topic) ?? [], ({ records }) => records)
   const describe = (each: RestoredTopic): string | false => {
@@ -230,14 +235,14 @@ interface KeptTopics {
   readonly lacksSchemas: boolean
 }
 
-const describeMissing = ({ missing }: KeptTopics): readonly string[] =>
+const listMissingRecordLines = ({ missing }: KeptTopics): readonly string[] =>
   compact([
-    ...missing.slice(0, MAX_LISTED_TOPICS),
-    missing.length > MAX_LISTED_TOPICS && `${missing.length - MAX_LISTED_TOPICS} more topics lack records`,
+    ...missing.slice(0, MAX_LISTED_KEPT_TOPICS),
+    missing.length > MAX_LISTED_KEPT_TOPICS && `${missing.length - MAX_LISTED_KEPT_TOPICS} more topics lack records`,
   ])
 
 /** Lists the consequences that need a person. Both the question and the ending have them. */
-const listConsequences = (restore: AbandonedRestore, kept: KeptTopics): readonly FollowUp<Message>[] => {
+const listKeptTopicConsequences = (restore: AbandonedRestore, kept: KeptTopics): readonly FollowUp<Message>[] => {
   const backup = restore.chosen?.name ?? restore.options.name
   const connect = restore.connectTopics.filter((topic) => kept.topics.includes(topic))
   return compact([
@@ -265,7 +270,9 @@ const listConsequences = (restore: AbandonedRestore, kept: KeptTopics): readonly
 }
 
 export const keepTopics = (restore: AbandonedRestore): Step => {
-  /** The figures are counted once for a set of topics. Running clients change them, and kdr would ask again and again. */
+  /**
+   * The figures are counted once for a set of topics. Running clients change them, and kdr would ask again and again.
+   */
   let counted: { readonly key: string; readonly target: KeptTopics } | null = null
 
   const resolve = async (world: ReadWorld): Promise<StepResolution<KeptTopics>> => {
@@ -288,10 +295,10 @@ export const keepTopics = (restore: AbandonedRestore): Step => {
     const target = {
       topics,
       ids: compact(closed.map(({ live }) => live.shape.id)),
-      missing: listMissingRecords(restore, { present: closed, absent }),
+      missing: describeTopicsLackingRecords(restore, { present: closed, absent }),
       expiries: await findExpiries(world, restore, now, unsettled, now.takenAt),
       groups: listUnplacedGroups(restore, now, new Set(topics)),
-      lacksSchemas: listMissingRecords(restore, schemas).length > 0,
+      lacksSchemas: describeTopicsLackingRecords(restore, schemas).length > 0,
     }
     counted = { key, target }
     return { target }
@@ -323,10 +330,10 @@ export const keepTopics = (restore: AbandonedRestore): Step => {
     preview: (kept) => ({
       sentence: `give up the restore of ${joinTruncated(kept.topics, 10)}, and let clients use what is there`,
       changes: compact([
-        ...describeMissing(kept).map((line) => `missing: ${line}`),
+        ...listMissingRecordLines(kept).map((line) => `missing: ${line}`),
         kept.missing.length === 0 && 'by their offsets, no record of the backup is missing',
         kept.expiries.length === 0 && 'retention and compaction apply again; no record is beyond its retention now',
-        ...listConsequences(restore, kept).map(({ text, command }) =>
+        ...listKeptTopicConsequences(restore, kept).map(({ text, command }) =>
           command === null ? text : advise`${text}: ${command}`,
         ),
       ]),
@@ -336,10 +343,10 @@ export const keepTopics = (restore: AbandonedRestore): Step => {
     followUps: (kept) =>
       compact([
         kept.missing.length > 0 && {
-          text: `keep the backup while you need the missing records: ${describeMissing(kept).join('; ')}`,
+          text: `keep the backup while you need the missing records: ${listMissingRecordLines(kept).join('; ')}`,
           command: null,
         },
-        ...listConsequences(restore, kept),
+        ...listKeptTopicConsequences(restore, kept),
       ]),
     summary: () => 'the topics have their own settings again',
   })

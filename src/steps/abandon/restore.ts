@@ -59,12 +59,12 @@ interface Predecessor {
 }
 
 /** Returns the targets of a task. An older release may have written fewer fields. */
-const listTargets = <T>(lines: readonly JournalLine[], type: 'step.intent' | 'step.settled', step: string) =>
+const listJournalledTargets = <T>(lines: readonly JournalLine[], type: 'step.intent' | 'step.settled', step: string) =>
   lines.flatMap((line) => (line.type === type && line.step === step ? [(line.target ?? {}) as Partial<T>] : []))
 
 const readFence = (lines: readonly JournalLine[]): AbandonedRestore['fence'] => {
-  const plan = listTargets<FenceNames & { doubt: string | null }>(lines, 'step.settled', 'plan-fence').at(-1)
-  const raised = listTargets<RaisedFence>(lines, 'step.settled', 'record-fence').at(-1)
+  const plan = listJournalledTargets<FenceNames & { doubt: string | null }>(lines, 'step.settled', 'plan-fence').at(-1)
+  const raised = listJournalledTargets<RaisedFence>(lines, 'step.settled', 'record-fence').at(-1)
   return {
     topics: plan?.topics ?? [],
     groups: plan?.groups ?? [],
@@ -77,8 +77,8 @@ const readFence = (lines: readonly JournalLine[]): AbandonedRestore['fence'] => 
 const isUnfinished = ({ state }: RunTopic): boolean => state !== 'planned' && state !== 'open'
 
 /**
- * Whether the topic counts as the run's own: the run has created it, or has taken it over without records and fenced it.
- * A running client makes Kafka create such a topic, before the run has made its plan or after that.
+ * Whether the topic counts as the run's own: the run has created it, or has taken it over without records and fenced
+ * it. A running client makes Kafka create such a topic, before the run has made its plan or after that.
  */
 const isOwnTopic = ({ plan }: RestoreRun, { name, origin }: RunTopic, isFenced: boolean): boolean => {
   const wasMissing = plan !== null && indexTopicPlans(plan).get(name)?.was === 'missing'
@@ -99,7 +99,7 @@ const findSharedTopics = (
     const { run, changedAt } = other
     const choices = listChoices(run)
     if (run === restore.run || choices.includes('keep')) continue
-    const topics = listLoadedTopics(other).filter((topic) => names.has(topic.name) && isUnfinished(topic))
+    const topics = listTopicsWithRecordLoad(other).filter((topic) => names.has(topic.name) && isUnfinished(topic))
     const isEarlier = ({ name }: RunTopic) => changedAt < restore.changedAt && !restore.takenOver.has(name)
     if (topics.some(isEarlier)) predecessors.push({ run, choices, topics: topics.filter(isEarlier) })
     for (const topic of topics) {
@@ -130,16 +130,16 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
     others.flatMap((each) => (each[0]?.type === 'run.started' && readFence(each).obstacle === null ? each[0].run : [])),
   )
   const kept = abandons.flatMap((each) =>
-    listTargets<Record<'topics' | 'ids', readonly string[]>>(each, 'step.intent', KEEP_TOPICS_ID).flatMap(
+    listJournalledTargets<Record<'topics' | 'ids', readonly string[]>>(each, 'step.intent', KEEP_TOPICS_ID).flatMap(
       ({ topics = [], ids = [] }) => (readAbandonAttempt(each)?.options.run === id ? topics : ids),
     ),
   )
 
   type Names = Record<'topics' | 'unfenced', readonly string[]>
   type Order = { groups: AbandonedRestore['readers']; connect: { outside: readonly string[] } }
-  const replacements = listTargets<Names>(lines, 'step.intent', 'written-replace-topics')
-  const order = listTargets<Order>(lines, 'step.settled', 'order-topics').at(-1)
-  const clients = listTargets<Pick<AbandonedRestore, 'readers'>>(lines, 'step.settled', 'find-clients').at(-1)
+  const replacements = listJournalledTargets<Names>(lines, 'step.intent', 'written-replace-topics')
+  const order = listJournalledTargets<Order>(lines, 'step.settled', 'order-topics').at(-1)
+  const clients = listJournalledTargets<Pick<AbandonedRestore, 'readers'>>(lines, 'step.settled', 'find-clients').at(-1)
   return {
     ...restore,
     mayLackLines,
@@ -159,17 +159,17 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
 }
 
 /** A topic whose records the restore leaves out has its final settings at once, and is never closed to clients. */
-const listLoadedTopics = ({ topics, options }: RestoreRun): readonly RunTopic[] =>
+const listTopicsWithRecordLoad = ({ topics, options }: RestoreRun): readonly RunTopic[] =>
   options.what === 'metadata' ? [] : [...topics.values()].filter(({ isWithoutRecords }) => !isWithoutRecords)
 
 export const isRestoreOfCluster = ({ options }: RestoreRun): boolean =>
   options.topics.length === 0 && options.topicPrefix === null
 
 export const hasChangedTopics = (restore: RestoreRun): boolean =>
-  listLoadedTopics(restore).some(({ state }) => state !== 'planned')
+  listTopicsWithRecordLoad(restore).some(({ state }) => state !== 'planned')
 
 /** Whether the run has changed a topic that it has not opened, so that the operator must say what becomes of it. */
-export const needsTopicChoice = (restore: RestoreRun): boolean => listLoadedTopics(restore).some(isUnfinished)
+export const needsTopicChoice = (restore: RestoreRun): boolean => listTopicsWithRecordLoad(restore).some(isUnfinished)
 
 /** Why kdr does not delete a topic. */
 export const REASONS_TO_STAY = {
@@ -229,7 +229,7 @@ const findReasonToStay = (
 export const findRestoredTopics = (restore: AbandonedRestore, now: Survey): StepResolution<RestoredTopics> => {
   if (!hasFacts(now, 'contents')) return explainUnread(now, 'contents')
   const [present, absent]: [RestoredTopic[], string[]] = [[], []]
-  for (const journalled of listLoadedTopics(restore)) {
+  for (const journalled of listTopicsWithRecordLoad(restore)) {
     const { name: topic } = journalled
     const [found, plan] = [findLiveTopic(now, topic), restore.plan && indexTopicPlans(restore.plan).get(topic)]
     if (!('target' in found)) return found

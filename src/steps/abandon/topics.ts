@@ -48,7 +48,7 @@ type Choice = AbandonOptions['topics']
 
 const BUDGET = { expected: seconds(2), deadline: minutes(10) }
 
-const describeTopics = (topics: readonly RestoredTopic[]): string =>
+const describeAbandonedTopics = (topics: readonly RestoredTopic[]): string =>
   Array.from(
     groupBy(topics.filter(isChangedByRun), ({ stays }) => (stays === 'opened' ? 'open to clients' : 'unfinished')),
     ([state, same]) => `${state}: ${joinTruncated(listTopicNames(same), 10)}`,
@@ -105,7 +105,7 @@ const findTopics = (restore: AbandonedRestore, choice: Choice): Step =>
       const hidden = listed.missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
       if (hidden !== undefined)
         return { unknown: `kdr cannot tell whether ${hidden.topic} exists: ${hidden.error}`, hint: kdr('doctor') }
-      return { target: { summary: describeTopics(found.target.present) } }
+      return { target: { summary: describeAbandonedTopics(found.target.present) } }
     },
     summary: ({ summary }) => summary,
   })
@@ -217,7 +217,7 @@ const returnTopics = (restore: AbandonedRestore, choice: Choice): readonly Step[
   })
 
 /** Lifts the fence, except from the topics that are left to another restore, and from the groups that read them. */
-const liftFence = (restore: AbandonedRestore, choice: Choice): Step => {
+const liftAbandonedFence = (restore: AbandonedRestore, choice: Choice): Step => {
   const { fence, topics, readers, takenOver, unfinishedElsewhere, opened, completedBy } = restore
   const closed = choice === 'keep' ? unfinishedElsewhere : takenOver
   const waiting = new Set(readers.flatMap((each) => (each.topics.some((one) => closed.has(one)) ? [each.group] : [])))
@@ -264,7 +264,7 @@ export const buildTopicTasks = (
     (isChanged || restore.fence.topics.length > 0) && choice === 'keep' && keepTopics(restore),
     choice === 'keep' && keepsOldSchemas(restore) && skipSchemaIds('abandon-skip-schema-ids', () => restore.schemaIds),
     opensAllTopics(restore, choice) && quotas.length > 0 && setPostponedQuotas(() => quotas),
-    hasBegun && [...returnTopics(restore, choice), liftFence(restore, choice)],
+    hasBegun && [...returnTopics(restore, choice), liftAbandonedFence(restore, choice)],
     isChanged && reportTopics(restore, choice, sources),
   ])
   return { findTopics: [findTopics(restore, choice)], settleTopics: tasks.flat() }

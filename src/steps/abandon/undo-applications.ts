@@ -1,5 +1,5 @@
-// Starts the applications that an abandoned rebuild has stopped, if its restore is complete or the operator asks for it.
-// Otherwise they stay stopped. Their number of instances is kept on the platform, where the next rebuild finds it.
+// Starts the applications that an abandoned rebuild has stopped, if its restore is complete or the operator asks for
+// it. Otherwise they stay stopped. Their number of instances is kept on the platform, where the next rebuild finds it.
 
 import { matchRunTopic, type RestoreRun, readRestoreRun } from '../../backup/restore/restore-run.ts'
 import type { AbandonOptions } from '../../engine/abandonment.ts'
@@ -36,7 +36,7 @@ const explainWaiting = (
 }
 
 /** `restored` is the restore whose topics the cluster must still have. */
-const findObstacle = (restored: RestoreRun | null, now: Survey): Obstacle => {
+const findApplicationStartObstacle = (restored: RestoreRun | null, now: Survey): Obstacle => {
   if (!hasFacts(now, 'partitions'))
     return { ...explainUnread(now, 'partitions'), isFinal: !mayStillCome(now.partitions) }
   if (findUnfinishedRestore(now) !== null) return { blocked: 'the cluster shows an unfinished restore' }
@@ -68,7 +68,7 @@ export const startStoppedApplications = (context: UndoContext, options: AbandonO
       {
         kind: 'stopped-applications',
         action: 'start the applications',
-        findObstacle: (now) => (blocked === null ? findObstacle(restored, now) : { blocked }),
+        findObstacle: (now) => (blocked === null ? findApplicationStartObstacle(restored, now) : { blocked }),
       },
       startApplications(role, { value: () => found }, run.healthUrls),
     ),

@@ -23,6 +23,7 @@ import { isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.t
 import { explainUnread, hasFacts, listAllPartitions } from '../../model/facts.ts'
 import { isKnownAs, valueOrSafeChoice } from '../../model/known.ts'
 import { listLeftItems } from '../../model/left-changes.ts'
+import { getNodeStatefulSet } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -34,7 +35,6 @@ import { checkRegistrationGone } from '../brokers/stop.ts'
 import {
   buildStartStep,
   getNodeState,
-  getNodeStatefulSet,
   isAutoRestarting,
   observeNode,
   type StartTarget,

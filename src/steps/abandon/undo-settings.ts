@@ -107,7 +107,7 @@ const restoreCleanerBackoff = ({ changes }: UndoContext): Step => {
   })
 }
 
-const leaveImportMode = ({ run, changes }: UndoContext): Step =>
+const leaveAbandonedImportMode = ({ run, changes }: UndoContext): Step =>
   buildLeaveImportStep(async (world) => {
     const ofImport = run.lines.filter((line) => 'step' in line && line.step === 'import-schemas')
     if (!ofImport.some(({ type }) => type === 'step.acted' || type === 'step.settled'))
@@ -127,5 +127,5 @@ export const undoSettings = (context: UndoContext): readonly Step[] => [
     { kind: 'cleaner-backoff', action: `set ${CLEANER_BACKOFF.key} back` },
     restoreCleanerBackoff(context),
   ),
-  ...undoIfSafe(context, { kind: 'import-mode', action: 'leave mode IMPORT' }, leaveImportMode(context)),
+  ...undoIfSafe(context, { kind: 'import-mode', action: 'leave mode IMPORT' }, leaveAbandonedImportMode(context)),
 ]

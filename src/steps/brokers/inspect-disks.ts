@@ -31,7 +31,7 @@ const hasUninspectedDeadBroker = (now: Survey): boolean =>
  * Returns the broker nodes whose disks to read. If a dead broker's disk is unknown, that is every unread disk, because
  * kdr needs all of them to tell which disk belongs to which broker.
  */
-const listUninspectedBrokers = (now: SurveyWith<'members'>): readonly ClusterNode[] =>
+const listBrokersToInspect = (now: SurveyWith<'members'>): readonly ClusterNode[] =>
   hasUninspectedDeadBroker(now) ? listNodesWithRole(now, 'broker').filter(hasUninspectedDisks) : []
 
 /**
@@ -71,6 +71,6 @@ export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step =>
       if (single !== undefined) return selectFailedNode(now, single.from.value())
       // With any other verdict, this run starts no broker.
       const mayStartBrokers = ['multi-broker', 'single-broker', 'unknown'].includes(world.diagnose(now).verdict)
-      return mayStartBrokers ? listUninspectedBrokers(now) : []
+      return mayStartBrokers ? listBrokersToInspect(now) : []
     },
   })

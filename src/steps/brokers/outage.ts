@@ -115,7 +115,8 @@ export const resolveBrokerOutage = (
   return 'target' in failed ? { target: { dead: failed.target, survivors, gone, unrun } } : failed
 }
 
-const formatGoneCommand = (ids: readonly number[]): Message => kdr('recover', 'multi-broker', '--gone', ids.join(','))
+const formatBrokersGoneCommand = (ids: readonly number[]): Message =>
+  kdr('recover', 'multi-broker', '--gone', ids.join(','))
 
 /** Returns a refusal if this is not an outage of several brokers, and otherwise null. */
 const explainNotMultiBroker = (
@@ -129,7 +130,7 @@ const explainNotMultiBroker = (
       blocked:
         `no node runs broker ${joinTruncated(unrun)} any more, but topics still have replicas on it; ` +
         'every other broker is up',
-      hint: advise`if it will never come back: ${formatGoneCommand(unrun)}`,
+      hint: advise`if it will never come back: ${formatBrokersGoneCommand(unrun)}`,
     }
   if (dead.length === 0) return { blocked: 'no broker is down: there is nothing to recover', nothingToRecover: true }
 
@@ -151,7 +152,7 @@ const describeOutage = ({ dead, survivors, gone, unrun }: BrokerOutage): Message
       gone.length > 0 && `given up: ${gone.join(', ')}`,
       notGivenUp.length > 0 &&
         advise`no node runs broker ${joinTruncated(notGivenUp)} any more, but topics still have replicas on it:
-        ${formatGoneCommand(notGivenUp)} moves them`,
+        ${formatBrokersGoneCommand(notGivenUp)} moves them`,
     ]),
     '; ',
   )

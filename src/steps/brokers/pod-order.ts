@@ -34,13 +34,18 @@ import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { formatKubectlAt } from '../../model/location.ts'
-import { type ClusterNode, hasOldRevision, listBlockingPods, parsePodOrdinal } from '../../model/node.ts'
+import {
+  type ClusterNode,
+  getNodeStatefulSet,
+  hasOldRevision,
+  listBlockingPods,
+  parsePodOrdinal,
+} from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl } from '../../ports/platform.ts'
 import { projectNode, projectPodOrdering } from '../../survey/projection.ts'
 import { type Instant, minutes, seconds } from '../../units.ts'
-import { getNodeStatefulSet } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { canDisableUncleanElection } from '../partitions/unclean-election.ts'
 import { surveyUntil } from '../polling.ts'
@@ -59,7 +64,7 @@ interface PodOrderCheck {
 }
 
 /** Whether the node has no pod, because the pod waits for lower ordinals or the StatefulSet was scaled down. */
-const hasNoPod = ({ state, uid, waiting }: ClusterNode): boolean =>
+const isPodMissing = ({ state, uid, waiting }: ClusterNode): boolean =>
   isKnownAs(state, 'stopped') &&
   isKnownAs(uid, null) &&
   waiting.known &&
@@ -99,8 +104,8 @@ const listLowerPods = (now: SurveyWith<'members'>, node: ClusterNode | undefined
 
 /**
  * Returns the pods with lower ordinals that keep this node from getting the new pod that it needs. kdr starts a
- * crashing pod by deleting it. So such a pod is blocked too by the pods whose disks stay full until it has started. With
- * `forSpeed`, every pod counts for which it would have to wait.
+ * crashing pod by deleting it. So such a pod is blocked too by the pods whose disks stay full until it has started.
+ * With `forSpeed`, every pod counts for which it would have to wait.
  */
 const listPodsInTheWay = (
   now: SurveyWith<'members' | 'brokers'>,
@@ -109,7 +114,7 @@ const listPodsInTheWay = (
 ): readonly ClusterNode[] => {
   const unready = listLowerPods(now, node).filter(({ isUnready }) => isUnready)
   const blockers = unique([...listBlockingPods(node, now.members.value), ...unready])
-  if (blockers.length === 0 || forSpeed || hasNoPod(node) || hasOldRevision(node)) return blockers
+  if (blockers.length === 0 || forSpeed || isPodMissing(node) || hasOldRevision(node)) return blockers
 
   // kdr makes no room yet on the full disk of a broker that would then start by itself and could lead without all
   // records. That broker's pod stays unready until then.
@@ -138,7 +143,9 @@ const findBlockedStatefulSets = (
 
 type PodSurvey = SurveyWith<'members' | 'brokers'>
 
-/** Whether a pod waits for another that kdr does not start before it by scaling up. `order` names the nodes to start. */
+/**
+ * Whether a pod waits for another that kdr does not start before it by scaling up. `order` names the nodes to start.
+ */
 const isBlockedInOrder = (now: PodSurvey, node: ClusterNode, order: readonly string[]): boolean => {
   const blockers = listPodsInTheWay(now, node)
   if (!isWaitingFor(node, 'ScaledDown') || !order.includes(node.name)) return blockers.length > 0
@@ -171,7 +178,7 @@ const findUnreadPod = (now: Survey, brokers: readonly number[]) =>
   findUnreadBrokerNode(
     now,
     brokers.filter((broker) => classifyFailure(now, broker).kind !== 'node'),
-    (node) => [node.state, node.uid, node.waiting, ...(hasNoPod(node) ? [node.workload] : [])],
+    (node) => [node.state, node.uid, node.waiting, ...(isPodMissing(node) ? [node.workload] : [])],
   )
 
 const NO_POD_WAITS = 'no pod waits for a lower ordinal'
@@ -347,7 +354,9 @@ const TO_PARALLEL = {
   nothing: 'the StatefulSet already starts its pods in any order',
 } as const
 
-/** Builds the step that recreates a StatefulSet whose order does not fit the starts, or `forSpeed` if the operator asks. */
+/**
+ * Builds the step that recreates a StatefulSet whose order does not fit the starts, or `forSpeed` if the operator asks.
+ */
 export const allowParallelPodStart = (
   order: Decision<PodOrderCheck>,
   { outage, disks }: { readonly outage: Decision<BrokerOutage>; readonly disks: ReplicaDisks },
@@ -362,8 +371,10 @@ export const allowParallelPodStart = (
     },
   })
 
-/** How long a pod may stay unready once its broker is back. A probe may wait for replicas on the pods that it blocks. */
-const READY_TIMEOUT_MS = minutes(3)
+/**
+ * How long a pod may stay unready once its broker is back. A probe may wait for replicas on the pods that it blocks.
+ */
+const POD_READY_TIMEOUT_MS = minutes(3)
 
 const checkMinReadyPassed = (now: Survey, pods: readonly string[]): StepProgress => {
   const young = pods.flatMap((name) => findNodeByName(now, name) ?? []).filter(({ minReadyLeft }) => minReadyLeft)
@@ -380,7 +391,7 @@ const waitForLowerPods = (broker: number): Step =>
     title: 'Wait until the pods with lower ordinals are ready',
     why: 'With podManagementPolicy OrderedReady, Kubernetes creates the next pod only then.',
     aspects: ['members'],
-    budget: { expected: seconds(20), deadline: READY_TIMEOUT_MS + minutes(5) },
+    budget: { expected: seconds(20), deadline: POD_READY_TIMEOUT_MS + minutes(5) },
     resolve: async (world) => {
       const now = await world.survey()
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
@@ -395,14 +406,14 @@ const waitForLowerPods = (broker: number): Step =>
     done: doneWith(['members'], (now, { pods, since }) => {
       const left = pods.filter((name) => findNodeByName(now, name)?.isUnready)
       if (left.length === 0) return checkMinReadyPassed(now, pods)
-      const state = now.takenAt - since < READY_TIMEOUT_MS ? 'under-way' : 'done'
+      const state = now.takenAt - since < POD_READY_TIMEOUT_MS ? 'under-way' : 'done'
       return { state, detail: `${joinTruncated(left)} runs, but is not ready` }
     }),
   })
 
 /**
- * Returns the steps that recreate the StatefulSet right before this broker's start, if a lower pod has not become ready.
- * They must precede the scaling: a pod that is left waiting would start at some later time, without the guards.
+ * Returns the steps that recreate the StatefulSet right before this broker's start, if a lower pod has not become
+ * ready. They must precede the scaling: a pod that is left waiting would start at some later time, without the guards.
  */
 export const unblockPod = (order: Decision<PodOrderCheck>, disks: ReplicaDisks, broker: number): readonly Step[] => {
   const mayWait = order.valueOrNull()?.blocked.some(({ members }) => members.some((each) => each.broker === broker))

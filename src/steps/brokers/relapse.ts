@@ -13,7 +13,7 @@ import { surveyUntil } from '../polling.ts'
  * How long kdr waits for a silent broker to answer. If a pause lasts much longer, the broker loses its session, and kdr
  * then classifies it as hung.
  */
-const ANSWER_TIMEOUT_MS = seconds(10)
+const BROKER_ANSWER_TIMEOUT_MS = seconds(10)
 /** kdr leaves a broker running once it has served for this long. The stability check finds a later failure. */
 const RELAPSE_WATCH_MS = seconds(15)
 /** How many missed answers count as a failure. A single one may be caused by kdr's own machine or network. */
@@ -34,7 +34,7 @@ export const isBrokerSilent = (now: Survey, id: number): boolean => {
 export const surveyAfterSilence = (world: ReadWorld, broker: number): Promise<Survey> =>
   surveyUntil(world, (now) => !isBrokerSilent(now, broker), {
     survey: () => world.survey(undefined, ({ members }) => [members]),
-    timeout: ANSWER_TIMEOUT_MS,
+    timeout: BROKER_ANSWER_TIMEOUT_MS,
     onWait: () => world.reportProgress({ detail: `waiting for broker ${broker} to answer` }),
   })
 

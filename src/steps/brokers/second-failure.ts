@@ -11,8 +11,8 @@ import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findConnectionFailure, getBrokerStatus, isHungWhileRegistered } from '../../judgement/brokers/status.ts'
 import {
   createStallDetector,
-  describeFindings,
-  explainTimeout,
+  describeStallFindings,
+  explainStallTimeout,
   isHopeless,
 } from '../../judgement/plans/stalled-replicas.ts'
 import {
@@ -62,7 +62,7 @@ const LONG_GRACE_MS = seconds(45)
  * How long a broker that kdr has just started may take to rejoin before a second failure ends the run. The next command
  * then has only the second failure to repair.
  */
-const REJOIN_GRACE_MS = seconds(30)
+const STARTED_BROKER_GRACE_MS = seconds(30)
 
 export const staysDown = (node: ClusterNode): boolean =>
   getNodeState(node) === 'paused' || (getNodeState(node) === 'stopped' && !isAutoRestarting(node))
@@ -195,7 +195,7 @@ const createStuckReplicaFinder = ({ priorProblems }: RunSubjects) => {
     const wasBrokenBefore = buildIsNoWorseThanBefore(priorProblems.valueOrNull() ?? NO_PREEXISTING_PROBLEMS)
     const stuck = stalls.filter(({ row }) => !wasBrokenBefore(row))
     // No grace period is needed, because the detector has already watched these replicas.
-    const fatalReason = explainTimeout(now, stuck)?.fatalReason ?? describeFindings(stuck)
+    const fatalReason = explainStallTimeout(now, stuck)?.fatalReason ?? describeStallFindings(stuck)
     return stuck.length === 0 ? null : asSecondFailure({ fatalReason, grace: 0 })
   }
 }
@@ -206,7 +206,7 @@ const createFailureDetector = (step: Step, subjects: RunSubjects) => {
   const isVerifying = isVerification(step)
   const needsRegistries = subjects.registries === true && (isVerifying || step.waitsFor === 'registry')
   const findStuckReplicas = createStuckReplicaFinder(subjects)
-  const minGrace = step.waitsFor === 'rejoin' ? REJOIN_GRACE_MS : 0
+  const minGrace = step.waitsFor === 'rejoin' ? STARTED_BROKER_GRACE_MS : 0
 
   return (now: Survey): WatchedFailure | null => {
     // Until the earlier problems are recorded, kdr cannot tell a new failure from an old one.

@@ -8,7 +8,7 @@ import { seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 
 /** How long kdr watches. A replica counts as stalled after 30 s, and the rest allows for slow surveys. */
-const WATCH_MS = seconds(45)
+const FOLLOWER_WATCH_MS = seconds(45)
 
 /** Whether a replica of the broker stays out of sync, and copies nothing, while kdr watches it. */
 export const hasStalledReplica = async (world: ReadWorld, broker: number): Promise<Known<boolean>> => {
@@ -22,7 +22,7 @@ export const hasStalledReplica = async (world: ReadWorld, broker: number): Promi
   const { lagging } = await surveyUntil(world, isDecided, {
     aspects: [...STANDARD_ASPECTS, 'lagging', 'stalls'],
     every: seconds(3),
-    timeout: WATCH_MS,
+    timeout: FOLLOWER_WATCH_MS,
     onWait: () => world.reportProgress({ detail: `watching whether the replicas on broker ${broker} make progress` }),
   })
   return mapKnown(lagging, () => isStalled)

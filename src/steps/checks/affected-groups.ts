@@ -34,7 +34,7 @@ import type { LossMeter } from './loss-meter.ts'
 /** The timeout for reading the groups before kdr asks the operator. It is short, because coordinators may be down. */
 const QUESTION_TIMEOUT_MS = seconds(5)
 const FINAL_TIMEOUT_MS = seconds(30)
-const MAX_ATTEMPTS = 3
+const MAX_AFFECTED_GROUP_ATTEMPTS = 3
 /** How long the groups are cached. kdr may prepare one question for each lost partition, and each needs the groups. */
 const READING_LIFETIME_MS = seconds(3)
 
@@ -44,7 +44,7 @@ interface GroupReading {
 }
 
 /** Returns the groups whose coordinators answer. Brokers do not list the groups of an offline coordinator. */
-const readGroups = async ({ backup, clock }: ReadWorld, timeout: Millis): Promise<GroupReading> => {
+const readAnsweringGroups = async ({ backup, clock }: ReadWorld, timeout: Millis): Promise<GroupReading> => {
   const ask = <T>(read: (signal: AbortSignal) => Promise<T>) => callWithin(clock, timeout, read).catch(() => null)
   const listing = await ask((signal) => backup.topics([OFFSETS_TOPIC], signal))
   if (listing === null) return { groups: [], isComplete: false }
@@ -62,7 +62,7 @@ const recentReadings = new WeakMap<ReadWorld['backup'], { readonly at: Millis; r
 const readGroupsForQuestion = async (world: ReadWorld): Promise<GroupReading> => {
   const recent = recentReadings.get(world.backup)
   if (recent !== undefined && world.clock.monotonic() - recent.at < READING_LIFETIME_MS) return recent.reading
-  const reading = await readGroups(world, QUESTION_TIMEOUT_MS)
+  const reading = await readAnsweringGroups(world, QUESTION_TIMEOUT_MS)
   recentReadings.set(world.backup, { at: world.clock.monotonic(), reading })
   return reading
 }
@@ -71,7 +71,7 @@ const readGroupsForQuestion = async (world: ReadWorld): Promise<GroupReading> =>
  * Returns the commands that are left to the operator: kdr's repair, the same by hand for each affected group, and a
  * manual check if `unchecked` has partitions whose groups could not be read.
  */
-const listFollowUps = async (
+const listAffectedGroupFollowUps = async (
   { platform: { commands }, backup, clock }: ReadWorld,
   affected: readonly AffectedGroup[],
   unchecked: LogEnds,
@@ -119,7 +119,7 @@ export const warnOfAffectedGroups = async (
   return {
     text,
     groups: { affected: threatened.map(({ group }) => group), complete: isComplete },
-    followUps: await listFollowUps(world, certain, isFullyKnown ? {} : logEnds),
+    followUps: await listAffectedGroupFollowUps(world, certain, isFullyKnown ? {} : logEnds),
   }
 }
 
@@ -163,10 +163,10 @@ const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Step =>
       // An "interrupted" log is one that had no leader for a time.
       const lossy = logs.filter(({ mayHaveLost }) => mayHaveLost)
       // A coordinator that has just started may still be loading its groups.
-      const { groups, isComplete } = await poll(world.clock, () => readGroups(world, FINAL_TIMEOUT_MS), {
+      const { groups, isComplete } = await poll(world.clock, () => readAnsweringGroups(world, FINAL_TIMEOUT_MS), {
         until: (reading) => reading.isComplete || lossy.length === 0,
         every: seconds(2),
-        attempts: MAX_ATTEMPTS,
+        attempts: MAX_AFFECTED_GROUP_ATTEMPTS,
       })
       const answers = await askLeaders(world, groups, logs)
       const affected = listAffectedGroups(groups, logs, answers)
@@ -176,7 +176,7 @@ const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Step =>
         ({ name, end }) => !isComplete || (end === null && committed.has(name) && !answers.highWatermarks.has(name)),
       )
       const unchecked = Object.fromEntries(unjudged.map(({ name, end }) => [name, end]))
-      return { target: { affected, followUps: await listFollowUps(world, affected, unchecked) } }
+      return { target: { affected, followUps: await listAffectedGroupFollowUps(world, affected, unchecked) } }
     },
     followUps: ({ followUps }) => followUps,
     // Show no result here, because the summary at the end of the run names the groups.

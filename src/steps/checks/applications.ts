@@ -187,7 +187,7 @@ interface TestEventTarget {
 
 const ARRIVAL_TIMEOUT_MS = seconds(30)
 const FETCH_LIMITS = { maxBytes: MIB, maxWait: 500 }
-const PARALLEL_FETCHES = 16
+const PARALLEL_HEALTH_FETCHES = 16
 
 const readTopicOffsets = async (
   world: WriteWorld,
@@ -215,7 +215,7 @@ const searchForEvent = async (
   // Each result says whether the partition has the event, or is the text of an error.
   const results = await mapConcurrently(
     ends,
-    PARALLEL_FETCHES,
+    PARALLEL_HEALTH_FETCHES,
     async ({ partition, offset: end }): Promise<boolean | string> => {
       const from = nextOffsets.get(partition) ?? 0n
       if (!end.known) return `${formatPartition({ topic, partition })}: ${end.why}`

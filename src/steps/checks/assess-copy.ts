@@ -32,7 +32,7 @@ type ComparedClusters = Pick<MirrorLink, 'source' | 'target' | 'clock'>
 
 /** How long kdr lets a mirror deliver the records that are in flight. */
 const IN_FLIGHT_MS = seconds(2)
-const PROGRESS_INTERVAL_MS = seconds(5)
+const COPY_PROGRESS_INTERVAL_MS = seconds(5)
 
 /** Returns up to three names that this topic's copy or original may have on the other cluster, most likely first. */
 const listCounterparts = (topic: string, aliases: readonly string[], others: readonly string[]): readonly string[] => {
@@ -95,7 +95,7 @@ const judgeCopy = (log: MirrorLog, copy: string | null, missing: MissingRecords,
   }
 }
 
-const compareWithCopy = async (
+const compareLogWithCopy = async (
   clusters: ComparedClusters,
   fullLog: MirrorLog,
   copy: MirrorLog | null,
@@ -178,7 +178,7 @@ export const assessCopies = async (
 
   const onRead = (records: number) => {
     read += records
-    if (clock.monotonic() - reportedAt < PROGRESS_INTERVAL_MS) return
+    if (clock.monotonic() - reportedAt < COPY_PROGRESS_INTERVAL_MS) return
     reportedAt = clock.monotonic()
     onProgress(Math.min(read, total), total)
   }
@@ -193,7 +193,7 @@ export const assessCopies = async (
     const findings: CopyFinding[] = []
     for (const copy of existing.length === 0 ? [null] : existing)
       if (findings.at(-1)?.lost !== 0)
-        findings.push(await compareWithCopy(clusters, log, copy && requireMirrorLog(copies, copy), onRead, signal))
+        findings.push(await compareLogWithCopy(clusters, log, copy && requireMirrorLog(copies, copy), onRead, signal))
 
     // Take the smallest loss. An unknown loss sorts as 0.5: after no loss, and before any proven one.
     const [best] = findings.sort((a, b) => (a.lost ?? 0.5) - (b.lost ?? 0.5))

@@ -41,7 +41,7 @@ interface JournalledRestoreReport extends Pick<RestoreReport, 'name'>, Partial<P
     Partial<RestoredPartition>)[]
 }
 
-const isRestoreReport = (value: unknown): value is JournalledRestoreReport =>
+const isJournalledRestoreReport = (value: unknown): value is JournalledRestoreReport =>
   typeof value === 'object' && value !== null && 'partitions' in value && 'notRestored' in value
 
 /** Converts a restore's report. Partitions for which an older kdr has not written the needed fields are left out. */
@@ -72,5 +72,5 @@ export const findRestoresInEvents = (
   events.flatMap((event) => {
     if (event.type !== 'step.settled' || event.step !== RESTORE_REPORT_STEP_ID) return []
     const target: unknown = decodeJournalValue(event.target)
-    return isRestoreReport(target) ? toRestoredRows(target, restoredAt) : []
+    return isJournalledRestoreReport(target) ? toRestoredRows(target, restoredAt) : []
   })

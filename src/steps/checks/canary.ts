@@ -9,6 +9,7 @@ import { errorMessage, hasCode, isAuthorizationError, unlessAborted } from '../.
 import type { HealthThresholds } from '../../judgement/findings.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isKnownFalse, isKnownTrue, known, toUnknownCode } from '../../model/known.ts'
+import { CANARY_TOPIC_PREFIX } from '../../model/partitions.ts'
 import type { CanaryResult, Survey, SurveyedBroker } from '../../model/survey.ts'
 import type { WriteOutcome } from '../../model/write-test.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -25,14 +26,14 @@ export interface CanaryTarget {
 }
 
 /** How many records each partition gets in one round. */
-const RECORDS_PER_PARTITION = 5
+const CANARY_RECORDS_PER_PARTITION = 5
 const PARALLEL_PARTITIONS = 16
 
 /**
  * How long kdr waits for the next record. Leaders may have just moved, and followers may use a broker's old address: a
  * pod comes back with another one, and the JVM caches the old one for 30 s (InetAddress).
  */
-const STALL_TIMEOUT_MS = seconds(45)
+const CANARY_STALL_TIMEOUT_MS = seconds(45)
 
 /** The shorter wait for a cluster that looks healthy, in which nothing has just moved. */
 const HEALTHY_STALL_TIMEOUT_MS = seconds(15)
@@ -97,7 +98,10 @@ class CanaryProgress {
 
   get isStalled(): boolean {
     const { clock, looksHealthy, extraTimeout = 0 } = this.#world
-    return clock.monotonic() - this.#last >= (looksHealthy ? HEALTHY_STALL_TIMEOUT_MS : STALL_TIMEOUT_MS) + extraTimeout
+    return (
+      clock.monotonic() - this.#last >=
+      (looksHealthy ? HEALTHY_STALL_TIMEOUT_MS : CANARY_STALL_TIMEOUT_MS) + extraTimeout
+    )
   }
 
   /** Repeats work that may fail while leaders move. */
@@ -109,7 +113,7 @@ class CanaryProgress {
 
 type CanaryProblem = Pick<CanaryResult, 'problem' | 'denied'> & { readonly forbidden?: true }
 
-const toProblem = (error: unknown, prefix = ''): CanaryProblem => ({
+const toCanaryProblem = (error: unknown, prefix = ''): CanaryProblem => ({
   problem: `${prefix}${errorMessage(error)}`,
   ...(isAuthorizationError(error) && { denied: true }),
   ...(isForbidden(error) && { forbidden: true }),
@@ -125,7 +129,7 @@ const sendRound = async (
   pending: readonly PendingCanaryRecords[],
   signal: AbortSignal,
 ) => {
-  const sent = assignments.length * RECORDS_PER_PARTITION + countPending(pending)
+  const sent = assignments.length * CANARY_RECORDS_PER_PARTITION + countPending(pending)
   const progress = new CanaryProgress(world, sent)
   const latencies: Millis[] = []
   let failure: CanaryProblem = { problem: null }
@@ -135,7 +139,7 @@ const sendRound = async (
     ([partition, partitionPending]) =>
       roundTripPartition(world, { topic, partition }, partitionPending, latencies, progress, signal).catch(
         (error: unknown) => {
-          if (failure.problem === null) failure = toProblem(error)
+          if (failure.problem === null) failure = toCanaryProblem(error)
           return 0
         },
       ),
@@ -164,7 +168,7 @@ const roundTripPartition = async (
 ): Promise<number> => {
   const { clock, change, kafka, run } = world
   const ids = Array.from(
-    { length: RECORDS_PER_PARTITION },
+    { length: CANARY_RECORDS_PER_PARTITION },
     (_, index) => `${run}-${at.partition}-${index}-${clock.randomHex(4)}`,
   )
   const missing = pending.ids
@@ -198,7 +202,6 @@ const roundTripPartition = async (
   return expected - missing.size
 }
 
-export const CANARY_TOPIC_PREFIX = '__kdr_canary_'
 export const isCanaryTopic = (topic: string): boolean => topic.startsWith(CANARY_TOPIC_PREFIX)
 /**
  * Matches a canary topic whose name includes its creation time in seconds. Several `kdr verify` commands can run at
@@ -210,7 +213,7 @@ const ABANDONED_TOPIC_AGE_MS = hours(1)
 const CANARY_MIN_ISR = 2
 /** How long kdr keeps sending new rounds if all records come back, but too slowly. */
 const SLOW_RETRY_WINDOW_MS = seconds(45)
-const RETRY_INTERVAL_MS = seconds(1)
+const CANARY_RETRY_INTERVAL_MS = seconds(1)
 
 /** Returns a new canary topic name. With `concurrent`, other runs may be active, so the name has its creation time. */
 export const generateCanaryTopicName = (clock: Clock, concurrent: boolean): string =>
@@ -233,7 +236,7 @@ const runCanary = async (
   const { topic, assignments } = target
   const pending = assignments.map((): PendingCanaryRecords => ({ ids: new Set(), from: null }))
   let round: Pick<CanaryResult, 'sent' | 'received' | 'ledBy' | 'p99'> & CanaryProblem = {
-    sent: assignments.length * RECORDS_PER_PARTITION,
+    sent: assignments.length * CANARY_RECORDS_PER_PARTITION,
     received: 0,
     ledBy: [],
     p99: 0,
@@ -264,15 +267,16 @@ const runCanary = async (
   // The topic's name has a time only if other runs may be active.
   await deleteAbandonedCanaries(world, TIMED_TOPIC_PATTERN.test(topic), signal)
   try {
-    await createCanaryTopic(world, target, signal)
+    await createCanaryTopicWithRetries(world, target, signal)
     placedTarget = await readPlacement(world, target, signal)
-    await poll(world.clock, sendNextRound, { until: (isLast) => isLast, every: RETRY_INTERVAL_MS, signal })
+    await poll(world.clock, sendNextRound, { until: (isLast) => isLast, every: CANARY_RETRY_INTERVAL_MS, signal })
   } catch (error) {
-    round = { ...round, ...toProblem(error) }
+    round = { ...round, ...toCanaryProblem(error) }
   } finally {
     await world.change.probe.deleteTopic(topic, signal).catch((error: unknown) => {
       left = isDeletionDisabled(error)
-      if (!left && round.problem === null) round = { ...round, ...toProblem(error, `${topic} could not be deleted: `) }
+      if (!left && round.problem === null)
+        round = { ...round, ...toCanaryProblem(error, `${topic} could not be deleted: `) }
     })
   }
 
@@ -306,13 +310,13 @@ export const createProbeTopic = (
  * after a lost ZooKeeper quorum: the controller answers UNKNOWN_SERVER_ERROR until it has a new session (see
  * ZkAdminManager.createTopics in Kafka).
  */
-const createCanaryTopic = (world: CanaryWorld, target: CanaryTarget, signal: AbortSignal): Promise<void> => {
+const createCanaryTopicWithRetries = (world: CanaryWorld, target: CanaryTarget, signal: AbortSignal): Promise<void> => {
   const createOnce = () =>
     createProbeTopic(world, target, signal).catch(async (error: unknown) => {
       await world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined)
       throw error
     })
-  return new CanaryProgress(world, 0).retry(RETRY_INTERVAL_MS, createOnce, signal)
+  return new CanaryProgress(world, 0).retry(CANARY_RETRY_INTERVAL_MS, createOnce, signal)
 }
 
 /**
@@ -408,12 +412,14 @@ export const testBrokerWrites = async (
 ): Promise<WriteOutcome> => {
   const send = async () => {
     // Deleting the topic before it exists shows whether kdr could remove it afterwards.
-    const refusal = await world.change.probe.deleteTopic(target.topic, signal).catch(unlessAborted(signal, toProblem))
+    const refusal = await world.change.probe
+      .deleteTopic(target.topic, signal)
+      .catch(unlessAborted(signal, toCanaryProblem))
     return refusal?.forbidden
       ? refusal
       : runCanary({ ...world, looksHealthy: true }, target, Number.POSITIVE_INFINITY, signal)
   }
-  const found: CanaryProblem & Partial<CanaryResult> = await send().catch(unlessAborted(signal, toProblem))
+  const found: CanaryProblem & Partial<CanaryResult> = await send().catch(unlessAborted(signal, toCanaryProblem))
   if (found.forbidden) return { result: 'not-tested', detail: `${found.problem}` }
 
   const leaders = target.assignments.map(([leader = -1]) => leader)
@@ -459,7 +465,7 @@ export const sendCanaryRecords = ({
     resolve: async (world) => planCanary(await world.survey(), world.clock, through(), concurrent),
     preview: ({ topic, assignments }) => ({
       sentence:
-        `create ${topic} with ${assignments.length} partitions, send ${RECORDS_PER_PARTITION} records to each, ` +
+        `create ${topic} with ${assignments.length} partitions, send ${CANARY_RECORDS_PER_PARTITION} records to each, ` +
         'read them back, then delete the topic',
       outcome: 'kdr changes only its own topic, and deletes it at the end',
     }),

@@ -52,7 +52,7 @@ export const sumElectionLosses = (
   }
 }
 
-const LISTING_TIMEOUT_MS = minutes(5)
+const ELECTION_LISTING_TIMEOUT_MS = minutes(5)
 
 /**
  * Lists the partitions that needed no election after all: a broker of their lost ISR is back with a folder from before
@@ -78,7 +78,7 @@ export const listReturnedReplicas = async (
     if (node === undefined) continue
     // A disk that kdr cannot read leaves the loss in doubt.
     const list = (signal: AbortSignal) => platform.replicas(node.name, signal)
-    const replicas = await callWithin(clock, LISTING_TIMEOUT_MS, list).catch(() => [])
+    const replicas = await callWithin(clock, ELECTION_LISTING_TIMEOUT_MS, list).catch(() => [])
     const ages = new Map(replicas.map((each) => [formatPartition(each), each.createdAt]))
     returned.push(...partitions.flatMap(({ name, takenAt }) => ((ages.get(name) ?? takenAt) < takenAt ? name : [])))
   }

@@ -56,7 +56,7 @@ export interface LossMeter {
   readonly coverage?: () => Coverage | undefined
 }
 
-const MAX_EPOCH_ATTEMPTS = 8
+const MAX_LOSS_EPOCH_ATTEMPTS = 8
 
 /** Returns a sentence about the partitions or topics that may have elected a replica outside the ISR, or null. */
 export const describeStaleLeaderRisk = (names: readonly string[]): string | null =>
@@ -163,7 +163,7 @@ export const createLossMeter = (
       )
       // A "mark" of a baseline says how far one log reached, and in which leader epoch.
       const marked = recorded.flatMap(({ baseline, ...at }) => baseline.marks.map(({ epoch }) => ({ ...at, epoch })))
-      const markedEnds = await readLeaderEpochEndOffsets(world, marked, MAX_EPOCH_ATTEMPTS)
+      const markedEnds = await readLeaderEpochEndOffsets(world, marked, MAX_LOSS_EPOCH_ATTEMPTS)
 
       // Also ask about each log's last epoch, but only once: a leader that runs on an older disk will never know it.
       const lastEpochs = recorded

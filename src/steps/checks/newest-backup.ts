@@ -30,14 +30,14 @@ import { listEarlierBaselines, type ReplicaDisks, surveyWithPartitions } from '.
 import { type LossMeter, markAsLossy } from './loss-meter.ts'
 
 /** The timeout for the store. A store that does not answer must not delay the recovery of brokers. */
-const STORE_TIMEOUT_MS = seconds(20)
+const NEWEST_BACKUP_TIMEOUT_MS = seconds(20)
 
 /** Reads the log ends of the newest backup. The value is null if there is no backup, or no store yet. */
 export const readNewestBackup = (
   { clock }: ReadWorld,
   find: NewestBackupFinder,
   clusterId: string,
-  timeout = STORE_TIMEOUT_MS,
+  timeout = NEWEST_BACKUP_TIMEOUT_MS,
 ): Promise<Known<BackedUpLogs | null>> =>
   callWithin(clock, timeout, (signal) => find(clusterId, signal).catch(onCode(null, 'no-such-store'))).then(
     (found) => known(found, 'backup'),

@@ -41,7 +41,7 @@ const listFollowers = (now: SurveyWith<'partitions'>, brokers: readonly number[]
       .map((broker) => ({ topic, partition, broker })),
   )
 
-const staysStopped = (now: Survey, broker: number): boolean => {
+const needsManualRestart = (now: Survey, broker: number): boolean => {
   const node = findBrokerNode(now, broker)
   return node?.uid.known === true && node.restartPolicy !== 'always'
 }
@@ -50,7 +50,7 @@ const staysStopped = (now: Survey, broker: number): boolean => {
  * Says how to repair the replicas of one broker. A recovery moves them aside while the broker is stopped. Where the
  * platform starts it again at once, or kdr has no platform, only a reassignment makes it fetch them again.
  */
-const adviseRepair = (
+const adviseBrokerReplicaRepair = (
   now: SurveyWith<'partitions'>,
   commands: PlatformCommands,
   broker: number,
@@ -59,7 +59,7 @@ const adviseRepair = (
   const text =
     `Repair ${joinTruncatedBy(trimmed, formatPartition, 3)} on broker ${broker} now. If Kafka elects that broker, ` +
     'as its leader balancing does within minutes, every replica deletes the old records that it lacks'
-  if (staysStopped(now, broker)) return { text, command: kdr('recover', 'single-broker', '--broker', broker) }
+  if (needsManualRestart(now, broker)) return { text, command: kdr('recover', 'single-broker', '--broker', broker) }
 
   const rows = trimmed.flatMap((at) => now.partitions.value.find(at) ?? [])
   const assign = (isKept: (id: number) => boolean) =>
@@ -83,14 +83,14 @@ export const findTrimmedBrokers = async (reader: LogStartReader, now: Survey, st
     broker,
     replicas,
     isRepairable:
-      staysStopped(now, broker) && replicas.some(({ hasTrace }) => hasTrace) && !findStopRefusal(now, broker),
-    repair: adviseRepair(now, reader.platform.commands, broker, replicas),
+      needsManualRestart(now, broker) && replicas.some(({ hasTrace }) => hasTrace) && !findStopRefusal(now, broker),
+    repair: adviseBrokerReplicaRepair(now, reader.platform.commands, broker, replicas),
   })
   if (found.known && found.value.length === 0) return null
   return mapKnown(found, (all) => [...groupBy(all, ({ broker }) => broker)].map(toBroker))
 }
 
-const summarize = ({ lost, trimmed }: OldRecordsCheck): string =>
+const summarizeOldRecordLoss = ({ lost, trimmed }: OldRecordsCheck): string =>
   joinTruncated(
     [
       ...Object.entries(lost).map(([name, records]) => `${name} has lost its oldest ${plural(records, 'record')}`),
@@ -120,7 +120,7 @@ export const checkOldRecords = (disks: ReplicaDisks, through: () => readonly num
       const followers = await disks.leaderStarts.findRunning(world, now, listFollowers(now, through()))
       const trimmed = followers.known ? followers.value : []
       const followUps = [...groupBy(trimmed, ({ broker }) => broker)].map(([broker, onBroker]) =>
-        adviseRepair(now, world.platform.commands, broker, onBroker),
+        adviseBrokerReplicaRepair(now, world.platform.commands, broker, onBroker),
       )
 
       // Bad news is not held back for the sake of a partition that kdr could not read.
@@ -137,5 +137,5 @@ export const checkOldRecords = (disks: ReplicaDisks, through: () => readonly num
     followUps: ({ followUps }) => followUps,
     isRoutine: (target) => !hasFindings(target),
     warning: (target) => hasFindings(target) && 'followed-up',
-    summary: summarize,
+    summary: summarizeOldRecordLoss,
   })

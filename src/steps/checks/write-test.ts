@@ -21,7 +21,7 @@ const TEST_SUBJECT = `${CANARY_SUBJECT_PREFIX}writes`
 const ELECTION_MS = seconds(10)
 
 /** The registry's errors from 400 to 499: it works, and does not take this request from kdr. */
-const isRefusal = (error: unknown): boolean => /^registry-(?:4\d+|unauthorized)$/.test(errorCode(error) ?? '')
+const isRegistryRefusal = (error: unknown): boolean => /^registry-(?:4\d+|unauthorized)$/.test(errorCode(error) ?? '')
 
 const writeAndReadBack = async ({ registry, change, clock }: ActWorld, url: string, signal: AbortSignal) => {
   const readLevel = async () => (await registry.config(url, TEST_SUBJECT, signal))?.['compatibilityLevel']
@@ -44,7 +44,7 @@ export const retryRegistryWrite = <T>(
   timeout: Millis = ELECTION_MS,
 ): Promise<T> =>
   retry(clock, write, {
-    when: (error) => !isRefusal(error),
+    when: (error) => !isRegistryRefusal(error),
     every: seconds(1),
     timeout,
     signal,
@@ -62,7 +62,7 @@ export const testRegistryWrites = async (
 ): Promise<RegistryWriteOutcome> => {
   const attempt = (work: () => Promise<void>) => retryRegistryWrite(world, work, signal, retryFor)
   const judgeError = ({ url, member: node }: TestedInstance, error: unknown): RegistryWriteOutcome =>
-    isRefusal(error)
+    isRegistryRefusal(error)
       ? { result: 'not-tested', detail: errorMessage(error), node: null }
       : {
           result: 'failed',

@@ -75,7 +75,7 @@ const readPresentOffsets = async (
   return { target: present }
 }
 
-const countRepeats = ({ offsets }: GroupRepair, present: PresentOffsets): number =>
+const countRereadRecords = ({ offsets }: GroupRepair, present: PresentOffsets): number =>
   sumBy(offsets, (at) =>
     Number(minOffset(at.before, present.get(toGroupPartitionKey(at))?.highWatermark ?? at.before) - at.offset),
   )
@@ -129,7 +129,9 @@ const resolveRepairs = async (
   const newestAt = own.reduce((newest, { at }) => Math.max(newest, at), 0)
   const groups = planGroupRepairs({ open, present: present.target, newestAt }, named)
   if (groups.some(({ offsets }) => offsets.length > 0))
-    return { target: { groups: groups.map((each) => ({ ...each, repeats: countRepeats(each, present.target) })) } }
+    return {
+      target: { groups: groups.map((each) => ({ ...each, repeats: countRereadRecords(each, present.target) })) },
+    }
   if (groups.length > 0) return refuseRepairs(groups)
 
   const settled = unique(findings.flatMap((finding) => findRepair(finding) ?? []))
@@ -144,10 +146,10 @@ const resolveRepairs = async (
   }
 }
 
-const NO_FINDINGS: GroupFindingsReader = async () => ({ findings: [], repairs: [], unread: [] })
+const readNoGroupFindings: GroupFindingsReader = async () => ({ findings: [], repairs: [], unread: [] })
 
 /** Builds the step that chooses the groups and their offsets. `named` is the group of `--group`. */
-export const chooseRepairs = (named: string | null, readFindings = NO_FINDINGS): RepairPlan =>
+export const chooseRepairs = (named: string | null, readFindings = readNoGroupFindings): RepairPlan =>
   decide<ReturnType<RepairPlan['value']>>({
     id: 'choose-repairs',
     title: 'Find the groups that are beyond a cut',

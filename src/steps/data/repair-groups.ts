@@ -26,7 +26,7 @@ const UNREAD_GROUPS = 'consumer groups could not be read'
 const listPlanned = (plan: RepairPlan): readonly OffsetRepair[] => plan.value().groups.flatMap(({ offsets }) => offsets)
 
 /** Returns these offsets with `before` as the survey has it, which is -1 for none. Null if groups could not be read. */
-const readAgain = (now: Survey, offsets: readonly OffsetRepair[]): readonly OffsetRepair[] | null => {
+const refreshOffsetRepairs = (now: Survey, offsets: readonly OffsetRepair[]): readonly OffsetRepair[] | null => {
   const groups = getAccessPart(now, 'groups')
   if (!groups.known) return null
   return offsets.map((at) => ({ ...at, before: groups.value.get(at.group)?.offsets.get(at)?.offset ?? -1n }))
@@ -58,7 +58,7 @@ const checkOffsets = (
   offsets: readonly OffsetRepair[],
   isInPlace: (at: OffsetRepair) => boolean,
 ): StepProgress => {
-  const wrong = readAgain(now, offsets)?.filter((at) => !isInPlace(at))
+  const wrong = refreshOffsetRepairs(now, offsets)?.filter((at) => !isInPlace(at))
   if (wrong === undefined) return { state: 'unknown', detail: UNREAD_GROUPS }
   return wrong.length > 0
     ? { state: 'not-started', detail: `not set back: ${joinTruncatedBy(wrong, toGroupPartitionKey, 3)}` }
@@ -88,7 +88,7 @@ export const setGroupsBack = (plan: RepairPlan): Step =>
     budget: { expected: seconds(5) },
     resolve: async (world) => {
       const planned = listPlanned(plan)
-      const present = readAgain(await world.survey(), planned)
+      const present = refreshOffsetRepairs(await world.survey(), planned)
       if (present === null) return { unknown: UNREAD_GROUPS, hint: kdr('doctor') }
       const { topics, hidden } = await readTopicIds(world, planned, world.clock.deadline(seconds(30)))
       if (hidden !== undefined)
@@ -132,7 +132,7 @@ const listSetOffsets = async (world: ReadWorld, plan: RepairPlan): Promise<reado
   const change = world.incident.listChanges(SET_BACK_STEP_ID).findLast(({ isDone, isOwn }) => isDone && isOwn)
   const set =
     change === undefined
-      ? readAgain(await world.survey(), listPlanned(plan))?.filter(({ before, offset }) => before === offset)
+      ? refreshOffsetRepairs(await world.survey(), listPlanned(plan))?.filter(({ before, offset }) => before === offset)
       : (decodeJournalValue(change.target) as SetBackTarget).offsets
   const keys = new Set(set?.map(toGroupPartitionKey))
   return listPlanned(plan).filter((at) => keys.has(toGroupPartitionKey(at)))
@@ -156,7 +156,7 @@ export const verifyRepairs = (plan: RepairPlan): Step =>
     done: (now, { offsets }) => checkOffsets(now, offsets, ({ before, offset }) => before >= offset),
   })
 
-const buildReport = (groups: readonly PlannedRepair[], set: readonly OffsetRepair[]): RepairsReport => {
+const buildRepairsReport = (groups: readonly PlannedRepair[], set: readonly OffsetRepair[]): RepairsReport => {
   const setByGroup = new Map(byGroup(set))
   const repairs = groups.flatMap(({ group, sources, repeats }) => {
     const offsets = (setByGroup.get(group) ?? []).map(({ topic, partition, before, offset }) => ({
@@ -185,7 +185,7 @@ export const reportRepairs = (plan: RepairPlan): Step =>
     title: 'Say where the groups continue',
     why: 'Each group reads every record that was written since the loss.',
     budget: { expected: seconds(1) },
-    resolve: async (world) => ({ target: buildReport(plan.value().groups, await listSetOffsets(world, plan)) }),
+    resolve: async (world) => ({ target: buildRepairsReport(plan.value().groups, await listSetOffsets(world, plan)) }),
     shortfalls: (_, { warnings }) => warnings.map((what) => shortfall('doubt', what)),
     followUps: ({ suspected }) => adviseOnSuspectedGroups(suspected),
     summary: ({ repairs }) => `${plural(repairs.length, 'group')} can start again`,

@@ -64,7 +64,7 @@ export const countUnsaved = ({ extents }: Pick<LiveTopic, 'extents'>, ends: Save
   )
 
 /** How long to wait for the lock of the store, which a scheduled backup may hold for a long time. */
-const STORE_LOCK_TIMEOUT_MS = minutes(30)
+const SAVE_TOPIC_LOCK_TIMEOUT_MS = minutes(30)
 
 /** Makes a full backup of the selected topics from within a step. */
 export const saveCopy = async (
@@ -101,7 +101,7 @@ export const saveCopy = async (
     {
       when: (error) => hasCode(error, 'store-locked'),
       every: seconds(1),
-      timeout: STORE_LOCK_TIMEOUT_MS,
+      timeout: SAVE_TOPIC_LOCK_TIMEOUT_MS,
       signal: stopping,
       onWait: firstTimeOnly((error) => world.reportProgress({ detail: `waiting: ${errorMessage(error)}` })),
     },
@@ -211,7 +211,7 @@ const runAgainHint = (topic: string): string =>
   `stop the producers of ${topic} and end their transactions, ` +
   `then run the same ${nameCommand('recover')} topic again: it saves these records too`
 
-const describeUnsaved = (topic: string, count: number): string =>
+const describeRecordsNotInCopy = (topic: string, count: number): string =>
   `${topic} has ${plural(count, 'record')} that the saved copy lacks`
 
 /**
@@ -223,7 +223,7 @@ const checkRecordsSaved = (now: Survey, { topic, id, ends }: ReplacedTopic): Gua
   if (!('target' in found)) return buildUnknownRefusal('SAVED', `the offsets of ${topic} could not be read`, [topic])
   const unsaved = found.target === null ? 0 : countUnsaved(found.target, found.target.shape.id === id ? ends : [])
   if (unsaved === 0) return null
-  return buildRefusal('SAVED', describeUnsaved(topic, unsaved), [topic], runAgainHint(topic))
+  return buildRefusal('SAVED', describeRecordsNotInCopy(topic, unsaved), [topic], runAgainHint(topic))
 }
 
 /**
@@ -341,7 +341,10 @@ export const replaceTopic = async (
       if (live.id !== replaced.id) replaced = { topic, id: live.id, ends: [] }
       const unsaved = countUnsaved(live, replaced.ends)
       if (unsaved > 0)
-        throw new KdrError(describeUnsaved(topic, unsaved), { code: 'records-unsaved', hint: runAgainHint(topic) })
+        throw new KdrError(describeRecordsNotInCopy(topic, unsaved), {
+          code: 'records-unsaved',
+          hint: runAgainHint(topic),
+        })
       await deleteTopicById(world, replaced, signal)
     }
 

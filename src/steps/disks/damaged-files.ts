@@ -26,7 +26,7 @@ import { isBrokerUp, listFailedLogDirs } from '../../judgement/brokers/status.ts
 import {
   type DamagedFilesTarget,
   type DamageFinding,
-  describeFindings,
+  describeDamagedFiles,
   describeManualRepair,
   findDamagedFiles,
   lastCopyGuard,
@@ -124,12 +124,12 @@ interface FileCheckState {
 
 type FileRepairContext = FileRepairInputs & { readonly state: FileCheckState }
 
-const READ_TIMEOUT_MS = minutes(5)
+const DAMAGED_FILES_TIMEOUT_MS = minutes(5)
 /** A disk pod may take 10 min to attach its volume. */
 const MOUNT_AND_READ_TIMEOUT_MS = minutes(15)
 /** How long a node that its platform restarts may take to reach the damage again. */
 const CRASH_TIMEOUT_MS = minutes(2)
-const LOG_TAIL_LINES = 5000
+const DAMAGE_TAIL_LINES = 5000
 const FILES_SOURCE = 'the files of the node'
 const NODE_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination']
 
@@ -154,12 +154,14 @@ const listPathsToCheck = (now: Survey, { member, round }: FileRepairInputs): rea
 const readFiles = (
   clock: Clock,
   read: (signal: AbortSignal) => Promise<readonly LogDirFiles[]>,
-  timeout = READ_TIMEOUT_MS,
+  timeout = DAMAGED_FILES_TIMEOUT_MS,
 ) => toKnown(callWithin(clock, timeout, read), FILES_SOURCE)
 
 /** A dry run reads the real disk of a hung broker, whose stop it only predicts. That disk may have stalled. */
 const getReadTimeout = (now: Survey, broker: number | null): Millis =>
-  broker !== null && findBrokerById(now, broker)?.droppedBy !== undefined ? SILENT_LISTING_TIMEOUT_MS : READ_TIMEOUT_MS
+  broker !== null && findBrokerById(now, broker)?.droppedBy !== undefined
+    ? SILENT_LISTING_TIMEOUT_MS
+    : DAMAGED_FILES_TIMEOUT_MS
 
 const readNodeFiles = ({ clock, platform }: ReadWorld, now: Survey, inputs: FileRepairInputs) =>
   readFiles(
@@ -174,7 +176,7 @@ const readSignals = (
   member: string,
   previous: boolean,
 ): Promise<Known<readonly LogSignal[]>> =>
-  callWithin(clock, seconds(15), (signal) => platform.logs(member, { tail: LOG_TAIL_LINES, previous }, signal)).then(
+  callWithin(clock, seconds(15), (signal) => platform.logs(member, { tail: DAMAGE_TAIL_LINES, previous }, signal)).then(
     (lines) => known(parseLogSignals(lines), `log of ${member}`),
     (error) => unknownAfter(error, `log of ${member}`),
   )
@@ -192,7 +194,7 @@ const waitForCrash = (world: ReadWorld, now: Survey, member: string): Promise<Su
 }
 
 /** Returns the log signals of the last exit if the node keeps crashing on the same damage, and otherwise null. */
-const findCrashLoop = async (
+const findRepeatedDamageSignals = async (
   world: ReadWorld,
   now: Survey,
   node: ClusterNode,
@@ -210,7 +212,7 @@ const findCrashLoop = async (
   return isServing(later, name) || observeNode(later, name)?.uid === observeNode(now, name)?.uid ? null : signals
 }
 
-const listFindings = (now: Survey, { signals, trimmed }: FileCheckState, dirs: readonly LogDirFiles[]) =>
+const listDamageFindings = (now: Survey, { signals, trimmed }: FileCheckState, dirs: readonly LogDirFiles[]) =>
   findDamagedFiles(now, dirs, signals, trimmed.map(formatPartition))
 
 /**
@@ -239,7 +241,7 @@ const describeCheck = (
 ): string => {
   if (!dirs.known && trimmed.length > 0) return joinTruncatedBy(trimmed, describeTrimmedReplica, 3)
   if (!dirs.known) return `the files of ${member} were not checked: ${dirs.why}`
-  if (findings.length > 0) return describeFindings(findings).join('; ')
+  if (findings.length > 0) return describeDamagedFiles(findings).join('; ')
   if (dirs.value.length === 0) return `the files of ${member} were not checked: kdr found no log directory`
   const folders = sumBy(dirs.value, (dir) => dir.folders.length)
   return `found nothing that stops a start in ${plural(folders, 'folder')}; kdr does not read segments`
@@ -252,7 +254,7 @@ const hasSoundFiles = ({ needsRepair, dirs }: FileCheckState): boolean =>
 const isQuickToInspect = ({ platform }: ReadWorld, node: ClusterNode): boolean =>
   platform.kind === 'docker' && getNodeState(node) === 'stopped' && !isWaitingFor(node, 'NoContainer')
 
-const checkFiles = (context: FileRepairContext): Step =>
+const checkNodeFiles = (context: FileRepairContext): Step =>
   inspect<{ readonly result: string }>({
     id: 'check-files',
     title: 'Check the files of the node',
@@ -268,7 +270,7 @@ const checkFiles = (context: FileRepairContext): Step =>
       const signals =
         observed.state === 'stopped' || round === 'failed-dirs'
           ? valueOrSafeChoice(await readSignals(world, member, false), [])
-          : await findCrashLoop(world, now, observed.node)
+          : await findRepeatedDamageSignals(world, now, observed.node)
       if (signals === null || 'unknown' in signals)
         return nothingUnless(signals ?? findUnread('the quorum', [now.coordination]), `${member} is ${observed.state}`)
 
@@ -276,7 +278,7 @@ const checkFiles = (context: FileRepairContext): Step =>
       const trimmed = await compareLogStarts(world, now, context)
       if ('unknown' in trimmed) return trimmed
       state.trimmed = trimmed
-      const findings = listFindings(now, state, valueForDisplay(state.dirs, []))
+      const findings = listDamageFindings(now, state, valueForDisplay(state.dirs, []))
       state.needsRepair = state.dirs.known
         ? findings.length > 0
         : trimmed.length > 0 || findLoggedDamage(now, signals) !== null
@@ -300,7 +302,7 @@ interface CrashLoopTarget {
 const isRepaired = async (world: ReadWorld, now: Survey, context: FileRepairContext): Promise<boolean> => {
   if (isServing(now, context.member())) return true
   const dirs = await readNodeFiles(world, now, context)
-  return dirs.known && dirs.value.length > 0 && listFindings(now, context.state, dirs.value).length === 0
+  return dirs.known && dirs.value.length > 0 && listDamageFindings(now, context.state, dirs.value).length === 0
 }
 
 const stopCrashLoop = (context: FileRepairContext): Step =>
@@ -343,7 +345,7 @@ const judgeInspectedFiles = async (world: ReadWorld, context: FileRepairContext)
   const trimmed = await compareLogStarts(world, now, context)
   // A replica that kdr misses here is found after the start, before any election.
   if (!('unknown' in trimmed)) state.trimmed = trimmed
-  state.needsRepair = listFindings(now, state, state.dirs.value).length > 0
+  state.needsRepair = listDamageFindings(now, state, state.dirs.value).length > 0
 }
 
 const inspectFiles = (context: FileRepairContext): Step =>
@@ -376,7 +378,7 @@ const inspectFiles = (context: FileRepairContext): Step =>
     done: (now, { member }) => {
       const { state } = context
       if (!state.inspected) return { state: 'not-started', detail: `the files of ${member} were not read yet` }
-      const findings = listFindings(now, state, valueForDisplay(state.dirs, []))
+      const findings = listDamageFindings(now, state, valueForDisplay(state.dirs, []))
       return {
         state: 'done',
         detail: describeCheck(member, state, findings),
@@ -475,7 +477,7 @@ const resolveFilesToMove = async (
   // The leaders may have changed since the check.
   const trimmed = state.trimmed.length === 0 ? [] : await compareLogStarts(world, first, context)
   if ('unknown' in trimmed) return trimmed
-  const found = listFindings(first, { ...state, trimmed }, state.dirs.value)
+  const found = listDamageFindings(first, { ...state, trimmed }, state.dirs.value)
   const { shortage, notes } = await checkRoomForRefetch(world, first, trimmed, found)
   state.refetchNotes = notes
   // The guard of the start then refuses it, so that other brokers can start first, and the operator can force it.
@@ -552,7 +554,7 @@ const moveFilesAside = (context: FileRepairContext): Step => {
     preview: ({ member, findings, left }) => ({
       sentence: `move the damaged files of ${member} aside`,
       changes: compact([
-        ...describeFindings(findings, ({ cure }) => `: ${cure}`),
+        ...describeDamagedFiles(findings, ({ cure }) => `: ${cure}`),
         ...state.refetchNotes,
         findings.length === 0 && 'kdr lists them once it has read them',
         ...left,
@@ -618,5 +620,5 @@ export const repairDamagedFiles = (inputs: FileRepairInputs): FileRepair => {
         state.needsRepair && { key: round, title: inputs.member(), parts: listParts() },
       ]),
   })
-  return { parts: [checkFiles(context), repair], hasMoved: () => state.kept !== null, signals: () => state.signals }
+  return { parts: [checkNodeFiles(context), repair], hasMoved: () => state.kept !== null, signals: () => state.signals }
 }

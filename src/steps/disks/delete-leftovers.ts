@@ -52,7 +52,7 @@ import {
 type StopForCleanupTarget = DiskOwner
 
 /** Refuses to stop the broker if kdr would then refuse to start it again. */
-const restartPossibleGuard: Guard<StopForCleanupTarget> = defineGuard({
+const restartAfterCleanupGuard: Guard<StopForCleanupTarget> = defineGuard({
   name: BLANK_DISK_GUARD,
   needs: [],
   check: (now, { member }) => checkBrokerStartOnNode(now, member),
@@ -166,7 +166,7 @@ const buildCleanupStop = (
 export const stopBrokerForCleanup = (inputs: MeasuredDiskInputs): Step =>
   buildCleanupStop(
     inputs,
-    [...brokerStopGuards(), restartPossibleGuard],
+    [...brokerStopGuards(), restartAfterCleanupGuard],
     (now, broker) => !isBrokerUp(now, broker) || isServingWithoutLogDir(now, broker),
   )
 

@@ -27,7 +27,9 @@ import { getNodeState, isAutoRestarting, observeNode, unknownNodeState } from '.
 const INSPECTION_TIMEOUT_MS = minutes(15)
 /** How many pods run at once. More would not be faster, as they share the API server and a Kubernetes node's disks. */
 const PARALLEL_INSPECTIONS = 8
-/** How many metadata logs kdr reads at once. Each is in memory while it is checked, and may have hundreds of megabytes. */
+/**
+ * How many metadata logs kdr reads at once. Each is in memory while it is checked, and may have hundreds of megabytes.
+ */
 export const PARALLEL_METADATA_READS = 3
 
 interface ClaimInspection {
@@ -83,7 +85,7 @@ interface MetadataLogRequest {
   readonly onRead: (name: string, copy: Known<MetadataLogCopy>) => void
 }
 
-const readMetadataLog = async (
+const inspectMetadataLog = async (
   { reportProgress, clock, platform, change }: WriteWorld,
   name: string,
   { onRead }: MetadataLogRequest,
@@ -184,7 +186,7 @@ export const buildDiskInspection = (spec: InspectionSpec): Step => {
       const ofDisks = await inspectVolumeClaims(world, claims, signal)
       const ofLogs = metadataLog
         ? await mapConcurrently(nodes.filter(metadataLog.isNeeded), PARALLEL_METADATA_READS, ({ name }) =>
-            readMetadataLog(world, name, metadataLog),
+            inspectMetadataLog(world, name, metadataLog),
           )
         : []
       failures = [...ofDisks, ...compact(ofLogs).filter(({ name }) => !listNames(ofDisks).includes(name))]

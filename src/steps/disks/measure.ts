@@ -86,7 +86,7 @@ const hasDeletePolicy = ({ partitions }: Survey, name: string): boolean => {
   return topic?.internal === false && topic.cleanupPolicy.known && topic.cleanupPolicy.value.includes('delete')
 }
 
-const describeRetention = (retention: number | null): string => {
+const describeRetentionPeriod = (retention: number | null): string => {
   if (retention === null) return 'as long as the brokers say'
   return retention < 0 ? 'forever' : `for ${formatDuration(retention)}`
 }
@@ -121,7 +121,7 @@ export const suggestShorterRetention = async (
   }
 
   const retention = getOwn('retention.ms')
-  const kept = describeRetention(retention)
+  const kept = describeRetentionPeriod(retention)
   const shorter = retention === null || retention < 0 ? hours(24) : Math.floor(retention / 2)
   return {
     words: `shorter retention of ${topic} would free most: it has ${formatBytes(bytes)} here and keeps records ${kept}`,
@@ -162,7 +162,7 @@ export interface DiskMeasurement {
   readonly claims: readonly { readonly claim: string; readonly bytes: number }[]
 }
 
-const MAX_LISTED_TOPICS = 10
+const MAX_LISTED_DISK_TOPICS = 10
 
 const listVolumeSpace = (now: Survey, node: string): readonly MeasuredVolume[] =>
   listNodeVolumes(now, node).map(({ path, usableBytes, totalBytes }) => ({
@@ -210,7 +210,7 @@ const describeCopies = (copies: DiskMeasurement['copies']): string => {
 }
 
 const describeSizes = (all: readonly PathSize[]): string =>
-  joinTruncatedBy(all, ({ path, bytes }) => `${path} ${formatBytes(bytes)}`, MAX_LISTED_TOPICS)
+  joinTruncatedBy(all, ({ path, bytes }) => `${path} ${formatBytes(bytes)}`, MAX_LISTED_DISK_TOPICS)
 
 const describeMeasurement = (measurement: DiskMeasurement): readonly string[] =>
   compact([
@@ -250,7 +250,7 @@ export interface DiskStepInputs extends DiskOwnerInputs {
 type MeasurePurpose = 'required' | 'if-needed' | 'among-several'
 
 /** How long kdr waits for a starting broker to serve or to crash, if it cannot measure the disk. */
-const START_TIMEOUT_MS = minutes(1)
+const UNMEASURED_START_TIMEOUT_MS = minutes(1)
 
 /** While a crashing pod starts again, kdr may see neither its disk nor why it crashed. The next crash shows why. */
 const mayHideFullDisk = (now: Survey, broker: number, diskUsed: number): boolean =>
@@ -274,9 +274,9 @@ export const measureBrokerDisk = (
     resolve: async (world) => {
       const { broker, member } = owner.value()
       const isUnclear = (survey: Survey) => purpose !== 'among-several' && mayHideFullDisk(survey, broker, diskUsed)
-      const waitEndsAt = world.clock.monotonic() + START_TIMEOUT_MS
+      const waitEndsAt = world.clock.monotonic() + UNMEASURED_START_TIMEOUT_MS
       const now = await surveyUntil(world, (survey) => !isUnclear(survey), {
-        timeout: START_TIMEOUT_MS,
+        timeout: UNMEASURED_START_TIMEOUT_MS,
         onWait: () => world.reportProgress({ detail: `waiting to see whether ${member} starts` }),
       })
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
@@ -303,7 +303,7 @@ export const measureBrokerDisk = (
           broker,
           member,
           disks,
-          topics: topics.slice(0, MAX_LISTED_TOPICS),
+          topics: topics.slice(0, MAX_LISTED_DISK_TOPICS),
           leftovers: diskUsage === null ? null : sumBy(diskUsage.leftovers, ({ bytes }) => bytes),
           others: diskUsage?.others ?? [],
           reserved: diskUsage?.reserved ?? [],

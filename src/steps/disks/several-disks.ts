@@ -85,7 +85,7 @@ const findPostponedBrokers = async (
   )
 }
 
-const describeFindings = ({ owners, postponed }: FullDisks): string => {
+const describeFullDiskFindings = ({ owners, postponed }: FullDisks): string => {
   if (owners.length === 0) return 'no full disk was seen'
   if (postponed.length === 0) return describeFullDisks(owners.map(({ broker }) => broker))
   return (
@@ -120,7 +120,7 @@ const findFullDisks = (options: FullDiskOptions) =>
     // Show only which disks are postponed. The diagnosis has already named the full disks, and a run that cannot make
     // room names them again at its end.
     isRoutine: ({ postponed }) => postponed.length === 0,
-    summary: describeFindings,
+    summary: describeFullDiskFindings,
   })
 
 /**

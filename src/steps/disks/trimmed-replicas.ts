@@ -26,7 +26,7 @@ import type { LeaderStarts } from '../partitions/log-starts.ts'
 import { surveyUntil } from '../polling.ts'
 
 /** How long a replica that has just come up may need to be elected. */
-const ELECTION_TIMEOUT_MS = seconds(15)
+const REPLICA_ELECTION_TIMEOUT_MS = seconds(15)
 const MEASURE_TIMEOUT_MS = minutes(4)
 
 /**
@@ -47,7 +47,7 @@ export const findTrimmedReplicas = async (
       const row = now.partitions.value.find(at)
       return row !== undefined && !isBrokerUp(now, row.leader) && row.replicas.some((id) => isBrokerUp(now, id))
     })
-  const now = await surveyUntil(world, (next) => !isElectionDue(next), { timeout: ELECTION_TIMEOUT_MS })
+  const now = await surveyUntil(world, (next) => !isElectionDue(next), { timeout: REPLICA_ELECTION_TIMEOUT_MS })
   if (!hasFacts(now, 'partitions')) return []
 
   const trimmed = await leaders.findStopped(world, now, listLateReplicas(now, broker, logs))

@@ -32,7 +32,7 @@ import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { takeBookmarks } from '../../survey/mirror/bookmarks.ts'
-import { toGroupPartitionKey } from '../../survey/mirror/mirror-topics.ts'
+import { toMirrorGroupKey } from '../../survey/mirror/mirror-topics.ts'
 import { findGroupPositions, type GroupPosition, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
@@ -88,7 +88,7 @@ const placeAroundStranded = (now: Survey, positions: readonly GroupPosition[]): 
  * records that arrive there before it joins.
  */
 const addOriginalTopics = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] => {
-  const positionKeys = new Set(positions.map(toGroupPartitionKey))
+  const positionKeys = new Set(positions.map(toMirrorGroupKey))
   return positions.flatMap((position) => {
     const original = {
       ...position,
@@ -96,7 +96,7 @@ const addOriginalTopics = (now: Survey, positions: readonly GroupPosition[]): re
     }
     const extent = listTopicsOf(now).get(original.topic)?.partitions[original.partition]
     const isCommitted = listGroupsOf(now).get(original.group)?.offsets.get(original) !== undefined
-    if (positionKeys.has(toGroupPartitionKey(original)) || extent?.known !== true || isCommitted) return [position]
+    if (positionKeys.has(toMirrorGroupKey(original)) || extent?.known !== true || isCommitted) return [position]
 
     // The group has no offset in the original topic yet, so it begins at the start of that log.
     const { start, end } = extent.value
@@ -149,7 +149,8 @@ export const findPositions = (
       // offsets.
       if (hasSwitched(now)) return { target: { positions: [], notes: [] } }
       if (isPlanned && isMoveProjected(now)) return { target: { positions: listPlaceholders(now), notes: [] } }
-      // The target's groups matter if the mirror renames topics: a group without an offset there starts at the beginning.
+      // The target's groups matter if the mirror renames topics: a group without an offset there starts at the
+      // beginning.
       const unread =
         (isPlanned && explainUnreadSide(now, 'source', 'groups')) ||
         (incoming.route.policy !== 'identity' && explainUnreadSide(now, 'target', 'groups'))

@@ -404,7 +404,7 @@ const isOutgoingOfOpenMove = (now: Survey, which: MirrorSideName): boolean =>
  * If an interrupted run has already started the mirror (`isAlreadyStarted`), the copies may have grown since. `base`
  * then comes from the offsets that kdr has stored on the clusters.
  */
-const listWatchedPartitions = (move: PairMove, now: Survey, which: MirrorSideName, isAlreadyStarted: boolean) => {
+const listWatchedMirrorPartitions = (move: PairMove, now: Survey, which: MirrorSideName, isAlreadyStarted: boolean) => {
   const { mirror, destination } = getMirrorSides(now, which)
   const record = getPairRecord(now)
   const primaryPartitions = which === 'incoming' && move.kind === 'failback' ? (record.stranded?.partitions ?? []) : []
@@ -453,7 +453,12 @@ const startAndWatch = async (
   if (!atStart.contents.known || !getPair(atStart).source.contents.known) throw new Error('a cluster does not answer')
 
   const mirror = getPair(atStart)[which]
-  const rows = listWatchedPartitions(move, atStart, which, isStarted(mirror) && isOutgoingOfOpenMove(atStart, which))
+  const rows = listWatchedMirrorPartitions(
+    move,
+    atStart,
+    which,
+    isStarted(mirror) && isOutgoingOfOpenMove(atStart, which),
+  )
   if (mirror.state !== 'running') await setMirrorRunning(world, move[which], input, { run: true }, signal)
   const outcome = await watchMirror(
     world,

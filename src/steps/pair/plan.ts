@@ -65,7 +65,7 @@ const refuseIfNoAnswer = (side: Survey, cluster: string, hint: Message): StepRes
 }
 
 /** Returns the refusal if this move is not possible or not needed, and otherwise null. */
-const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null => {
+const findMoveRefusal = (move: PairMove, now: Survey): StepResolution<never> | null => {
   const { kind, settings } = move
   const { source, from, to, isPlanned, incoming } = getPair(now)
   // kdr stores the state of the last move on both clusters. `movingTo` is set while a move is unfinished. `seeded` says
@@ -127,7 +127,7 @@ export const checkPair = (move: PairMove): Decision<MovePlan> => {
     )
     const taskAfterSwitch = isCancelling(now) ? 'cancel' : 'finish'
     return (
-      findObstacle(move, now) ?? {
+      findMoveRefusal(move, now) ?? {
         target: { task: hasSwitched(now) ? taskAfterSwitch : 'move', topics: moved.size, leftOut },
       }
     )
@@ -283,7 +283,7 @@ const describeReread = ({ group, method, bookmarkAge, reread, rereadIfIdle }: Re
 }
 
 const MAX_LISTED_GROUPS = 15
-const MAX_LISTED_TOPICS = 10
+const MAX_LISTED_PAIR_TOPICS = 10
 
 /** Returns a line for each group about the records that it will read again, the largest counts first. */
 export const listRereadLines = (groups: readonly RereadForecast[]): readonly string[] =>
@@ -316,7 +316,7 @@ export const acceptFailoverLoss = (
       statement: [
         describeLastCopy(forecast.value()),
         `at least the records that ${source.cluster} took after that are missing; if its disks come back, ${nameCommand('failback')} saves them`,
-        ...uncopied.value().topics.slice(0, MAX_LISTED_TOPICS).map(describeUncopiedTopic),
+        ...uncopied.value().topics.slice(0, MAX_LISTED_PAIR_TOPICS).map(describeUncopiedTopic),
         ...listRereadLines(forecast.value().groups),
         ...forecast.value().notes,
       ],

@@ -36,7 +36,7 @@ import { countStranded, listStrandedPartitions } from './stranded.ts'
  * old offset there.
  */
 const NEWER_VALUE = 'newer'
-const MAX_BATCH_BYTES = 256 * KIB
+const MAX_REPLAY_BATCH_BYTES = 256 * KIB
 
 const markReplayed = (record: DecodedRecord, mark: string): DecodedRecord => ({
   ...record,
@@ -190,11 +190,11 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
   const replayed = await mapConcurrently(listReplayable(move, now, findings), 4, (row) => {
     // A batch must not exceed the topic's max.message.bytes.
     const overrides = listTopicsOf(getPair(now).source).get(row.topic)?.overrides
-    const limit = Number(overrides && valueOrSafeChoice(overrides, null)?.get(SIZE_LIMIT_KEY)) || MAX_BATCH_BYTES
+    const limit = Number(overrides && valueOrSafeChoice(overrides, null)?.get(SIZE_LIMIT_KEY)) || MAX_REPLAY_BATCH_BYTES
     const bounds = {
       cut: cutEnds.get(row) ?? 0n,
       from: replayStarts.get(row) ?? 0n,
-      maxBytes: Math.min(limit, MAX_BATCH_BYTES),
+      maxBytes: Math.min(limit, MAX_REPLAY_BATCH_BYTES),
     }
     return replayPartition(world, move, { ...row, ...bounds }, onWritten, stopSignal)
   })

@@ -14,7 +14,7 @@ import { mapConcurrently } from '../../ports/async.ts'
 import type { KnownCommits } from '../../survey/mirror/positions.ts'
 import { parseInstant } from '../../units.ts'
 
-const PARALLEL_ARCHIVES = 4
+const PARALLEL_SETTINGS_ARCHIVES = 4
 
 /**
  * Chooses the backups to read, newest first: the newest whole one, and the partial ones after it. Complete backups are
@@ -44,7 +44,7 @@ export const readBackedUpSettings = async (
   const { chosen, later, hasWhole } = await chooseBackups(opened, backups, signal)
   const readMetadata = async (name: string) =>
     (await openArchive(opened.store, name, opened.keyring, signal)).metadata(signal)
-  const archives = await mapConcurrently(chosen, PARALLEL_ARCHIVES, async ({ name, date }) => ({
+  const archives = await mapConcurrently(chosen, PARALLEL_SETTINGS_ARCHIVES, async ({ name, date }) => ({
     name,
     at: parseInstant(date),
     metadata: await readMetadata(name),

@@ -40,11 +40,11 @@ import { hours, plural, seconds } from '../../units.ts'
 import { saveCopy } from '../data/replace-topic.ts'
 import { surveyUntil } from '../polling.ts'
 import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET } from './context.ts'
-import { listUnstablePartitions, TRANSACTION_TIMEOUT_MS } from './transactions.ts'
+import { listUnstablePartitions, TRANSACTION_END_TIMEOUT_MS } from './transactions.ts'
 
 /** The highest offset in Kafka. To leave a partition out of an archive, kdr starts to read it there. */
 const MAX_OFFSET = 2n ** 63n - 1n
-const NO_FINDINGS: StrandedFindings = { partitions: [], exact: true, readTwice: [], copiedAfterCut: [] }
+const NO_STRANDED_FINDINGS: StrandedFindings = { partitions: [], exact: true, readTwice: [], copiedAfterCut: [] }
 
 /** Records that only the old primary has. */
 export type UnmirroredRecords = Pick<StrandedFindings, 'partitions' | 'exact'>
@@ -128,7 +128,7 @@ export const describeCopiedAfterCut = ({ copiedAfterCut }: StrandedFindings): st
   `the forward mirror has run again after the failover: records of ${joinTruncated(copiedAfterCut)} are DOUBLED, ` +
     'and groups read more again than kdr forecasts'
 
-const describeFindings = (findings: StrandedFindings): string => {
+const describeStrandedFindings = (findings: StrandedFindings): string => {
   const rows = listStrandedPartitions(findings)
   const withLostRecords = findings.partitions.filter(({ lacksFrom }) => lacksFrom !== null).map(formatPartition)
   return compact([
@@ -155,7 +155,9 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
       if (seeded || hasSwitched(initial))
         return {
           target:
-            stranded === null ? NO_FINDINGS : pick(stranded, ['partitions', 'exact', 'readTwice', 'copiedAfterCut']),
+            stranded === null
+              ? NO_STRANDED_FINDINGS
+              : pick(stranded, ['partitions', 'exact', 'readTwice', 'copiedAfterCut']),
         }
 
       const isQuiet = async (each: Survey) => {
@@ -164,7 +166,7 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
         return writes.length === 0
       }
 
-      const now = await surveyUntil(world, isQuiet, { aspects: PAIR_ASPECTS, timeout: TRANSACTION_TIMEOUT_MS })
+      const now = await surveyUntil(world, isQuiet, { aspects: PAIR_ASPECTS, timeout: TRANSACTION_END_TIMEOUT_MS })
       if (!now.contents.known) return { unknown: now.contents.why }
       const unread = explainUnreadSide(now, 'source', 'topics') ?? explainUnreadSide(now, 'target', 'groups')
       if (unread !== null) return { unknown: unread }
@@ -200,7 +202,7 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
         },
       }
     }),
-    summary: describeFindings,
+    summary: describeStrandedFindings,
   })
 
 /**

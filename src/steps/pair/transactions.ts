@@ -16,7 +16,7 @@ import { surveyUntil } from '../polling.ts'
 import { isMoveProjected, resolveOnPair, startReadDeadline } from './context.ts'
 
 /** How long to wait for a transaction to end. It is longer than the default of transaction.max.timeout.ms. */
-export const TRANSACTION_TIMEOUT_MS = minutes(16)
+export const TRANSACTION_END_TIMEOUT_MS = minutes(16)
 
 /**
  * Returns the partitions that have an open transaction or cannot be read. `end` is the last stable offset. The offsets
@@ -42,7 +42,7 @@ export const verifyStableOffsets = (): Step =>
     title: 'Verify that no transaction hangs',
     isRoutine: () => true,
     why: 'A read_committed consumer gets no record behind a transaction that never ends.',
-    budget: { expected: seconds(2), deadline: TRANSACTION_TIMEOUT_MS + minutes(4) },
+    budget: { expected: seconds(2), deadline: TRANSACTION_END_TIMEOUT_MS + minutes(4) },
     resolve: resolveOnPair<null>(async (initial, world) => {
       // A dry run has only a prediction of the cluster, and no transactions to wait for.
       if (isMoveProjected(initial)) return { nothing: 'kdr checks this after the switch' }
@@ -65,7 +65,7 @@ export const verifyStableOffsets = (): Step =>
         await surveyUntil(world, isWaitOver, {
           aspects: ['transactions'],
           every: seconds(3),
-          timeout: TRANSACTION_TIMEOUT_MS,
+          timeout: TRANSACTION_END_TIMEOUT_MS,
           onWait,
         })
       if (open.length === 0) return { target: null }

@@ -140,7 +140,7 @@ export const describeLacking = (rows: readonly UnreadComparison[]): string =>
   joinTruncated(rows.flatMap((row) => (row.problem === null ? [] : `${formatPartition(row)}: ${row.problem}`)))
 
 /** How long kdr waits for a record that may still be on its way. */
-const COPY_TIMEOUT_MS = minutes(1)
+const RECORD_ARRIVAL_TIMEOUT_MS = minutes(1)
 
 interface EarlyComparison {
   /** The result for each partition. Records that were written during the comparison do not count as missing yet. */
@@ -168,8 +168,11 @@ export const compareBeforeWriteBlock = (move: PairMove): Decision<EarlyCompariso
         row.missing === null ? 1 : Math.max(0, Number((firstEnds.get(row) ?? 0n) - row.to))
 
       // Compare at least once more, because the first round may have been long. Then repeat until the target has those
-      // records, or the mirror has made no progress for `COPY_TIMEOUT_MS`.
-      for (let lastProgressAt = world.clock.monotonic(); world.clock.monotonic() - lastProgressAt < COPY_TIMEOUT_MS; ) {
+      // records, or the mirror has made no progress for `RECORD_ARRIVAL_TIMEOUT_MS`.
+      for (
+        let lastProgressAt = world.clock.monotonic();
+        world.clock.monotonic() - lastProgressAt < RECORD_ARRIVAL_TIMEOUT_MS;
+      ) {
         const uncopiedBefore = sumBy(rows, countUncopied)
         rows = await compareUnread(move, now, world, rows)
         if (rows.every((row) => row.isGap || countUncopied(row) === 0)) break

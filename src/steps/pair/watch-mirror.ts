@@ -89,12 +89,12 @@ const measureCopies = async (
 }
 
 /** How long a mirror that has not caught up may go without progress. */
-const STALL_TIMEOUT_MS = minutes(4)
+const MIRROR_STALL_TIMEOUT_MS = minutes(4)
 /**
  * How long kdr keeps watching a mirror that has caught up. The less kdr knows that the mirror has really started, the
  * longer it watches: the mirror has copied something (`copies`), it is known to run (`runs`), or neither (`none`).
  */
-const WATCH_MS = { copies: seconds(3), runs: seconds(20), none: minutes(1) } as const
+const MIRROR_WATCH_MS = { copies: seconds(3), runs: seconds(20), none: minutes(1) } as const
 
 /**
  * Watches until the mirror has caught up, copies too much, or stalls. `start` is the survey from before it started. In
@@ -156,9 +156,9 @@ export const watchMirror = async (
       typeof measuredOrError === 'string' ? lastChange.activity === '' : activity !== lastChange.activity
     if (hasAdvanced) lastChange = { activity, since: getPair(now).endedAt }
     const waited = getPair(now).endedAt - lastChange.since
-    if (obstacle === undefined && waited >= WATCH_MS[evidence]) return { hasCopied }
-    if (waited >= STALL_TIMEOUT_MS)
-      return { problem: `no progress for ${formatDuration(STALL_TIMEOUT_MS)}: ${obstacle}` }
+    if (obstacle === undefined && waited >= MIRROR_WATCH_MS[evidence]) return { hasCopied }
+    if (waited >= MIRROR_STALL_TIMEOUT_MS)
+      return { problem: `no progress for ${formatDuration(MIRROR_STALL_TIMEOUT_MS)}: ${obstacle}` }
 
     const done = sumBy(measured, ({ got, due }) => Math.min(got, due))
     const measure = { done, total: sumBy(measured, ({ due }) => due), unit: 'records' }

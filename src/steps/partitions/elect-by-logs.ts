@@ -26,7 +26,7 @@ export interface LeaderlessPartition extends TopicPartition {
 const ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'logs']
 
 /** Compares the logs of the partitions that still have no leader. A broker that has just started may need a moment. */
-const compareLogs = async (world: ReadWorld, disks: ReplicaDisks, partitions: readonly TopicPartition[]) => {
+const compareLeaderlessLogs = async (world: ReadWorld, disks: ReplicaDisks, partitions: readonly TopicPartition[]) => {
   let choices: readonly { readonly row: PartitionRow; readonly election: LeaderByLogs | null }[] = []
   const areLogsRead = async (now: Survey): Promise<boolean> => {
     await disks.refresh(world, now, [])
@@ -54,13 +54,13 @@ const findUnreadRegistration = (now: Survey, partitions: readonly TopicPartition
       .flatMap(({ replicas }) => replicas.map((id) => findBrokerById(now, id)?.registered)),
   )
 
-const resolveElections = async (
+const resolveElectionsByLogs = async (
   world: ReadWorld,
   disks: ReplicaDisks,
   partitions: readonly TopicPartition[],
   losesRecords: boolean,
 ): Promise<StepResolution<{ readonly elections: readonly LeaderByLogs[] }>> => {
-  const { now, elections: all, unread } = await compareLogs(world, disks, partitions)
+  const { now, elections: all, unread } = await compareLeaderlessLogs(world, disks, partitions)
   if (!hasFacts(now, 'partitions', 'brokers')) return explainUnread(now, 'partitions', 'brokers')
   const elections = all.filter(({ lost }) => (lost !== 0) === losesRecords)
   if (elections.length > 0) return { target: { elections } }
@@ -71,7 +71,7 @@ const resolveElections = async (
   return { unknown: `some broker does not report its log of ${names}`, hint: kdr('diagnose') }
 }
 
-const describeLoss = ({ name, because, lost }: Pick<LeaderByLogs, 'name' | 'because' | 'lost'>): string =>
+const describeElectionLoss = ({ name, because, lost }: Pick<LeaderByLogs, 'name' | 'because' | 'lost'>): string =>
   lost === null
     ? `${because}. Kafka no longer says which replicas were in sync, so kdr cannot count what ${name} lacks`
     : `${because}. The new leader lacks at least ${plural(lost, 'acknowledged record')}`
@@ -85,20 +85,20 @@ export const electLeadersByLogs = (
 ): readonly Step[] => [
   // Cancelling deletes the replicas that a reassignment has added, so it must lose nothing.
   cancelMovesBeforeElection(async (world) =>
-    (await compareLogs(world, disks, partitions)).elections.filter(({ lost }) => lost !== null),
+    (await compareLeaderlessLogs(world, disks, partitions)).elections.filter(({ lost }) => lost !== null),
   ),
   buildElectionStep({
     id: 'elect-by-logs',
     title: 'Compare the logs, and elect the replicas that have every record',
     why: WHY,
-    resolve: (world) => resolveElections(world, disks, partitions, false),
+    resolve: (world) => resolveElectionsByLogs(world, disks, partitions, false),
   }),
   buildElectionStep({
     id: 'elect-by-logs-with-loss',
     title: 'Compare the logs, and elect the replicas that have the most records',
     why: WHY,
-    describeLoss,
-    resolve: (world) => resolveElections(world, disks, partitions, true),
+    describeLoss: describeElectionLoss,
+    resolve: (world) => resolveElectionsByLogs(world, disks, partitions, true),
   }),
   restoreReplicaOrder(partitions),
 ]

@@ -149,7 +149,8 @@ export const formatElectionCommands = (
 const hasSameReplicas = (a: readonly number[], b: readonly number[]): boolean =>
   a.length === b.length && a.every((id) => b.includes(id))
 
-const describeOrder = (order: ReplicaOrder): string => `${formatPartition(order)} to [${order.replicas.join(',')}]`
+const describeReplicaOrder = (order: ReplicaOrder): string =>
+  `${formatPartition(order)} to [${order.replicas.join(',')}]`
 
 /**
  * Builds the step that gives each partition its original replica order (`assigned`) back after an election. It skips a
@@ -180,7 +181,7 @@ export const restoreReplicaOrder = (
       return orders.length === 0 ? { nothing: 'the replicas already have their own order' } : { target: { orders } }
     },
     preview: ({ orders }, commands) => ({
-      sentence: `assign ${joinTruncated(orders.map(describeOrder), 3)} again, in this order`,
+      sentence: `assign ${joinTruncated(orders.map(describeReplicaOrder), 3)} again, in this order`,
       changes: ['no data is copied or moved'],
       commands: [formatReassignCommand(commands, orders)],
     }),
@@ -203,7 +204,7 @@ export const restoreReplicaOrder = (
           state: 'not-started',
           detail: `${joinTruncated(left.map(formatPartition))} still has the order of the election`,
         }
-      return { state: 'done', detail: `assigned ${joinTruncated(orders.map(describeOrder), 3)}` }
+      return { state: 'done', detail: `assigned ${joinTruncated(orders.map(describeReplicaOrder), 3)}` }
     },
   })
 
@@ -336,7 +337,12 @@ const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = defineGuard({
  * Plans the elections. If a dead broker is still the leader of one of their partitions, it waits up to a minute for
  * that broker's session to expire.
  */
-const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: number, step: ElectionStepId) => {
+const resolveProtectiveElections = async (
+  world: ReadWorld,
+  disks: ReplicaDisks,
+  broker: number,
+  step: ElectionStepId,
+) => {
   let elections: readonly ProtectiveElection[] = []
   const areLeaderless = async (now: Survey): Promise<boolean> => {
     await disks.refresh(world, now, listCoStartedBrokers(now, broker))
@@ -366,7 +372,7 @@ interface ElectionStepSpec extends Pick<Step, 'id' | 'title' | 'why'> {
 }
 
 /** Sums up many losses in a table, with the reasons of a few as examples. */
-const summarizeByTopic = (
+const summarizeLossesByTopic = (
   elections: readonly ProtectiveElection[],
   describeLoss: (election: ProtectiveElection) => string,
 ) => {
@@ -390,7 +396,7 @@ const summarizeElectionLoss = (
   headline: `Acknowledged records of ${joinTruncatedBy(elections, ({ name }) => name)} ${elections.some(({ lost }) => lost !== null) ? 'will' : 'may'} be lost.`,
   partitions: elections.map(({ name }) => name),
   ...(elections.length > MAX_EXAMPLES
-    ? summarizeByTopic(elections, describeLoss)
+    ? summarizeLossesByTopic(elections, describeLoss)
     : { statement: elections.map(describeLoss) }),
   challenge: elections.some(({ lost }) => lost === null) ? 'unknown' : `${sumBy(elections, ({ lost }) => lost ?? 0)}`,
   logEnds: Object.fromEntries(elections.map(({ name, logEnd }) => [name, logEnd])),
@@ -449,7 +455,7 @@ const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionS
     why: 'Kafka would elect a broker that lacks records, and the other replicas would delete theirs.',
     ...(id === 'elect-furthest' && { describeLoss: describeProtectiveLoss }),
     ...(id === 'elect-longer' && { optional: true }),
-    resolve: (world) => resolveElections(world, disks, broker, id),
+    resolve: (world) => resolveProtectiveElections(world, disks, broker, id),
   })
 
 /**

@@ -107,7 +107,7 @@ const checkStillLost = (now: Survey, election: UncleanElection, gone: readonly n
   )
 }
 
-const listGuards = ({ outage }: LeaderlessInputs): readonly Guard<UncleanTarget>[] => [
+const listUncleanElectionGuards = ({ outage }: LeaderlessInputs): readonly Guard<UncleanTarget>[] => [
   hasQuorumGuard(),
   defineGuard<UncleanTarget, 'partitions' | 'brokers'>({
     name: BLANK_DISK_GUARD,
@@ -128,7 +128,7 @@ const judgeAgain = async (
   return (await readAndJudgePartitions(world, now, inputs)).filter((verdict) => names.has(getVerdictName(verdict)))
 }
 
-const resolveElections = async (
+const resolveUncleanElections = async (
   world: ReadWorld,
   now: Survey,
   planned: readonly UncleanElection[],
@@ -146,7 +146,7 @@ const resolveElections = async (
     return { blocked: joinTruncatedBy(stuck, ({ name, because }) => `${name}: ${because}`, 3), hint: kdr('diagnose') }
 
   const all = { elections, postponed: stuck.map(({ name }) => name) }
-  const refusals = listGuards(inputs).flatMap((guard) => guard.check(now, all))
+  const refusals = listUncleanElectionGuards(inputs).flatMap((guard) => guard.check(now, all))
   const permitted = postponeElections(
     all,
     refusals.flatMap(({ lacksData, protects }) => (lacksData ? [] : protects)),
@@ -162,16 +162,21 @@ const isStillAsApproved = async (
   inputs: LeaderlessInputs,
 ): Promise<boolean> => {
   const now = await world.survey(ELECTION_ASPECTS)
-  const fresh = await resolveElections(world, now, batch.elections, inputs)
+  const fresh = await resolveUncleanElections(world, now, batch.elections, inputs)
   if (!('target' in fresh) || !isSameTarget(fresh.target, batch)) return false
-  return listGuards(inputs).every((guard) => guard.check(now, batch).length === 0)
+  return listUncleanElectionGuards(inputs).every((guard) => guard.check(now, batch).length === 0)
 }
 
 const describeLostRecords = (elections: readonly UncleanElection[]): string =>
   `acknowledged records lost: ${formatRecordRange(sumAcknowledgedLoss(elections))}`
 
 /** The engine has just checked the first batch. If a later one has changed, it asks again for all that are left. */
-const electInBatches = (world: ActWorld, { elections }: UncleanTarget, inputs: LeaderlessInputs, signal: AbortSignal) =>
+const electUncleanInBatches = (
+  world: ActWorld,
+  { elections }: UncleanTarget,
+  inputs: LeaderlessInputs,
+  signal: AbortSignal,
+) =>
   electChosenLeaders(world, elections, signal, async (batch, elected) => {
     const measure = { done: elected.length, total: elections.length, unit: 'partitions' }
     world.reportProgress({ detail: 'electing leaders', measure })
@@ -211,15 +216,15 @@ const electWithLoss = (planned: readonly UncleanElection[], inputs: LeaderlessIn
     effect: 'lose-data',
     aspects: ['partitions'],
     budget: { expected: seconds(5), deadline: minutes(20) },
-    guards: listGuards(inputs),
+    guards: listUncleanElectionGuards(inputs),
     losses: ({ elections }) => describeUncleanLosses(elections),
     inParts: { postpone: postponeElections, hasRest: ({ postponed }) => postponed.length > 0 },
-    resolve: async (world) => resolveElections(world, await world.survey(ELECTION_ASPECTS), planned, inputs),
+    resolve: async (world) => resolveUncleanElections(world, await world.survey(ELECTION_ASPECTS), planned, inputs),
     preview: ({ elections, postponed }, commands) => ({
       ...previewUncleanElections(elections, postponed, planned),
       commands: formatElectionCommands(commands, elections),
     }),
-    act: (world, target, signal) => electInBatches(world, target, inputs, signal),
+    act: (world, target, signal) => electUncleanInBatches(world, target, inputs, signal),
     expect: (now, { elections }) =>
       projectElectedLeaders(
         now,

@@ -31,13 +31,13 @@ export interface LogStartReader extends Pick<ReadWorld, 'kafka' | 'clock' | 'pla
 
 export type BrokerReplica = TopicPartition & { readonly broker: number }
 
-const REQUEST_TIMEOUT_MS = seconds(30)
-const LISTING_TIMEOUT_MS = minutes(4)
+const LOG_START_REQUEST_TIMEOUT_MS = seconds(30)
+const LOG_START_LISTING_TIMEOUT_MS = minutes(4)
 const SOURCE = 'ListOffsets'
 
 /** Returns the log start offset of each replica, by its position in the list. */
 const readStarts = async (
-  { kafka, clock, readTimeout = REQUEST_TIMEOUT_MS }: LogStartReader,
+  { kafka, clock, readTimeout = LOG_START_REQUEST_TIMEOUT_MS }: LogStartReader,
   replicas: readonly BrokerReplica[],
 ) => {
   const starts = new Map<BrokerReplica, Known<bigint> | undefined>()
@@ -61,7 +61,7 @@ const requireRead = <T>(subject: string, answer: Known<T> | undefined): T => {
   return answer.value
 }
 
-const toKnown = <T>(reading: Promise<T>): Promise<Known<T>> =>
+const toKnownLogStart = <T>(reading: Promise<T>): Promise<Known<T>> =>
   reading.then(
     (value) => known(value, SOURCE),
     (error: unknown) => unknownAfter(error, SOURCE),
@@ -96,7 +96,7 @@ const filterLaterThanLeader = async <T extends BrokerReplica & { readonly start:
  * replica's start. Asking for a record also passes over offsets that compaction has emptied.
  */
 const applyRetention = async (
-  { kafka, clock, readTimeout = REQUEST_TIMEOUT_MS }: LogStartReader,
+  { kafka, clock, readTimeout = LOG_START_REQUEST_TIMEOUT_MS }: LogStartReader,
   replicas: readonly TrimmedReplica[],
 ): Promise<readonly TrimmedReplica[]> => {
   if (replicas.length === 0) return []
@@ -145,7 +145,7 @@ const compareStopped = async (
 const createFollowerComparison = () => {
   const listings = new Map<string, PartitionMap<ReplicaOnDisk> | null>()
   const listDisk = async (
-    { platform, clock, readTimeout = LISTING_TIMEOUT_MS }: LogStartReader,
+    { platform, clock, readTimeout = LOG_START_LISTING_TIMEOUT_MS }: LogStartReader,
     now: Survey,
     broker: number,
   ) => {
@@ -227,7 +227,8 @@ export const createLeaderStarts = (): LeaderStarts => {
     const starts = (await readStarts(world, leaders)).map((start) => (start?.known ? Number(start.value) : null))
     const raised = leaders.flatMap((at, index) => (starts[index] ? [{ ...at, epoch: BEFORE_FIRST_EPOCH }] : []))
     const ask = (signal: AbortSignal) => world.kafka.endOfEpoch(raised, signal)
-    const answers = raised.length === 0 ? [] : await callWithin(world.clock, REQUEST_TIMEOUT_MS, ask).catch(() => [])
+    const answers =
+      raised.length === 0 ? [] : await callWithin(world.clock, LOG_START_REQUEST_TIMEOUT_MS, ask).catch(() => [])
     const epochStarts = new PartitionMap(answers.map((answer) => [answer, answer.endOffset]))
 
     return rows.flatMap((row, index) => {
@@ -255,7 +256,7 @@ export const createLeaderStarts = (): LeaderStarts => {
   }
   return {
     ...{ refresh, trimmed, noteOldest, countLost },
-    findStopped: (...args) => toKnown(compareStopped(...args).then(keepTrimmed)),
-    findRunning: (...args) => toKnown(compareRunning(...args).then(keepTrimmed)),
+    findStopped: (...args) => toKnownLogStart(compareStopped(...args).then(keepTrimmed)),
+    findRunning: (...args) => toKnownLogStart(compareRunning(...args).then(keepTrimmed)),
   }
 }

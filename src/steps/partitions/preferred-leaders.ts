@@ -23,11 +23,11 @@ import { formatElectionCommand } from './tool-commands.ts'
 
 /** The number of partitions in a batch. On a disk that needs 4 ms for each file, clients wait about a second for it. */
 const ELECTIONS_PER_BATCH = 250
-const POLL_INTERVAL_MS = seconds(0.2)
+const LEADER_POLL_INTERVAL_MS = seconds(0.2)
 /** kdr gives up on a batch if none of its remaining partitions begins to answer within this time. */
 const LEADER_STALL_TIMEOUT_MS = seconds(45)
 /** How long kdr waits until Metadata names the new leaders of a batch. */
-const METADATA_TIMEOUT_MS = seconds(10)
+const LEADER_METADATA_TIMEOUT_MS = seconds(10)
 
 /**
  * The errors that still count as an answer from the leader. They mean that too few replicas are in sync, or that the
@@ -53,8 +53,8 @@ const waitForLeaderMetadata = async (
   const isAwaited = (row: PartitionRow) => needsPreferredElection(row) && names.has(formatPartition(row))
   await poll(clock, read, {
     until: (metadata) => metadata?.rows.some(isAwaited) !== true,
-    every: POLL_INTERVAL_MS,
-    timeout: METADATA_TIMEOUT_MS,
+    every: LEADER_POLL_INTERVAL_MS,
+    timeout: LEADER_METADATA_TIMEOUT_MS,
     signal,
   })
 }
@@ -81,7 +81,7 @@ const waitForLeaderResponses = async (
   }
 
   const isOver = () => pending.length === 0 || clock.monotonic() - lastAnswerAt > LEADER_STALL_TIMEOUT_MS
-  const [first] = await poll(clock, listSilent, { until: isOver, every: POLL_INTERVAL_MS, signal })
+  const [first] = await poll(clock, listSilent, { until: isOver, every: LEADER_POLL_INTERVAL_MS, signal })
   if (first === undefined) return
 
   const count = plural(pending.length, 'partition')

@@ -63,7 +63,7 @@ const RUNNING_MOVE_ASPECTS = MOVE_ASPECTS.filter((aspect) => aspect !== 'throttl
 const listMovingPartitions = (running: readonly OngoingReassignment[]): ReadonlySet<string> =>
   new Set(running.map(formatPartition))
 
-const toAssignment = ({ topic, partition, after }: ReplicaMove) => ({ topic, partition, replicas: after })
+const toPlannedAssignment = ({ topic, partition, after }: ReplicaMove) => ({ topic, partition, replicas: after })
 
 export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<ReplicaMovePlan> =>
   decide<ReplicaMovePlan>({
@@ -190,10 +190,10 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
     preview: ({ moves }, commands) => ({
       sentence: `reassign ${moves.length} partitions`,
       changes: moves.slice(0, 50).map(formatReplicaMove),
-      commands: [formatReassignCommand(commands, moves.map(toAssignment))],
+      commands: [formatReassignCommand(commands, moves.map(toPlannedAssignment))],
     }),
     act: async (world, { moves }, signal) => {
-      refused = await world.change.kafka.reassign(moves.map(toAssignment), signal)
+      refused = await world.change.kafka.reassign(moves.map(toPlannedAssignment), signal)
       if (refused.size > 0) throw new KdrError(describeRefusedMoves(refused), { code: 'reassignment-refused' })
     },
     expect: (now, { moves }) => projectReassigned(now, moves),

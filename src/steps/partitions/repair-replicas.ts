@@ -23,7 +23,7 @@ import {
 } from '../../judgement/plans/replica-repairs.ts'
 import { adviseNetworkCheck, adviseOnStalledLinks } from '../../judgement/plans/stalled-links.ts'
 import {
-  describeFindings,
+  describeStallFindings,
   findRow,
   listDeadCleaners,
   type ReplicaStall,
@@ -206,7 +206,7 @@ export const restartDeadCleaners = (): Step =>
           findUnreadLog(now, listAllBrokerIds(now)),
           'no log shows a cleaner that a new start could help',
         )
-      return { target: { brokers: dead.map(({ broker }) => broker), because: describeFindings(dead) } }
+      return { target: { brokers: dead.map(({ broker }) => broker), because: describeStallFindings(dead) } }
     },
     preview: ({ brokers, because }, commands) => ({
       sentence: `start the log cleaner of ${nameBrokers(brokers)} again`,
@@ -234,7 +234,7 @@ export const restartDeadCleaners = (): Step =>
       // If the cleaner dies again and a restart cannot help, this step passes. A later check reports that cleaner.
       return dead.length === 0
         ? { state: 'done', detail: `${nameBrokers(brokers, 'has', 'have')} started a new cleaner` }
-        : { state: 'not-started', detail: describeFindings(dead) }
+        : { state: 'not-started', detail: describeStallFindings(dead) }
     }),
   })
 
@@ -292,11 +292,12 @@ const keptCopiesGuard: Guard<RefetchTarget> = defineGuard({
   },
 })
 
-const REQUEST_TIMEOUT_MS = seconds(30)
+const REPAIR_REQUEST_TIMEOUT_MS = seconds(30)
 
 /** Reads the leader's whole copy. Returns why it cannot be relied on, or null if every batch is intact. */
 const findDoubtAboutLeader = async (world: ReadWorld, at: TopicPartition): Promise<string | null> => {
-  const call = <T>(request: (signal: AbortSignal) => Promise<T>) => callWithin(world.clock, REQUEST_TIMEOUT_MS, request)
+  const call = <T>(request: (signal: AbortSignal) => Promise<T>) =>
+    callWithin(world.clock, REPAIR_REQUEST_TIMEOUT_MS, request)
   const readOffset = async (kind: 'log-start' | 'high-watermark') => {
     const [answer] = await call((signal) => world.kafka.offsets({ kind }, [at], signal))
     if (answer?.offset.known !== true) throw new Error(answer?.offset.why)
@@ -332,7 +333,7 @@ const findRecordsLeaderLacks = async (
   for (const broker of brokers) {
     const ask = async (kind: 'local-end' | 'local-epoch') =>
       (
-        await callWithin(world.clock, REQUEST_TIMEOUT_MS, (signal) =>
+        await callWithin(world.clock, REPAIR_REQUEST_TIMEOUT_MS, (signal) =>
           world.kafka.offsets({ kind, broker }, [at], signal),
         )
       )[0]
@@ -484,7 +485,7 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
       )
       if (unmoved.length > 0)
         return {
-          blocked: `kdr deletes no replica while throttled ones from the same leader copy nothing: ${describeFindings(unmoved)}`,
+          blocked: `kdr deletes no replica while throttled ones from the same leader copy nothing: ${describeStallFindings(unmoved)}`,
           hint: `${adviseNetworkCheck(unmoved)}. If the network works, raise the throttle, or let these replicas catch up first`,
         }
 
@@ -495,7 +496,7 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
         const { stalled } = checkDeletion(each)
         if (stalled.length > 0)
           return {
-            blocked: `kdr keeps ${describeRefetch(each)}, which it may be unable to fetch again: ${describeFindings(stalled)}`,
+            blocked: `kdr keeps ${describeRefetch(each)}, which it may be unable to fetch again: ${describeStallFindings(stalled)}`,
             hint: adviseOnStalledLinks(stalled),
           }
 

@@ -88,13 +88,13 @@ import { createLeaderStarts, type LeaderStarts } from './log-starts.ts'
 import { listUncleanElectionTopics } from './unclean-election.ts'
 
 /** The timeout for listing one disk. It grows by `LISTING_MS_PER_PARTITION` for each partition of the cluster. */
-const LISTING_TIMEOUT_MS = minutes(5)
+const REPLICA_LISTING_TIMEOUT_MS = minutes(5)
 /** The timeout for the disk of a silent broker, which may have stalled. kdr tries again once the broker has stopped. */
 export const SILENT_LISTING_TIMEOUT_MS = seconds(30)
 const LISTING_MS_PER_PARTITION: Millis = 10
-const PARALLEL_LISTINGS = 8
+const PARALLEL_REPLICA_LISTINGS = 8
 const EPOCH_TIMEOUT_MS = seconds(30)
-const MAX_EPOCH_ATTEMPTS = 3
+const MAX_DISK_EPOCH_ATTEMPTS = 3
 /** The most partitions that the summary names. */
 const MAX_DETAILS = 20
 
@@ -274,7 +274,7 @@ const listDisk = async (
   if (isEmptyDisk(node)) return known(buildDiskListing([]), by)
 
   const timeout = clock.deadline(
-    (mayBeStalled ? SILENT_LISTING_TIMEOUT_MS : LISTING_TIMEOUT_MS) +
+    (mayBeStalled ? SILENT_LISTING_TIMEOUT_MS : REPLICA_LISTING_TIMEOUT_MS) +
       LISTING_MS_PER_PARTITION * (now.partitions.known ? now.partitions.value.size : 0),
   )
   try {
@@ -437,7 +437,7 @@ export const createReplicaDisks = (
       if (!isOutOfService(now, broker) && !isProjected(now)) listedIncarnations.delete(broker)
     const selected = brokers.filter(isStale)
     let done = 0
-    await mapConcurrently(selected, PARALLEL_LISTINGS, async (broker) => {
+    await mapConcurrently(selected, PARALLEL_REPLICA_LISTINGS, async (broker) => {
       const node = findBrokerNode(now, broker)
       world.reportProgress({
         detail: `reading the replicas of broker ${broker}`,
@@ -472,7 +472,7 @@ export const createReplicaDisks = (
       const epoch = getLastRecordEpoch(copy)
       return leader < 0 || isOutOfService(now, leader) || epoch === null ? [] : [{ topic, partition, epoch }]
     })
-    const ends = await readLeaderEpochEndOffsets(world, queries, MAX_EPOCH_ATTEMPTS)
+    const ends = await readLeaderEpochEndOffsets(world, queries, MAX_DISK_EPOCH_ATTEMPTS)
     const answers = queries.flatMap((query) => {
       const answer = ends.get(toEpochKey(formatPartition(query), query.epoch))
       return answer === undefined ? [] : [[formatPartition(query), answer.end] as const]

@@ -8,7 +8,7 @@ import { seconds } from '../../units.ts'
 export type SavedStateFinder = (signal: AbortSignal) => Promise<readonly StateBeforeOutage[]>
 
 /** A store that does not answer must not delay the election for long. */
-const STORE_TIMEOUT_MS = seconds(20)
+const SAVED_REPLICAS_TIMEOUT_MS = seconds(20)
 
 export interface SavedReplicaReader {
   readonly read: (world: ReadWorld) => Promise<void>
@@ -21,7 +21,7 @@ export const createSavedReplicaReader = (find: SavedStateFinder = async () => []
   return {
     read: async ({ clock }) => {
       // Without the states, the loss of an election has no upper limit.
-      byPartition ??= indexSavedReplicas(await callWithin(clock, STORE_TIMEOUT_MS, find).catch(() => []))
+      byPartition ??= indexSavedReplicas(await callWithin(clock, SAVED_REPLICAS_TIMEOUT_MS, find).catch(() => []))
     },
     list: (name) => byPartition?.get(name) ?? [],
   }

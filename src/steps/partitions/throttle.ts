@@ -22,7 +22,7 @@ import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
 
 /** The timeout of a throttle step. Each topic takes one request, and there may be thousands of topics. */
-const THROTTLE_TIMEOUT_MS = minutes(20)
+const THROTTLE_STEP_TIMEOUT_MS = minutes(20)
 
 type ThrottleValues = ReplicationThrottle['values']
 
@@ -130,7 +130,7 @@ const buildThrottleStep = ({ computeChanges, done, ...spec }: ThrottleStepSpec):
     brief: true,
     effect: 'change',
     aspects: ['brokers', 'throttles'],
-    budget: { expected: seconds(10), deadline: THROTTLE_TIMEOUT_MS },
+    budget: { expected: seconds(10), deadline: THROTTLE_STEP_TIMEOUT_MS },
     guards: [hasQuorumGuard()],
     act: async (world, { throttled }, signal) => {
       const { throttles } = await world.survey(['brokers', 'partitions', 'throttles'])
@@ -262,7 +262,7 @@ const buildLiftStep = (spec: Pick<WriteStepSpec<ThrottleLiftTarget>, 'id' | 'tit
     effect: 'change',
     optional: true,
     aspects: ['brokers', 'reassigning', 'throttles'],
-    budget: { expected: seconds(5), deadline: THROTTLE_TIMEOUT_MS },
+    budget: { expected: seconds(5), deadline: THROTTLE_STEP_TIMEOUT_MS },
     guards: [hasQuorumGuard()],
     preview: ({ removals }, commands) => ({
       sentence: `remove the replication throttle from ${joinTruncated(removals.map(formatResource))}`,

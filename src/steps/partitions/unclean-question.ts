@@ -71,7 +71,11 @@ const listReasons = (elections: Elections): readonly string[] => {
 }
 
 /** Says how the elections differ from the first judgement, so that the operator sees why kdr asks again. */
-const listDifferences = (elections: Elections, postponed: readonly string[], planned: Elections): readonly string[] => {
+const listElectionDifferences = (
+  elections: Elections,
+  postponed: readonly string[],
+  planned: Elections,
+): readonly string[] => {
   const before = new Map(planned.map((election) => [election.name, election]))
   const grown = elections.filter(({ name, acknowledged, candidate }) => {
     const earlier = before.get(name)
@@ -97,7 +101,7 @@ export const previewUncleanElections = (
   return {
     sentence: `elect ${elections.length === 1 ? 'an unclean leader' : 'unclean leaders'} for ${namePartitions(elections)}`,
     changes: compact([
-      ...listDifferences(elections, postponed, planned),
+      ...listElectionDifferences(elections, postponed, planned),
       ...listReasons(elections),
       `in each partition, the replica with the most records will lead (${leaders})`,
       reordered.length > 0 && `to elect it, kdr first changes the replica order of ${namePartitions(reordered)}`,

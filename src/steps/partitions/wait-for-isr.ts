@@ -1,8 +1,8 @@
 // Waits until the replicas of recovered brokers are in sync and every partition has a leader. It works in rounds:
 // 1. Wait, and watch for replicas that make no progress.
 // 2. If a stalled replica has a known cause, end the wait and journal a repair plan.
-// 3. Repair the cause (elect a leader, lift a throttle, move leadership, or fetch the replica again), and begin the next
-//    round.
+// 3. Repair the cause (elect a leader, lift a throttle, move leadership, or fetch the replica again), and begin the
+//    next round.
 //
 // A "refetch" is the deletion of a replica, so that its broker fetches it again. A `fatalReason` in a step's progress
 // ends the wait with a failure.
@@ -38,7 +38,7 @@ import {
 } from '../../judgement/plans/replica-repairs.ts'
 import {
   createStallDetector,
-  describeFindings,
+  describeStallFindings,
   listUncleanableReplicas,
   type ReplicaStall,
   reportStalls,
@@ -113,8 +113,8 @@ interface ReplicaWaitResult {
 }
 
 /**
- * Lists the partitions that need kdr's election, each in one round only. A broker that has just started is usually about
- * to be elected by Kafka. So only a run for stuck partitions also takes those that have an electable replica.
+ * Lists the partitions that need kdr's election, each in one round only. A broker that has just started is usually
+ * about to be elected by Kafka. So only a run for stuck partitions also takes those that have an electable replica.
  */
 const planElections = (
   now: SurveyWith<'partitions'>,
@@ -175,7 +175,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
         return { progress: reportStalls(now, progress, stalls, isAwaited), repairs }
 
       // Report the wait as done although the replicas are not in sync, so that the run goes on to the repairs.
-      const detail = advise`NOT IN SYNC YET: ${stalls.length > 0 ? describeFindings(stalls) : progress.detail}`
+      const detail = advise`NOT IN SYNC YET: ${stalls.length > 0 ? describeStallFindings(stalls) : progress.detail}`
       return { progress: { state: 'done', detail, warning: 'followed-up' }, repairs }
     }
 

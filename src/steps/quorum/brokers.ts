@@ -165,7 +165,7 @@ export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =
       // because a controller would have refused to start on the disk of another cluster.
       const noBrokerCanAnswer =
         now.brokers.known &&
-        now.brokers.value.every(({ id }) => staysDown(now, id) || getBrokerStatus(now, id).status === 'hung')
+        now.brokers.value.every(({ id }) => isBrokerLeftDown(now, id) || getBrokerStatus(now, id).status === 'hung')
       if (noBrokerCanAnswer)
         return { state: 'done', detail: 'no broker answers, and no disk belongs to another cluster' }
       return checkAwayBrokers(now, wait) ?? checkSilentBrokers(now, wait, now.clusterId.why)
@@ -173,7 +173,7 @@ export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =
   })
 
 /** Whether the broker stays down until a person or a later step starts it. */
-const staysDown = (now: Survey, id: number): boolean => {
+const isBrokerLeftDown = (now: Survey, id: number): boolean => {
   const node = findBrokerNode(now, id)
   if (node === undefined) return isBrokerWithoutNode(now, id)
   return getNodeState(node) === 'stopped' && !isAutoRestarting(node)
@@ -209,7 +209,7 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
   if (notUp.length === 0)
     return { state: 'done', detail: `all ${brokers.length} brokers are registered and answer`, measure }
 
-  const mayReturn = notUp.filter((id) => !staysDown(now, id))
+  const mayReturn = notUp.filter((id) => !isBrokerLeftDown(now, id))
   if (mayReturn.length === 0)
     return { state: 'done', detail: `broker ${joinTruncated(notUp)} does not run: a later step handles it`, measure }
 
@@ -447,8 +447,8 @@ const requireDeadBrokersBack = (
       const unread = findUnknownStatus(now, ids) ?? findMissedPing(now, ids)
       if (unread !== null) return unread
       const blocked = advise`the quorum is back, but not every broker: ${left}`
-      // Give no hint if the diagnosis leads to a recovery that can do more: make room on a disk, elect leaders, or start
-      // the brokers that not even a resume of this run would start.
+      // Give no hint if the diagnosis leads to a recovery that can do more: make room on a disk, elect leaders, or
+      // start the brokers that not even a resume of this run would start.
       const canDoMore = ['disk-full', 'multi-broker'].includes(world.diagnose(now).recovery?.scenario ?? '')
       return canDoMore || !mayStart() ? { blocked } : { blocked, hint: adviseAfterStarts(world, now, missing) }
     },

@@ -25,7 +25,7 @@ interface RecordedEpochs {
 }
 
 const EPOCH_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions', 'logs']
-const RETRY_TIMEOUT_MS = seconds(20)
+const EPOCH_RETRY_TIMEOUT_MS = seconds(20)
 
 export const recordLeaderEpochs = (): Decision<RecordedEpochs> =>
   decide<RecordedEpochs>({
@@ -37,7 +37,7 @@ export const recordLeaderEpochs = (): Decision<RecordedEpochs> =>
       // Repeat the reading if a broker was too slow to answer.
       const { logs } = await surveyUntil(world, (now) => now.logs.known, {
         survey: () => world.survey(EPOCH_ASPECTS, (now) => [now.logs]),
-        timeout: RETRY_TIMEOUT_MS,
+        timeout: EPOCH_RETRY_TIMEOUT_MS,
       })
       return {
         target: logs.known
@@ -111,7 +111,7 @@ const findQuorumStartTime = (now: Survey): Instant | null => {
  * Compares the recorded epochs with ZooKeeper's. If the comparison `isLate`, an epoch that has risen is in doubt too,
  * because the election that raised it may have started from old metadata.
  */
-const compareWithZooKeeper = async (
+const compareEpochsWithZooKeeper = async (
   world: ReadWorld,
   { epochs, unseen: unreadable }: RecordedEpochs,
   isLate: () => boolean,
@@ -176,7 +176,7 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
         return { nothing: 'kdr compares the epochs once there is a quorum' }
       const since = findQuorumStartTime(now)
       const isLate = () => since === null || world.clock.now() - since > COMPARISON_WINDOW_MS
-      return { target: await compareWithZooKeeper(world, recorded.value(), isLate) }
+      return { target: await compareEpochsWithZooKeeper(world, recorded.value(), isLate) }
     },
     preview: () => 'compare the leader epochs of the quorum with those of the brokers',
     summary: ({ because }) => because,

@@ -72,11 +72,11 @@ interface SurvivorCopies {
   readonly left: readonly string[]
 }
 
-const COPY_TIMEOUT_MS = minutes(10)
+const EVIDENCE_COPY_TIMEOUT_MS = minutes(10)
 
 /** Saves each data directory of the node as an archive in the run's folder, and returns the files. */
 const copyNodeData = async (world: ReadWorld, node: string): Promise<readonly string[]> => {
-  const timeout = world.clock.deadline(COPY_TIMEOUT_MS)
+  const timeout = world.clock.deadline(EVIDENCE_COPY_TIMEOUT_MS)
   const files: string[] = []
   for (const { path, tar } of await raceAbort(world.platform.archiveDataDirs(node, timeout), timeout)) {
     files.push(await raceAbort(world.saveFile(`${node}${path.replaceAll('/', '-')}.tar.gz`, tar), timeout))
@@ -127,7 +127,7 @@ export const copySurvivorData = ({ failedQuorum }: QuorumStepInputs): Decision<S
     id: 'copy-survivor',
     title: 'Copy the data of the surviving node',
     why: COPY_REASON,
-    budget: { expected: seconds(10), deadline: COPY_TIMEOUT_MS },
+    budget: { expected: seconds(10), deadline: EVIDENCE_COPY_TIMEOUT_MS },
     resolve: async (world) =>
       nodes().length === 0 ? { nothing: 'no surviving node has to be copied' } : copyReadableNodes(world, nodes()),
     preview: () => previewCopy(nodes()),
@@ -145,7 +145,7 @@ export const copyRunningSurvivorData = (first: Decision<SurvivorCopies>): Step =
     title: 'Copy the data of a surviving node that could not be read earlier',
     why: COPY_REASON,
     effect: 'probe',
-    budget: { expected: seconds(10), deadline: COPY_TIMEOUT_MS },
+    budget: { expected: seconds(10), deadline: EVIDENCE_COPY_TIMEOUT_MS },
     guards: [],
     resolve: async () => {
       const { left } = first.value()

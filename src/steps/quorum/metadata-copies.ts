@@ -30,7 +30,7 @@ import { minutes, plural, seconds } from '../../units.ts'
 import { buildDiskInspection, PARALLEL_METADATA_READS } from '../disks/inspection.ts'
 import { canHoldDown, getNodeState } from '../nodes.ts'
 
-const READ_TIMEOUT_MS = minutes(10)
+const METADATA_COPY_TIMEOUT_MS = minutes(10)
 
 /**
  * Returns the controllers and brokers, except former controllers of which only a volume claim is left after a
@@ -50,8 +50,8 @@ const hasNoDisk = ({ volumes }: ClusterNode): boolean =>
 export const needsMount = (node: ClusterNode): boolean =>
   canHoldDown(node) && getNodeState(node) === 'stopped' && !hasNoDisk(node)
 
-const readOrUnknown = <T>(world: ReadWorld, { name }: ClusterNode, read: (signal: AbortSignal) => Promise<T>) =>
-  toKnown(callWithin(world.clock, READ_TIMEOUT_MS, read), `the disk of ${name}`)
+const readDiskOrUnknown = <T>(world: ReadWorld, { name }: ClusterNode, read: (signal: AbortSignal) => Promise<T>) =>
+  toKnown(callWithin(world.clock, METADATA_COPY_TIMEOUT_MS, read), `the disk of ${name}`)
 
 /** Returns a summary of each controller's metadata log that kdr can read now, without the log's content. */
 export const readControllerCopies = async (
@@ -60,7 +60,7 @@ export const readControllerCopies = async (
 ): Promise<readonly NodeCopy[]> => {
   const controllers = isProjected(now) ? [] : listKraftNodes(now).filter(isController)
   const read = async (node: ClusterNode) => {
-    const copy = await readOrUnknown(world, node, (signal) => world.platform.metadataLog(node.name, null, signal))
+    const copy = await readDiskOrUnknown(world, node, (signal) => world.platform.metadataLog(node.name, null, signal))
     return copy.known && { node, copy: { ...copy.value, content: null } }
   }
   return compact(await mapConcurrently(controllers, PARALLEL_METADATA_READS, read))
@@ -102,7 +102,7 @@ export const createCopyReader = () => {
     if (hasNoDisk(node)) return known(EMPTY_METADATA_LOG, `the disk of ${name}`)
     const copy =
       (needsMount(node) ? mounted.get(name) : undefined) ??
-      (await readOrUnknown(world, node, (signal) =>
+      (await readDiskOrUnknown(world, node, (signal) =>
         world.platform.metadataLog(name, summaries.get(name) ?? null, signal),
       ))
     if (!copy.known) return copy
@@ -120,7 +120,7 @@ export const createCopyReader = () => {
       const copy = await readCopy(world, node)
       const replicas =
         node.roles.includes('broker') && !hasNoDisk(node)
-          ? await readOrUnknown(world, node, (signal) => world.platform.replicas(node.name, signal))
+          ? await readDiskOrUnknown(world, node, (signal) => world.platform.replicas(node.name, signal))
           : known([], copy.by)
       done += 1
       return { node, copy, replicas }
@@ -132,7 +132,7 @@ export const createCopyReader = () => {
     if (loaded?.name === node.name && loaded.copy.fingerprint === copy.fingerprint) return known(loaded.copy, 'memory')
     const full =
       (needsMount(node) ? mounted.get(node.name) : undefined) ??
-      (await readOrUnknown(world, node, (signal) => world.platform.metadataLog(node.name, null, signal)))
+      (await readDiskOrUnknown(world, node, (signal) => world.platform.metadataLog(node.name, null, signal)))
     loaded = full.known ? { name: node.name, copy: full.value } : null
     return full
   }

@@ -33,6 +33,7 @@ import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { isKnownAs, isKnownTrue, isUnknownBecause, mapKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { warnOfAutoscaler } from '../../model/local-volumes.ts'
+import { getNodeStatefulSet } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -46,7 +47,6 @@ import {
 import { minutes, seconds } from '../../units.ts'
 import {
   describeClaimReplacement,
-  getNodeStatefulSet,
   holdNodeDown,
   isAutoRestarting,
   listNodesToStop,

@@ -39,6 +39,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
+import { getNodeStatefulSet } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl, GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import { isProjected, projectQuorumNodeUp } from '../../survey/projection.ts'
@@ -50,7 +51,6 @@ import {
   buildStartStep,
   buildStopStep,
   getNodeState,
-  getNodeStatefulSet,
   isAutoRestarting,
   type NodeTarget,
   type OperatedStart,
@@ -493,7 +493,7 @@ const reconnectQuorumNode = (inputs: QuorumNodeInputs): Step =>
   })
 
 /** Whether the node runs but takes no part in the quorum: it is frozen, or the quorum has left it behind. */
-const isStuck = (now: Survey, node: ClusterNode): boolean => {
+const isOutOfQuorum = (now: Survey, node: ClusterNode): boolean => {
   if (getNodeState(node) === 'paused' || isSilentController(now, node)) return true
   const quorum = getQuorumStatus(now)
   if (!quorum.known || quorum.value.hasQuorum !== true || getNodeState(node) !== 'running') return false
@@ -512,7 +512,7 @@ const isStuck = (now: Survey, node: ClusterNode): boolean => {
 /** Whether the node looks stuck but is not frozen, as in the first seconds after a freeze has ended. */
 const mayBeRejoining = (now: Survey, name: string): boolean => {
   const observed = observeNode(now, name)
-  return observed?.state === 'running' && isStuck(now, observed.node)
+  return observed?.state === 'running' && isOutOfQuorum(now, observed.node)
 }
 
 const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
@@ -533,7 +533,7 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
           const observed = observeNode(now, name)
           if (observed === null) return unknownNodeState(name)
           if (observed.state === 'running' && !hasFacts(now, 'coordination')) return explainUnread(now, 'coordination')
-          return isStuck(now, observed.node)
+          return isOutOfQuorum(now, observed.node)
             ? { target: toQuorumNodeTarget(now, inputs, observed.uid) }
             : { nothing: `${name} is ${observed.state}` }
         },

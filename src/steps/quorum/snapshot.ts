@@ -221,7 +221,7 @@ const compareWithDisks = async (
   }
 }
 
-const describeComparison = ({ order, late, revived, file }: SnapshotComparison): string =>
+const describeSnapshotComparison = ({ order, late, revived, file }: SnapshotComparison): string =>
   compact([
     `the snapshot is as recent as the disks (${file})`,
     `brokers start in this order: ${order.join(', ')}`,
@@ -255,7 +255,7 @@ export const compareSnapshotWithDisks = (
       const file = id === 'compare-disks' ? 'log-ends-before.tsv' : 'log-ends.tsv'
       return compareWithDisks(world, metadata, failedQuorum.value().brokers, file)
     },
-    summary: describeComparison,
+    summary: describeSnapshotComparison,
   })
 
 // The rest of this file installs the snapshot on one ZooKeeper node, which then starts like any node with data. Its old

@@ -22,10 +22,11 @@ import { explainUnread, hasFacts, listUnmatchedBrokerNodes, type SurveyWith } fr
 import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
+import { getNodeStatefulSet } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
-import { buildStopStep, getNodeStatefulSet, type NodeTarget, observeNode, unknownNodeState } from '../nodes.ts'
+import { buildStopStep, type NodeTarget, observeNode, unknownNodeState } from '../nodes.ts'
 import type { QuorumStepInputs } from './failed-quorum.ts'
 
 /**

@@ -95,7 +95,7 @@ const quorumWithoutNodeGuard: Guard<QuorumGuardTarget> = defineGuard({
 })
 
 /** How long the running nodes may take to elect a leader. */
-const ELECTION_TIMEOUT_MS = seconds(60)
+const QUORUM_ELECTION_TIMEOUT_MS = seconds(60)
 
 /** Whether the quorum has a leader, or too few nodes run to elect one. */
 const isElectionOver = (now: Survey): boolean => {
@@ -124,7 +124,7 @@ const explainUnreadableMajority = (now: Survey, blocked: string): StepResolution
 }
 
 const surveyAfterElection = (world: ReadWorld): Promise<Survey> =>
-  surveyUntil(world, isElectionOver, { aspects: [...QUORUM_ASPECTS, 'signals'], timeout: ELECTION_TIMEOUT_MS })
+  surveyUntil(world, isElectionOver, { aspects: [...QUORUM_ASPECTS, 'signals'], timeout: QUORUM_ELECTION_TIMEOUT_MS })
 
 /** Returns the node if it has exited by itself, so that only its log can say why. */
 const resolveExitedNode = (now: Survey, nodeInputs: QuorumNodeInputs): StepResolution<ClusterNode> => {

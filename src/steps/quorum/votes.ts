@@ -48,7 +48,7 @@ export const findVoters = (now: Survey) => {
 }
 
 /** How far a controller may lag behind the leader when it gets its vote. */
-const MAX_LAG_MS = seconds(5)
+const MAX_VOTER_LAG_MS = seconds(5)
 
 /** Returns the transfer for a controller whose vote belongs to its old disk, or null if kdr cannot see both disks. */
 const findVoteTransfer = (now: Survey, member: string): VoteTransfer | null => {
@@ -106,7 +106,11 @@ const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransf
   const observer = view.observers.find(({ id }) => id === vote.id)
   if (voter !== undefined && (observer === undefined || view.isActive(voter) !== false))
     return { nothing: `${vote.member} votes with its current disk` }
-  if (observer?.directoryId === undefined || observer.lastCaughtUpAgo === null || observer.lastCaughtUpAgo > MAX_LAG_MS)
+  if (
+    observer?.directoryId === undefined ||
+    observer.lastCaughtUpAgo === null ||
+    observer.lastCaughtUpAgo > MAX_VOTER_LAG_MS
+  )
     return { unknown: `${vote.member} has not caught up with the leader yet` }
   return { target: { ...vote, fresh: observer.directoryId } }
 }

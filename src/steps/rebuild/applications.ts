@@ -55,14 +55,14 @@ export interface ApplicationsDecision extends Decision<FoundApplications> {
 
 type ApplicationSurvey = SurveyWith<'applications'>
 
-const selectApplications =
+const selectApplicationFacts =
   ({ platform }: ReadWorld) =>
   ({ applications }: Survey) =>
     platform.rebuild === null ? [] : [applications]
 
 /** Surveys the applications, and asks again if a platform that lists them does not answer. */
 export const surveyApplications = (world: ReadWorld): Promise<Survey> =>
-  world.survey(['applications'], selectApplications(world))
+  world.survey(['applications'], selectApplicationFacts(world))
 
 const findSurveyedApplication = ({ applications }: ApplicationSurvey, name: string): KafkaApplication | undefined =>
   applications.value.find((each) => each.name === name)
@@ -74,7 +74,7 @@ const findSurveyedApplication = ({ applications }: ApplicationSurvey, name: stri
 const isScalable = (now: ApplicationSurvey, name: string): boolean =>
   findSurveyedApplication(now, name)?.isUnscalable !== true
 
-const isScaledUp = (now: ApplicationSurvey, name: string): boolean =>
+const isApplicationScaledUp = (now: ApplicationSurvey, name: string): boolean =>
   isScalable(now, name) && (findSurveyedApplication(now, name)?.replicas ?? 0) > 0
 
 /** Returns the number of instances to start again: the one stored when kdr stopped it, or else the current one. */
@@ -164,7 +164,8 @@ export const findApplicationSkipReason = (now: Survey, found: Decision<FoundAppl
   const startedApplication = found
     .value()
     .applications.find(
-      ({ name, count }) => isScaledUp(now, name) || (count !== null && findSurveyedApplication(now, name)?.finished),
+      ({ name, count }) =>
+        isApplicationScaledUp(now, name) || (count !== null && findSurveyedApplication(now, name)?.finished),
     )
   return startedApplication === undefined
     ? null
@@ -245,7 +246,7 @@ const warnOfSchemasInMemory = (
 }
 
 const checkApplicationsStopped = (now: ApplicationSurvey, { applications }: StopApplicationsTarget): StepProgress => {
-  const notScaled = applications.filter(({ name }) => isScaledUp(now, name)).map(({ name }) => name)
+  const notScaled = applications.filter(({ name }) => isApplicationScaledUp(now, name)).map(({ name }) => name)
   if (notScaled.length > 0)
     return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
 
@@ -352,8 +353,8 @@ const isApplicationReady = ({ replicas, ready }: KafkaApplication): boolean =>
 export type ApplicationHealthUrls = ReadonlyMap<string, readonly string[]>
 
 /** How long an application may take to become ready. A rollout that pulls images takes minutes. */
-const READY_TIMEOUT_MS: Millis = minutes(10)
-const READY_POLL_INTERVAL_MS = seconds(2)
+const APPLICATION_READY_TIMEOUT_MS: Millis = minutes(10)
+const APPLICATION_READY_INTERVAL_MS = seconds(2)
 
 interface ApplicationRoleSpec extends Pick<Step, 'id' | 'title' | 'why'> {
   /** The aspects of a survey that `findProblem` needs. */
@@ -420,7 +421,7 @@ export const findApplicationProblem = async (
   healthUrls: ApplicationHealthUrls,
   signal: AbortSignal,
 ): Promise<Message | null> => {
-  const now = await world.survey(['applications', ...ROLE_SPECS[role].aspects], selectApplications(world))
+  const now = await world.survey(['applications', ...ROLE_SPECS[role].aspects], selectApplicationFacts(world))
   if (!hasFacts(now, 'applications')) {
     // Some platforms do not list applications. Go by the health URLs, if there are any.
     const ownUrls = healthUrls.get(name) ?? []
@@ -563,14 +564,16 @@ export const startApplications = (
         ),
       {
         until: (text) => text === null,
-        every: READY_POLL_INTERVAL_MS,
-        timeout: READY_TIMEOUT_MS,
+        every: APPLICATION_READY_INTERVAL_MS,
+        timeout: APPLICATION_READY_TIMEOUT_MS,
         signal,
         onWait: (text) => world.reportProgress({ detail: advise`${name}: ${text}${advice}` }),
       },
     )
     if (problem !== null)
-      throw new Error(`${spellCommands(problem, world.selection)}, after ${formatDuration(READY_TIMEOUT_MS)}`)
+      throw new Error(
+        `${spellCommands(problem, world.selection)}, after ${formatDuration(APPLICATION_READY_TIMEOUT_MS)}`,
+      )
   }
 
   return act<StartApplicationsTarget>({

@@ -307,7 +307,7 @@ interface TopicPartitionCount {
   readonly partitions: number
 }
 
-const countPartitions = (topics: readonly TopicPartitionCount[]): number =>
+const sumPartitionCounts = (topics: readonly TopicPartitionCount[]): number =>
   sumBy(topics, ({ partitions }) => partitions)
 
 interface RebuildCoverage extends Pick<RestorePlan, 'forecast' | 'diskWarning'> {
@@ -330,8 +330,8 @@ const EMPTY_CONTENTS: ClusterContents = {
 }
 
 /**
- * Returns the cluster's topics for the forecast. A cluster in which no broker answers counts as empty: an earlier step has
- * proved the loss, and the restore is planned again on the running brokers.
+ * Returns the cluster's topics for the forecast. A cluster in which no broker answers counts as empty: an earlier step
+ * has proved the loss, and the restore is planned again on the running brokers.
  */
 const getFutureContents = ({ contents, brokers }: Survey): Survey['contents'] =>
   contents.known || (brokers.known && brokers.value.some(({ reachable }) => isKnownTrue(reachable)))
@@ -339,7 +339,7 @@ const getFutureContents = ({ contents, brokers }: Survey): Survey['contents'] =>
     : known(EMPTY_CONTENTS, 'projected')
 
 const describeCoverage = ({ topics, records }: RebuildCoverage): string =>
-  `${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`
+  `${plural(records, 'record')} of ${plural(sumPartitionCounts(topics), 'partition')}`
 
 /** Returns the warning about disk space, and the forecast of the restore if it matters for the operator's answer. */
 const describeOutlook = (coverage: RebuildCoverage | null): readonly Message[] =>
@@ -435,7 +435,7 @@ const describeWindowLoss = (
   emptied: readonly string[],
 ): readonly string[] => {
   const { topics, leftOut, lossy } = window
-  const partitions = plural(countPartitions(topics), 'partition')
+  const partitions = plural(sumPartitionCounts(topics), 'partition')
   return compact([
     lossy !== null && `${backup} is LOSSY: ${lossy}`,
     isDatedAhead(window) &&

@@ -47,15 +47,15 @@ export interface OldDiskInputs {
   readonly backup: string
 }
 
-const readBackup = async ({ clock }: ReadWorld, { openStore, backup }: OldDiskInputs): Promise<BackedUpLogs> => {
+const readBackedUpLogs = async ({ clock }: ReadWorld, { openStore, backup }: OldDiskInputs): Promise<BackedUpLogs> => {
   const { store } = await openStore()
   return toBackedUpLogs((await loadManifestPair(store, backup, clock.deadline(minutes(10)))).manifest)
 }
 
-const LISTING_TIMEOUT_MS = minutes(20)
+const OLD_DISK_LISTING_TIMEOUT_MS = minutes(20)
 /** The timeout for the store when kdr only wants to warn. It is short because the cluster is down meanwhile. */
 const WARNING_TIMEOUT_MS = seconds(5)
-const PARALLEL_LISTINGS = 4
+const PARALLEL_OLD_DISK_LISTINGS = 4
 
 const hasData = ({ state }: NodeVolume): boolean => isKnownAs(state, 'intact')
 const isBroker = ({ roles }: ClusterNode): boolean => roles.includes('broker')
@@ -64,7 +64,7 @@ const listNodesWithData = (now: SurveyWith<'members'>): readonly ClusterNode[] =
 const listUnstoppedNodes = (now: SurveyWith<'members'>): readonly string[] =>
   listNodesToStop(now, listNames(listDataNodes(now)))
 
-const listDiskClusterIds = (now: SurveyWith<'members'>): readonly string[] =>
+const listOldDiskClusterIds = (now: SurveyWith<'members'>): readonly string[] =>
   listDataNodes(now)
     .flatMap(({ volumes }) => volumes.filter(hasData))
     .flatMap(({ clusterId }) => compact(listKnownValues([clusterId])))
@@ -88,12 +88,14 @@ const compareDisks = async (
   now: SurveyWith<'members'>,
   backup: BackedUpLogs,
 ): Promise<Known<BackupComparison>> => {
-  const foreignClusterId = listDiskClusterIds(now).find((id) => id !== backup.clusterId)
+  const foreignClusterId = listOldDiskClusterIds(now).find((id) => id !== backup.clusterId)
   if (foreignClusterId !== undefined)
     return unknown(`they are of cluster ${foreignClusterId}, and the backup is not`, 'disks')
   try {
-    const replicas = await mapConcurrently(listNodesWithData(now).filter(isBroker), PARALLEL_LISTINGS, ({ name }) =>
-      callWithin(clock, LISTING_TIMEOUT_MS, (signal) => platform.replicas(name, signal)),
+    const replicas = await mapConcurrently(
+      listNodesWithData(now).filter(isBroker),
+      PARALLEL_OLD_DISK_LISTINGS,
+      ({ name }) => callWithin(clock, OLD_DISK_LISTING_TIMEOUT_MS, (signal) => platform.replicas(name, signal)),
     )
     const unread = describeUnreadReplicas(replicas.flat())
     if (unread !== null) return unknown(`kdr cannot read ${unread}`, 'disks')
@@ -145,7 +147,7 @@ export const resolveOldDisks = async (
         .every((node) => brokers.includes(node))
   if (brokers.length === 0 || !seesAllData) return refusal
 
-  const backup = await readBackup(world, inputs)
+  const backup = await readBackedUpLogs(world, inputs)
   if (isStopped && brokers.some(({ volumes }) => volumes.some(({ state }) => state.by === PROJECTED_SOURCE)))
     return { target: `the disks may be older than ${backup.name}` }
 
@@ -177,7 +179,7 @@ export const resolveOldDisks = async (
  * backup, and reads the disks only if records are missing.
  */
 export const resolveServingCluster: typeof resolveOldDisks = async (world, now, inputs, refusal) => {
-  const backup = await readBackup(world, inputs)
+  const backup = await readBackedUpLogs(world, inputs)
   if (!hasFacts(now, 'clusterId', 'partitions') || now.clusterId.value !== backup.clusterId) return refusal
   const logs = listAllPartitions(now).map(({ topic, partition }) => ({
     topic,
@@ -210,7 +212,7 @@ const compareBeforeStart = (find: NewestBackupFinder): Step =>
     resolve: async (world) => {
       const now = await world.survey(['members'])
       if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
-      const [clusterId] = listDiskClusterIds(now)
+      const [clusterId] = listOldDiskClusterIds(now)
       const seesAllDisks = listDataNodes(now).every(({ volumes }) => volumes.every(({ state }) => state.known))
       const leaveToVerification = { nothing: 'the verification compares them' }
       if (clusterId === undefined || !seesAllDisks || listUnstoppedNodes(now).length > 0) return leaveToVerification

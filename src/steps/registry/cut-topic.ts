@@ -11,7 +11,7 @@ import { minutes, seconds } from '../../units.ts'
 import type { LossMeter } from '../checks/loss-meter.ts'
 import { SKIP_SCHEMA_IDS_STEP_ID, skipSchemaIds } from './skip-ids.ts'
 
-const TIMEOUT_MS = minutes(10)
+const CUT_TOPIC_TIMEOUT_MS = minutes(10)
 
 const adviseOnDeniedTopic = (topic: string) => ({
   text: `check the Schema Registry for lost schemas. New ones may get their ids, because kdr may not write to ${topic}`,
@@ -25,7 +25,7 @@ export const skipSchemaIdsAfterLoss = ({ loss }: { readonly loss: LossMeter }): 
     id: 'note-kept-schema-ids',
     title: 'Note the highest schema id',
     why: 'If the topic of the Schema Registry has lost its last records, new schemas must not get their ids.',
-    budget: { expected: seconds(1), deadline: TIMEOUT_MS },
+    budget: { expected: seconds(1), deadline: CUT_TOPIC_TIMEOUT_MS },
     resolve: async (world) => {
       const view = getRegistryView(await world.survey([]))
       const topic = view?.topic ?? DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic
@@ -33,7 +33,7 @@ export const skipSchemaIdsAfterLoss = ({ loss }: { readonly loss: LossMeter }): 
       if (!listCutLogs().includes(partition)) return { target: { ids: null, deniedTopic: null } }
       if (!(await mayUseTopic(world, topic))) return { target: { ids: null, deniedTopic: topic } }
 
-      const records = await readSchemaRecords(world, topic, world.clock.deadline(TIMEOUT_MS))
+      const records = await readSchemaRecords(world, topic, world.clock.deadline(CUT_TOPIC_TIMEOUT_MS))
       // Later records do not count: an earlier run of this incident may have written the placeholder already.
       const end = loss.listInterruptedLogs?.().find(({ name }) => name === partition)?.end ?? Infinity
       const highestId = new SchemasTopicState(records.filter(({ offset }) => offset < end)).findHighestId()

@@ -290,7 +290,7 @@ interface ImportSchemasTarget {
   readonly modes: SettingsBySubject
 }
 
-const describeLeftOut = (leftOut: readonly string[]): readonly string[] =>
+const describeUnimportedRecords = (leftOut: readonly string[]): readonly string[] =>
   leftOut.length === 0
     ? []
     : [`NOT IMPORTED: the saved records of type ${leftOut.join(', ')}, such as associations. Create them again by hand`]
@@ -333,7 +333,7 @@ const importSchemas = (incident: RegistryDecision): Step => {
       sentence:
         `register ${schemas} versions with their ids at ${url} (referenced schemas first, soft-deleted ones too), ` +
         'then set compatibility levels and modes',
-      changes: ['every subject, version and id matches the manifest', ...describeLeftOut(leftOut)],
+      changes: ['every subject, version and id matches the manifest', ...describeUnimportedRecords(leftOut)],
     }),
     act: async (world, { url }, signal) => {
       const file = incident.manifest
@@ -363,7 +363,7 @@ const importSchemas = (incident: RegistryDecision): Step => {
           state: 'done',
           detail: [
             jump.describe(`all ${safe.length} versions are registered, with the settings that the manifest has`),
-            ...describeLeftOut(leftOut),
+            ...describeUnimportedRecords(leftOut),
           ].join('; '),
           measure,
           warning: leftOut.length > 0 ? { toDo: 'complete the import by hand' } : jump.warning(),

@@ -14,7 +14,7 @@ const SKIP_STEPS = ['', 'first-', 'written-', 'last-', 'abandon-'].map((prefix) 
 const REPLAY_STEPS = ['replay-schemas', 'restore-schemas', 'copy-schemas', 'overwrite-schema-ids']
 const IMPORT_STEP = 'import-schemas'
 
-const getProperty = (value: unknown, name: string): unknown => (isPlainObject(value) ? value[name] : undefined)
+const getPlainField = (value: unknown, name: string): unknown => (isPlainObject(value) ? value[name] : undefined)
 
 const toIds = (id: unknown, offset = 0): readonly GivenSchemaIds[] =>
   typeof id === 'number' ? [{ highestId: id + offset, contexts: [] }] : []
@@ -22,21 +22,21 @@ const toIds = (id: unknown, offset = 0): readonly GivenSchemaIds[] =>
 const readIdsOfLine = (line: JournalLine): readonly GivenSchemaIds[] => {
   if (line.type === 'schema-ids.reserved') return [line]
   if (line.type === 'step.intent' && SKIP_STEPS.includes(line.step))
-    return toIds(getProperty(line.target, 'highestId'), RESERVED_IDS)
+    return toIds(getPlainField(line.target, 'highestId'), RESERVED_IDS)
   // A receipt has the first id after the placeholder.
   if (line.type === 'step.acted' && SKIP_STEPS.includes(line.step)) return toIds(line.receipt, -1)
   if (line.type === 'step.acted' && REPLAY_STEPS.includes(line.step))
-    return toIds(getProperty(line.receipt, 'nextId'), -1)
+    return toIds(getPlainField(line.receipt, 'nextId'), -1)
   // The restore may have deleted the only topic that had this id.
   if (line.type === 'step.settled' && line.step === 'note-schema-ids')
-    return toIds(getProperty(getProperty(line.target, 'ids'), 'highestId'))
+    return toIds(getPlainField(getPlainField(line.target, 'ids'), 'highestId'))
   return []
 }
 
 /** Returns the ids of the schemas that a recovery of the registry has set out to restore. */
 const readRestoredIds = (lines: readonly JournalLine[]): GivenSchemaIds => {
   const decision = lines.findLast((line) => line.type === 'step.settled' && line.step === 'check-registry')
-  const expected = getProperty(getProperty(decision, 'target'), 'expected')
+  const expected = getPlainField(getPlainField(decision, 'target'), 'expected')
   return toGivenIds(
     (Array.isArray(expected) ? expected : []).filter(
       (key) => typeof key?.subject === 'string' && typeof key.id === 'number',
@@ -52,7 +52,7 @@ const readJumpsOfRun = (lines: readonly JournalLine[]) => {
   const hasReceipt = ({ key, seq }: (typeof intents)[number]) => {
     const next = lines
       .slice(seq + 1)
-      .find((line) => /^step\.(acted|intent)$/.test(line.type) && getProperty(line, 'key') === key)
+      .find((line) => /^step\.(acted|intent)$/.test(line.type) && getPlainField(line, 'key') === key)
     return next?.type === 'step.acted' && next.receipt !== undefined
   }
   return {
@@ -62,7 +62,7 @@ const readJumpsOfRun = (lines: readonly JournalLine[]) => {
   }
 }
 
-const openJournal = (runs: RunStore, run: string) => {
+const readPastRunJournal = (runs: RunStore, run: string) => {
   try {
     const { lines, broken } = readJournal(runs.find(run))
     return { lines, started: lines.find((line) => line.type === 'run.started'), isDamaged: broken !== null }
@@ -79,12 +79,12 @@ export const readPastJumps = ({
   runs,
   own,
 }: JournalSource): GivenSchemaIds & { readonly unread: readonly string[] } => {
-  const current = own === null ? undefined : openJournal(runs, own).started
+  const current = own === null ? undefined : readPastRunJournal(runs, own).started
   const [found, unread]: [GivenSchemaIds[], string[]] = [[], []]
   // The list begins with the newest run. One that has reserved ids has allowed for the unreadable runs before it.
   let isCovered = false
   for (const run of runs.list().filter((each) => each !== own && !isRunOfScenario(each, VERIFY_RUNBOOK_ID))) {
-    const { lines, started, isDamaged } = openJournal(runs, run)
+    const { lines, started, isDamaged } = readPastRunJournal(runs, run)
     if (
       started &&
       current &&

@@ -128,7 +128,7 @@ const buildRegistryReport = (world: ReadWorld, now: Survey, inputs: RegistryRepo
   }
 }
 
-const listFindings = ({ shortfalls, followUps }: RegistryReport): readonly string[] => [
+const listRegistryFindingTexts = ({ shortfalls, followUps }: RegistryReport): readonly string[] => [
   ...shortfalls.map(({ what }) => what),
   ...followUps.map(({ text }) => text),
 ]
@@ -151,9 +151,9 @@ export const reportRegistryState = (inputs: RegistryReportInputs): Step =>
       return { target: isProjected(now) ? { shortfalls: [], followUps: [] } : buildRegistryReport(world, now, inputs) }
     },
     preview: () => 'check that the Schema Registry runs, and that its topic has every schema of its memory',
-    isRoutine: (report) => listFindings(report).length === 0,
-    warning: (report) => listFindings(report).length > 0 && 'followed-up',
+    isRoutine: (report) => listRegistryFindingTexts(report).length === 0,
+    warning: (report) => listRegistryFindingTexts(report).length > 0 && 'followed-up',
     shortfalls: (_, { shortfalls }) => shortfalls,
     followUps: ({ followUps }) => followUps,
-    summary: (report) => listFindings(report).join('; ') || 'the Schema Registry needs nothing more',
+    summary: (report) => listRegistryFindingTexts(report).join('; ') || 'the Schema Registry needs nothing more',
   })

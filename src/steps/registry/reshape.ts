@@ -106,7 +106,7 @@ const recreateTopic = async (
 
 const isNameTaken = (refusal: string | undefined): boolean => refusal?.includes('TOPIC_ALREADY_EXISTS') === true
 
-const requireCreatable = (topic: string, refusal: string | undefined): void => {
+const requireCreatableTopic = (topic: string, refusal: string | undefined): void => {
   if (refusal !== undefined && !isNameTaken(refusal))
     throw new KdrError(`the cluster refuses to create ${topic}: ${refusal}`, { code: 'topic-not-created' })
 }
@@ -116,14 +116,14 @@ async function* encodeRecords(records: readonly KafkaRecord[]): AsyncGenerator<U
 }
 
 /** Replaces the topic until it has one partition, and writes its saved records into the new one. */
-const replaceTopic = async (
+const replaceUntilSinglePartition = async (
   world: WriteWorld,
   topic: NewTopic,
   mayDelete: boolean,
   signal: AbortSignal,
 ): Promise<void> => {
   const { name } = topic
-  requireCreatable(name, (await world.backup.validateTopics([topic], signal)).get(name))
+  requireCreatableTopic(name, (await world.backup.validateTopics([topic], signal)).get(name))
   let saved: readonly KafkaRecord[] = []
   for (let attempt = 0; ; attempt += 1) {
     const count = (await world.kafka.partialMetadata([name], signal)).rows.length
@@ -140,12 +140,12 @@ const replaceTopic = async (
       })
     if (count > 1) {
       // Kafka applies its policies only to a name that is free, so the validation above has not tried them.
-      requireCreatable(name, (await validateReplacements(world, [topic], signal)).get(name) ?? undefined)
+      requireCreatableTopic(name, (await validateReplacements(world, [topic], signal)).get(name) ?? undefined)
       const records = await readEveryPartition(world.kafka, name, signal)
       await world.saveFile(`${name}-${world.clock.now()}.ndjson`, encodeRecords(records))
       saved = [...saved, ...records]
     }
-    requireCreatable(name, await recreateTopic(world, topic, count > 1, signal))
+    requireCreatableTopic(name, await recreateTopic(world, topic, count > 1, signal))
   }
   // A compacted topic takes no record without a key, and a registry ignores them.
   await appendToCompactedTopic(
@@ -223,7 +223,7 @@ export const replaceSchemasTopic = (incident: RegistryDecision): Step =>
             ],
           },
     act: (world, { topic: name, partitions, replicationFactor, configs }, signal) =>
-      replaceTopic(world, { name, partitions: 1, replicationFactor, configs }, partitions > 0, signal),
+      replaceUntilSinglePartition(world, { name, partitions: 1, replicationFactor, configs }, partitions > 0, signal),
     expect: withShapedTopic,
     done: (now, { topic }) => checkShape(now, needsNewSchemasTopic(now), `${topic} has one partition`),
   })

@@ -55,8 +55,11 @@ import type { NodeTarget } from '../nodes.ts'
 import type { RegistryDecision } from './assess.ts'
 
 /** Returns the command that repairs Kafka: the diagnosed recovery, or else one that shows the topic. */
-const formatRepairCommand = ({ verdict, recovery, next }: Diagnosis, now: Survey, describeTopic: string): Message =>
-  recovery && verdict !== 'schema-registry' ? formatKdrCommand(nameNextCommand(next, now)) : describeTopic
+const formatKafkaRepairCommand = (
+  { verdict, recovery, next }: Diagnosis,
+  now: Survey,
+  describeTopic: string,
+): Message => (recovery && verdict !== 'schema-registry' ? formatKdrCommand(nameNextCommand(next, now)) : describeTopic)
 
 const REGISTRY_DEPENDENCIES =
   'one compacted partition with a leader and a full ISR, and a coordinator for the group of the registry'
@@ -80,7 +83,7 @@ export const checkRegistryDependencies = ({ manifest }: RegistryDecision): Step 
         return { nothing: `${problem.because}; a later step repairs that` }
       const hint =
         problem.instead ??
-        formatRepairCommand(
+        formatKafkaRepairCommand(
           world.diagnose(now),
           now,
           world.platform.commands.kafka('kafka-topics', ['--describe', '--topic', topic]),
@@ -271,14 +274,14 @@ const listNeededRestarts = (now: Survey, incident: RegistryDecision): readonly R
 }
 
 /** A prediction cannot be read again, so it raises no doubt. */
-const findDoubt = (now: Survey, name: string): string | null =>
+const findObservedRestartDoubt = (now: Survey, name: string): string | null =>
   now.registry.by === PROJECTED_SOURCE ? null : findRestartDoubt(now, name)
 
 /** Lists the nodes that need a restart, and then those of which kdr cannot tell. */
 const listRestartCandidates = (now: Survey, incident: RegistryDecision): readonly string[] =>
   unique([
     ...listNeededRestarts(now, incident).map(({ member }) => member.name),
-    ...(incident.valueOrNull()?.members ?? []).filter((name) => findDoubt(now, name) !== null),
+    ...(incident.valueOrNull()?.members ?? []).filter((name) => findObservedRestartDoubt(now, name) !== null),
   ])
 
 const judgeUnreadMemory = (
@@ -319,8 +322,8 @@ const listPossibleLosses = (target: RegistryRestartTarget): PossibleLosses | und
 }
 
 /**
- * Builds the restart of one instance. It has nothing to do unless `listNeeds` names that instance. For a failure that no
- * survey shows, `testAgain` runs after the answer. It returns why the restart is no longer needed, or null.
+ * Builds the restart of one instance. It has nothing to do unless `listNeeds` names that instance. For a failure that
+ * no survey shows, `testAgain` runs after the answer. It returns why the restart is no longer needed, or null.
  */
 export const buildRestartStep = (
   id: string,
@@ -354,7 +357,7 @@ export const buildRestartStep = (
           now,
           need: found,
           answers: reads !== undefined && isKnownTrue(reads),
-          doubt: found === undefined ? findDoubt(now, name) : null,
+          doubt: found === undefined ? findObservedRestartDoubt(now, name) : null,
         }
       }
       // An instance that serves may need a moment to read what kdr has appended.

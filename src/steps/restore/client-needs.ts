@@ -51,7 +51,7 @@ interface ClientFacts {
   readonly idleGroups: readonly string[]
 }
 
-const formatPeriod = (from: string, until: string | null): string =>
+const formatUtcPeriod = (from: string, until: string | null): string =>
   until === null
     ? `since ${formatUtcTime(from)}`
     : `from ${formatUtcTime(from)} to ${formatUtcTime(until)} (${formatDuration(Math.max(0, parseInstant(until) - parseInstant(from)))})`
@@ -60,8 +60,8 @@ const formatPeriod = (from: string, until: string | null): string =>
  * Says when and why the new cluster refused clients. If allow.everyone.if.no.acl.found is set, the sentence begins with
  * "If", because the brokers do not reveal its value.
  */
-const describeRefusal = ({ startedAt, fencedAt, mayAllowEveryone, until }: RefusalPeriod): string => {
-  const sinceStart = formatPeriod(startedAt, until)
+const describeClientRefusal = ({ startedAt, fencedAt, mayAllowEveryone, until }: RefusalPeriod): string => {
+  const sinceStart = formatUtcPeriod(startedAt, until)
   if (!mayAllowEveryone) {
     const cause =
       fencedAt === null ? 'until its ACLs were back' : 'first for lack of ACLs, then by the DENY ACLs of the restore'
@@ -70,14 +70,14 @@ const describeRefusal = ({ startedAt, fencedAt, mayAllowEveryone, until }: Refus
   const unlessAllowed = 'If allow.everyone.if.no.acl.found is false, the new cluster refused'
   return fencedAt === null
     ? `${unlessAllowed} clients ${sinceStart}, until its ACLs were back`
-    : `The DENY ACLs of the restore refused clients ${formatPeriod(fencedAt, until)}. ${unlessAllowed} them since ${formatUtcTime(startedAt)}`
+    : `The DENY ACLs of the restore refused clients ${formatUtcPeriod(fencedAt, until)}. ${unlessAllowed} them since ${formatUtcTime(startedAt)}`
 }
 
 const adviseOnDroppedRecords = (refusal: RefusalPeriod): FollowUp => ({
   kind: 'check-dropped-records',
   when: 'after-opening',
   text:
-    `check your producers for dropped records. ${describeRefusal(refusal)}. ` +
+    `check your producers for dropped records. ${describeClientRefusal(refusal)}. ` +
     'Some producers drop a record that is refused, and kdr cannot count these records',
   command: null,
   // If the brokers may have allowed everyone, a refusal is certain only from the time of the fence.

@@ -19,7 +19,7 @@ import { isProjected } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { indexTopicPlans, protectStep, type RestoreContext, readChosenMetadata, restoresMetadata } from './context.ts'
 
-const READ_TIMEOUT_MS = minutes(1)
+const CLIENT_SETTINGS_TIMEOUT_MS = minutes(1)
 /** How to poll for a changed setting. Brokers learn of a change a moment after the controller has accepted it. */
 const READ_BACK = { every: 250, timeout: seconds(30) }
 
@@ -58,7 +58,7 @@ const compareClientSettings = async (
 ) => {
   const groups = wanted.filter(({ type }) => type === 'group').map(({ name }) => name)
   const answer = await backup
-    .clientSettings(groups, clock.deadline(READ_TIMEOUT_MS))
+    .clientSettings(groups, clock.deadline(CLIENT_SETTINGS_TIMEOUT_MS))
     .catch((error: unknown) => unknown(errorMessage(error), 'DescribeConfigs'))
   const existing = new Map(valueOrSafeChoice(answer, []).map((each) => [describeResource(each), each.configs]))
 
@@ -149,7 +149,7 @@ export const restoreClientSettings = (restore: RestoreContext): Step =>
 const listLostTokens = async (world: ReadWorld, { delegationTokens = [] }: BackupMetadata) => {
   const valid = delegationTokens.filter(({ validUntil }) => validUntil > world.clock.now())
   if (valid.length === 0) return []
-  const answer = await world.backup.delegationTokens(world.clock.deadline(READ_TIMEOUT_MS))
+  const answer = await world.backup.delegationTokens(world.clock.deadline(CLIENT_SETTINGS_TIMEOUT_MS))
   const existing = new Set(valueOrSafeChoice(answer, []).map(({ id }) => id))
   return valid
     .filter(({ id }) => !existing.has(id))

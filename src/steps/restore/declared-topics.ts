@@ -334,7 +334,7 @@ export const listUnobservedTopics = ({ plan }: RestoreContext, now: Survey): rea
   })
 
 /** Lists how a topic differs from the backup after the operator has reconciled it. */
-const listDifferences = (now: Survey, plan: TopicRestorePlan): readonly string[] => {
+const listDeclaredTopicDifferences = (now: Survey, plan: TopicRestorePlan): readonly string[] => {
   const { target, partitions } = plan
   const final = { ...getUnknownConfigs(plan), ...plan.final }
   const current = findTopicOverrides(now, target)
@@ -366,7 +366,7 @@ export const listOperatorChanges = (
   const changed = restore.plan.value().topics.flatMap((plan) => {
     const topic = declared.topics.get(plan.target)
     if (topic === undefined || unobserved.includes(plan.target)) return []
-    const differences = listDifferences(now, plan)
+    const differences = listDeclaredTopicDifferences(now, plan)
     const resource = `${kind} ${topic.resources.join(', ')}`
     const why = topic.isManaged
       ? compact([

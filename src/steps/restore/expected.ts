@@ -55,7 +55,7 @@ interface RecordTally {
 }
 
 /** Counts the records from an offset on. If the segment has offsets without a record, there may be more. */
-const countFrom = ({ baseOffset, records }: ArchiveSegment, from: bigint | null): number =>
+const countSegmentRecordsFrom = ({ baseOffset, records }: ArchiveSegment, from: bigint | null): number =>
   from === null ? records : Math.max(0, records - Math.max(0, Number(from - BigInt(baseOffset))))
 
 /** Adds up each partition from the newest archive backwards, until one lacks it or has read it from its start. */
@@ -76,7 +76,7 @@ const tallyRecords = ({ chain, options }: RestoreOrder, topics: ReadonlySet<stri
       const end = manifest.overlaps === undefined ? undefined : tally.earlier?.end
       for (const segment of row.segments) {
         if (end !== undefined && BigInt(segment.baseOffset) >= BigInt(end)) continue
-        const records = countFrom(segment, tally.logStart)
+        const records = countSegmentRecordsFrom(segment, tally.logStart)
         tally.records += records
         if (options.toTime === null || segment.maxTimestamp <= options.toTime) tally.certain += records
       }
@@ -87,12 +87,12 @@ const tallyRecords = ({ chain, options }: RestoreOrder, topics: ReadonlySet<stri
 }
 
 /** A saved copy may have the settings of an unfinished load, which mark it by these. */
-const LOAD_MARKER_KEYS: readonly string[] = [LOAD_MARKER.key, 'compression.type', 'retention.ms']
+const UNFINISHED_LOAD_KEYS: readonly string[] = [LOAD_MARKER.key, 'compression.type', 'retention.ms']
 
 const selectOwedSettings = ({ what }: RestoreOptions, { configs }: TopicBackup) => {
   const settings = Object.entries(what === 'data' ? {} : (configs ?? {}))
   const isMarked = hasLoadMarker(new Map(settings))
-  return Object.fromEntries(settings.filter(([key]) => !(isMarked && LOAD_MARKER_KEYS.includes(key))))
+  return Object.fromEntries(settings.filter(([key]) => !(isMarked && UNFINISHED_LOAD_KEYS.includes(key))))
 }
 
 /**

@@ -97,17 +97,19 @@ export interface RaisedFence extends Omit<FenceReceipt, 'raisedAt'> {
 const BUDGET = { expected: seconds(5), deadline: minutes(15) }
 const SURVEY_WAIT = { aspects: ['contents', 'rights'], timeout: seconds(20) } as const
 
-const readAcls = (now: Survey): Known<readonly AclBinding[]> =>
+const getSurveyedAcls = (now: Survey): Known<readonly AclBinding[]> =>
   mapKnown(getAccessPart(now, 'acls'), (keys) => [...keys].map(parseAclKey))
 
-/** Whether the brokers did not answer. An answer that refuses to list the ACLs is final, and kdr goes on without them. */
+/**
+ * Whether the brokers did not answer. An answer that refuses to list the ACLs is final, and kdr goes on without them.
+ */
 const areAclsUnanswered = (now: Survey): boolean =>
   !isProjected(now) && (!now.rights.known || isUnknownBecause(now.rights.value.acls, 'timeout'))
 
 const projectAcls = (now: Survey, change: (acls: readonly AclBinding[]) => readonly AclBinding[]): Survey =>
   projectAccessAndGroups(now, (all) => ({
     ...all,
-    acls: mapKnown(readAcls(now), (acls) => new Set(change(acls).map(toAclKey))),
+    acls: mapKnown(getSurveyedAcls(now), (acls) => new Set(change(acls).map(toAclKey))),
   }))
 
 /**
@@ -160,7 +162,7 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
   if (!restoresData(source)) return planNoFence('no records are restored', false)
   if (source.options.fence === false) return planNoFence('--no-fence or restore.fence switches it off')
 
-  const liveAcls = readAcls(now)
+  const liveAcls = getSurveyedAcls(now)
   if (!liveAcls.known) {
     const why = `ACLs could not be read: ${liveAcls.why}`
     return areAclsUnanswered(now) ? { unknown: why } : planNoFence(why)
@@ -268,7 +270,7 @@ const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>)
 export const sumTopicEnds = ({ contents }: Survey, topic: string): bigint | null =>
   contents.known ? sumEndOffsets(contents.value.topics.get(topic)) : null
 
-const countPartitions = ({ contents }: SurveyWith<'contents'>, topic: string): number =>
+const countTopicPartitions = ({ contents }: SurveyWith<'contents'>, topic: string): number =>
   contents.value.topics.get(topic)?.partitions.length ?? 0
 
 const mayAllowEveryone = (now: Survey): boolean => findBrokerDefaults(now.contents)?.has(ALLOW_EVERYONE_KEY) === true
@@ -290,8 +292,12 @@ const findFenceTimes = (now: Survey, plan: FencePlan, raisedAt: string | null): 
 }
 
 /** Returns the fenced topics that have records, or may have. `ownPrincipals` are those under which kdr itself works. */
-const listWrittenTopics = (now: Survey, plan: FencePlan, ownPrincipals: readonly string[]): RaisedFence['written'] => {
-  const access = mapKnown(readAcls(now), (acls) => ({
+const listWrittenFencedTopics = (
+  now: Survey,
+  plan: FencePlan,
+  ownPrincipals: readonly string[],
+): RaisedFence['written'] => {
+  const access = mapKnown(getSurveyedAcls(now), (acls) => ({
     live: indexAcls(omitFenceAcls(acls)),
     restored: indexAcls(plan.restored.map(parseAclKey)),
     ownPrincipals,
@@ -328,7 +334,7 @@ const recordFence = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>):
       if (!hasFacts(now, 'contents')) return explainUnread(now, 'contents')
       const existing = plan
         .value()
-        .topics.map((topic) => ({ topic, partitions: countPartitions(now, topic) }))
+        .topics.map((topic) => ({ topic, partitions: countTopicPartitions(now, topic) }))
         .filter(({ partitions }) => partitions > 0)
 
       return {
@@ -337,7 +343,7 @@ const recordFence = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>):
           ownPrincipals,
           times: findFenceTimes(now, plan.value(), raisedAt),
           existing,
-          written: listWrittenTopics(now, plan.value(), ownPrincipals),
+          written: listWrittenFencedTopics(now, plan.value(), ownPrincipals),
         },
       }
     },
@@ -373,7 +379,7 @@ const prepareRepartitionedTopics = async (
   if (!hasFacts(now, 'contents'))
     throw new KdrError(explainUnread(now, 'contents').unknown, { code: 'not-seen', exit: 'unknown' })
   const repartitioned = existedAtFence.flatMap(({ topic, partitions }) =>
-    countPartitions(now, topic) === partitions ? [] : [topic],
+    countTopicPartitions(now, topic) === partitions ? [] : [topic],
   )
   if (repartitioned.length > 0) await refuseQueuedRecords(world, repartitioned, mayAllowEveryone(now), signal)
 }
@@ -425,7 +431,7 @@ const liftClientFence = ({ id, title, names, raised, existing = [] }: LiftSpec):
       if (!hasNames(ready)) return nothing
       const isRaised = raised?.value().obstacle === null
       const now = await world.survey(['rights'])
-      const acls = readAcls(now)
+      const acls = getSurveyedAcls(now)
       if (!acls.known) return explainUnreadFence(now, isRaised, acls.why)
       const leftovers = ready.includesLeftovers ? await listLeftoverNames(world, acls.value, ready) : NO_NAMES
       if ('unknown' in leftovers) return leftovers
@@ -447,7 +453,7 @@ const liftClientFence = ({ id, title, names, raised, existing = [] }: LiftSpec):
         return acls.filter((acl) => !lifted.has(acl))
       }),
     done: (now, fenced) => {
-      const acls = readAcls(now)
+      const acls = getSurveyedAcls(now)
       if (!acls.known) return { state: 'unknown', detail: `ACLs could not be read: ${acls.why}` }
       const left = listFencedNames(acls.value, fenced)
       return hasNames(left)
@@ -478,7 +484,7 @@ const allowReading = (raised: Decision<RaisedFence>, listTopics: (world: ReadWor
       const nothing = { nothing: 'no fence keeps Connect from reading' }
       if (wanted.length === 0) return nothing
       const now = await world.survey(['rights'])
-      const acls = readAcls(now)
+      const acls = getSurveyedAcls(now)
       if (!acls.known) return explainUnreadFence(now, raised.value().obstacle === null, acls.why)
       const topics = listClosed(acls.value, wanted)
       return topics.length === 0 ? nothing : { target: { topics } }
@@ -491,7 +497,7 @@ const allowReading = (raised: Decision<RaisedFence>, listTopics: (world: ReadWor
         return [...acls.filter((acl) => !removed.includes(acl)), ...added]
       }),
     done: (now, { topics }) => {
-      const acls = readAcls(now)
+      const acls = getSurveyedAcls(now)
       if (!acls.known) return { state: 'unknown', detail: 'ACLs could not be read' }
       return listClosed(acls.value, topics).length === 0
         ? { state: 'done', detail: `the fence denies only writes to ${joinTruncated(topics, 10)}` }

@@ -36,11 +36,11 @@ import {
   hasLoadModeConfigs,
   markRetention,
 } from '../../model/contents.ts'
+import { CANARY_TOPIC_PREFIX } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { days, formatBytes, MIB, plural } from '../../units.ts'
-import { CANARY_TOPIC_PREFIX } from '../checks/canary.ts'
 import { findTopicOverrides, restoresData } from './context.ts'
 import {
   isRefusedByRule,
@@ -456,7 +456,9 @@ export const fitToTarget = async (
   }
 }
 
-/** Lowers the size limits of the load until a rebuilt cluster accepts them. A rebuild has no trial, and fits no more. */
+/**
+ * Lowers the size limits of the load until a rebuilt cluster accepts them. A rebuild has no trial, and fits no more.
+ */
 export const fitSizeLimits = async (
   world: ReadWorld,
   request: FitRequest,

@@ -17,7 +17,7 @@ export interface LateCommit extends TopicPartition {
 export const getLateCommits = (target: { readonly late?: readonly LateCommit[] }): readonly LateCommit[] =>
   'late' in target ? target.late : []
 
-const describeMove = ({ committed, offset, ...at }: LateCommit): string =>
+const describeOffsetMove = ({ committed, offset, ...at }: LateCommit): string =>
   `${formatPartition(at)} from ${committed} to ${offset ?? 'no offset'}`
 
 /** Returns one sentence for each group. */
@@ -25,7 +25,7 @@ export const describeLateCommits = (commits: readonly LateCommit[]): readonly st
   Array.from(
     groupBy(commits, ({ group }) => group),
     ([group, own]) =>
-      `group ${group} has committed offsets meanwhile, and kdr sets it back: ${joinTruncatedBy(own, describeMove)}`,
+      `group ${group} has committed offsets meanwhile, and kdr sets it back: ${joinTruncatedBy(own, describeOffsetMove)}`,
   )
 
 export const listLateCommitFollowUps = (commits: readonly LateCommit[]): readonly FollowUp<Message>[] =>

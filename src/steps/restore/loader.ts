@@ -263,12 +263,12 @@ export const isSchemasPartition = ({ topic }: Pick<PartitionRestorePlan, 'topic'
 const hasUnloadedRecords = (now: Survey, plan: PartitionRestorePlan): boolean => countUnloadedRecords(now, plan) > 0n
 
 /** About how many partitions kdr compares with the backup. Each comparison reads up to two segments. */
-const MAX_SAMPLED_PARTITIONS = 200
+const MAX_RESTORE_SAMPLE_PARTITIONS = 200
 
-/** Returns every n-th non-empty partition, so that there are at most `MAX_SAMPLED_PARTITIONS`. */
+/** Returns every n-th non-empty partition, so that there are at most `MAX_RESTORE_SAMPLE_PARTITIONS`. */
 export const samplePartitionPlans = (partitions: readonly PartitionRestorePlan[]): readonly PartitionRestorePlan[] => {
   const all = partitions.filter(({ records }) => records > 0)
-  const stride = Math.max(1, Math.ceil(all.length / MAX_SAMPLED_PARTITIONS))
+  const stride = Math.max(1, Math.ceil(all.length / MAX_RESTORE_SAMPLE_PARTITIONS))
   return all.filter((_, index) => index % stride === 0)
 }
 

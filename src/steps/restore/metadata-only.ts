@@ -26,7 +26,7 @@ import {
   VERIFY_STEP_ID,
 } from './context.ts'
 import { explainNoAcls, listRemovedKeys, selectAclsToRestore } from './permissions.ts'
-import { alterTopicConfigs, checkConfigsChanged, computeFinalConfigs } from './topic-configs.ts'
+import { applyTopicConfigChanges, checkConfigsChanged, computeFinalConfigs } from './topic-configs.ts'
 import { type RestoreTopicsTarget, withTopicOverrides } from './topics.ts'
 
 interface TopicChange {
@@ -103,7 +103,11 @@ const changeSettings = (restore: RestoreContext, deletesRecords: boolean, names:
         ),
     }),
     act: (world, { changes }, signal) =>
-      alterTopicConfigs(world, new Map(changes.map(({ topic, settings }) => [topic, toNewValues(settings)])), signal),
+      applyTopicConfigChanges(
+        world,
+        new Map(changes.map(({ topic, settings }) => [topic, toNewValues(settings)])),
+        signal,
+      ),
     expect: (now, target) => {
       const byTopic = new Map(target.changes.map(({ topic, settings }) => [topic, toNewValues(settings)]))
       return withTopicOverrides(restore, now, target, (plan, overrides) => {
@@ -140,7 +144,9 @@ export const restoreLiveSettings = (restore: RestoreContext): readonly Step[] =>
   }),
 ]
 
-/** Returns the evidence of a restore without topics: the ACLs or quotas of the backup that the cluster is seen to have. */
+/**
+ * Returns the evidence of a restore without topics: the ACLs or quotas of the backup that the cluster is seen to have.
+ */
 export const findAccessEvidence = (now: Survey, { acls, quotas }: BackupMetadata): Evidence | null => {
   const countPresent = (part: 'acls' | 'quotas', keys: readonly string[]) => {
     const live = getAccessPart(now, part)

@@ -27,7 +27,7 @@ import { findTargetExtent, openChosenChain, type RestoreContext, readChosenMetad
 
 export type StoreOpener = () => Promise<{ readonly store: BackupStore }>
 
-const STORE_TIMEOUT_MS = seconds(30)
+const RESTORE_NOTE_TIMEOUT_MS = seconds(30)
 
 /** Uses the store for work that must not hold up a recovery, even if the store is down. */
 export const useStoreBriefly = <T>(
@@ -35,7 +35,7 @@ export const useStoreBriefly = <T>(
   openStore: StoreOpener,
   use: (store: BackupStore, signal: AbortSignal) => Promise<T>,
 ): Promise<T> => {
-  const signal = clock.deadline(STORE_TIMEOUT_MS)
+  const signal = clock.deadline(RESTORE_NOTE_TIMEOUT_MS)
   return raceAbort(
     openStore().then(({ store }) => use(store, signal)),
     signal,
@@ -166,7 +166,7 @@ interface NoteResult {
   readonly unsearched?: string | undefined
 }
 
-const listFollowUps = (restore: RestoreContext, { obstacle, newer, unsearched }: NoteResult) => {
+const listRestoreNoteFollowUps = (restore: RestoreContext, { obstacle, newer, unsearched }: NoteResult) => {
   const { store } = restore.options
   return compact([
     obstacle !== null && adviseOnPause(restore, obstacle),
@@ -246,7 +246,7 @@ export const noteFinishedRestore = (
       }
     },
     summary: ({ obstacle }) => obstacle ?? 'the backup store has a record of this restore',
-    followUps: () => (receipt.value ? listFollowUps(restore, receipt.value) : []),
+    followUps: () => (receipt.value ? listRestoreNoteFollowUps(restore, receipt.value) : []),
   })
   return { step, getResult: () => receipt.value }
 }

@@ -23,7 +23,7 @@ interface NoteResult {
   readonly remainder: { readonly backup: string; readonly lacks: string } | null
 }
 
-const listFollowUps = (
+const listTopicNoteFollowUps = (
   restore: RestoreContext,
   { backup, lacks }: NonNullable<NoteResult['remainder']>,
 ): readonly FollowUp<Message>[] => {
@@ -84,7 +84,7 @@ export const noteTopicRestore = (
     // The operator of kdr backup restore has chosen the parts, but kdr recover topic has no such choice.
     shortfalls: () =>
       receipt.value?.remainder && isTopicRecovery ? [shortfall('not-restored', receipt.value.remainder.lacks)] : [],
-    followUps: () => (receipt.value?.remainder ? listFollowUps(restore, receipt.value.remainder) : []),
+    followUps: () => (receipt.value?.remainder ? listTopicNoteFollowUps(restore, receipt.value.remainder) : []),
   })
   return [step]
 }

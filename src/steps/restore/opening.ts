@@ -161,10 +161,10 @@ const describeReaders = async (world: ReadWorld, now: Survey, scope: ClientScope
   return readers.length === 0 ? [] : [describeRunningClients(readers)]
 }
 
-const MAX_NAMED_TOPICS = 20
+const MAX_NAMED_OPENED_TOPICS = 20
 
 const describeClosedConnect = (topics: readonly string[]) => ({
-  reason: `the offsets topic of Kafka Connect is still closed: ${joinTruncated(topics, MAX_NAMED_TOPICS)}`,
+  reason: `the offsets topic of Kafka Connect is still closed: ${joinTruncated(topics, MAX_NAMED_OPENED_TOPICS)}`,
   action:
     'Stop every Connect worker that has run since before the loss, or its sources will skip the lost records. ' +
     'By resuming, you confirm that the workers are stopped',
@@ -204,13 +204,13 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
 
       const reasons = Array.from(
         groupBy(topics, explainUnrestored),
-        ([why, same]) => `${joinTruncated(same, MAX_NAMED_TOPICS)} (${why})`,
+        ([why, same]) => `${joinTruncated(same, MAX_NAMED_OPENED_TOPICS)} (${why})`,
       )
       const readers = await describeReaders(world, now, { topics, groups: waitingGroups })
 
       return {
         reason: compact([
-          `all topics are restored except ${joinTruncated(reasons, MAX_NAMED_TOPICS)}`,
+          `all topics are restored except ${joinTruncated(reasons, MAX_NAMED_OPENED_TOPICS)}`,
           ...readers,
           closedConnect?.reason,
         ]).join('; '),
@@ -239,7 +239,7 @@ export const requireGroupsOpen = ({ next }: ProgressTracker): Step =>
       const readers = await describeReaders(world, await world.survey(['rights']), { topics: [], groups })
       return {
         reason: [
-          `all records are restored, but the consumers of ${joinTruncated(groups, MAX_NAMED_TOPICS)} started without their offsets, and may have skipped records`,
+          `all records are restored, but the consumers of ${joinTruncated(groups, MAX_NAMED_OPENED_TOPICS)} started without their offsets, and may have skipped records`,
           ...readers,
         ].join('; '),
         action: 'Stop these consumers. A resume then sets their offsets',

@@ -228,7 +228,7 @@ const findConnectTopics = async (
   return { all, outside, closed: restore.options.connectStopped ? [] : outside }
 }
 
-const describeOrder = (order: RestoreOrder): string => {
+const describeRestoreOrder = (order: RestoreOrder): string => {
   if (order.first.length === 0) return 'all topics together'
   const stages = order.first.map((topics, at) => `${at === 0 ? 'first' : 'then'} ${joinTruncated(topics, 10)}`)
   const delayed = listDelayedGroups(order).filter(({ group }) => !order.streamsGroups.includes(group))
@@ -293,5 +293,5 @@ export const decideRestoreOrder = (restore: RestoreContext, live: LiveClients | 
     }),
     isRoutine: ({ first }) => first.length === 0,
     followUps: ({ abandonedCopies }) => abandonedCopies.map((copy) => adviseOnCopy(copy, restore.options.store)),
-    summary: describeOrder,
+    summary: describeRestoreOrder,
   })

@@ -265,15 +265,15 @@ const inspectTargetPartition = async (
   }
 }
 
-// The next two functions find the topics that are restored and that applications have written to since, where no journal
-// says so. The backup's records come before the new ones there, so the restore leaves these topics as they are.
+// The next two functions find the topics that are restored and that applications have written to since, where no
+// journal says so. The backup's records come before the new ones there, so the restore leaves these topics as they are.
 
 /**
  * Compares a partition in the cluster with the backup. Returns `whole` if it has exactly the backup's records, `past`
  * if it has them and later ones, and `other` if it has different ones. The test is whether the backup's last record is
  * at its planned offset. If that record has expired and cannot be compared, the result is `past`.
  */
-const classifyPartition = async (
+const classifyRestoredPartition = async (
   { world, options, signal }: TargetInspection,
   topic: string,
   { start, end }: OffsetExtent,
@@ -321,7 +321,7 @@ const findTopicsWrittenSince = async (
     const classes = await Promise.all(
       facts.map((one) => {
         const extent = existing.partitions[one.stored.partition]
-        return extent?.known === true ? classifyPartition(inspection, name, extent.value, one) : 'other'
+        return extent?.known === true ? classifyRestoredPartition(inspection, name, extent.value, one) : 'other'
       }),
     )
     if (classes.includes('past') && !classes.includes('other')) writtenSince.add(name)

@@ -51,7 +51,7 @@ const PROBE_GRANT: AclBinding = {
   permission: 'ALLOW',
 }
 
-const readAcls = async (world: WriteWorld, signal: AbortSignal): Promise<readonly AclBinding[]> => {
+const pollAcls = async (world: WriteWorld, signal: AbortSignal): Promise<readonly AclBinding[]> => {
   const schedule = { every: seconds(1), timeout: seconds(30), signal }
   const acls = await poll(world.clock, () => world.backup.acls(signal), { ...schedule, until: ({ known }) => known })
   if (acls.known) return acls.value
@@ -60,7 +60,7 @@ const readAcls = async (world: WriteWorld, signal: AbortSignal): Promise<readonl
 
 const waitForAcls = async (world: WriteWorld, acls: readonly AclBinding[], signal: AbortSignal): Promise<void> => {
   const areListed = async () => {
-    const listed = new Set((await readAcls(world, signal)).map(toAclKey))
+    const listed = new Set((await pollAcls(world, signal)).map(toAclKey))
     return acls.every((acl) => listed.has(toAclKey(acl)))
   }
   if (!(await poll(world.clock, areListed, { until: Boolean, every: 250, timeout: minutes(1), signal })))
@@ -91,7 +91,7 @@ const deleteInSmallRequests = async (
 
 /** Deletes the fence of these topics and groups. The markers go last, so that a crash leaves no unmarked DENY. */
 export const deleteFenceAcls = async (world: WriteWorld, names: FenceNames, signal: AbortSignal): Promise<void> => {
-  const all = await readAcls(world, signal)
+  const all = await pollAcls(world, signal)
   const acls = listAclsToLift(all, names)
   for (const some of [acls.filter((acl) => !isFenceMarker(acl)), acls.filter(isFenceMarker)])
     await deleteInSmallRequests(world, some, all.length, signal)
@@ -103,7 +103,7 @@ export const changeFenceAcls = async (
   plan: (all: readonly AclBinding[]) => Readonly<Record<'added' | 'removed', readonly AclBinding[]>>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const all = await readAcls(world, signal)
+  const all = await pollAcls(world, signal)
   const { added, removed } = plan(all)
   await createFenceAcls(world, added, signal)
   await deleteInSmallRequests(world, removed, all.length + added.length, signal)
@@ -180,7 +180,7 @@ const probeAndDeny = async (world: WriteWorld, request: FenceRequest, signal: Ab
     return { obstacle: 'every DENY would also stop kdr, which is no super user', ownPrincipals }
 
   const knownTopics = (await world.backup.topics(null, signal)).topics.map(({ name }) => name)
-  const acls = planFenceAcls({ ...request, live: await readAcls(world, signal), deniable, knownTopics })
+  const acls = planFenceAcls({ ...request, live: await pollAcls(world, signal), deniable, knownTopics })
   if (acls.length > MAX_FENCE_ACLS)
     return { obstacle: `a fence would take ${acls.length} ACLs; it takes fewer if kdr is a super user`, ownPrincipals }
 

@@ -9,7 +9,7 @@ import { surveyUntil } from '../polling.ts'
 import { describeUnreadableOffsets, findTargetExtent } from './context.ts'
 
 /** How long kdr waits for one more partition to become readable. */
-const STALL_TIMEOUT_MS = minutes(1)
+const READABLE_STALL_TIMEOUT_MS = minutes(1)
 
 type Plans = readonly PartitionRestorePlan[]
 
@@ -29,7 +29,7 @@ export const waitForOffsets = async (
   const isOver = async (now: Survey): Promise<boolean> => {
     missing = (await listPlans(now)).filter((plan) => findTargetExtent(now, plan) === null)
     if (missing.length < fewestMissing.count) fewestMissing = { count: missing.length, at: clock.monotonic() }
-    return missing.length === 0 || clock.monotonic() - fewestMissing.at >= STALL_TIMEOUT_MS
+    return missing.length === 0 || clock.monotonic() - fewestMissing.at >= READABLE_STALL_TIMEOUT_MS
   }
 
   const onWait = (now: Survey) =>

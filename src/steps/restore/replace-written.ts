@@ -57,7 +57,7 @@ import { withTopicOverrides } from './topics.ts'
  * How long a topic must get no new records to count as silent. That is long enough to notice a producer that writes
  * once a second, and for a new ACL to take effect.
  */
-export const SILENCE_MS = seconds(3)
+export const TOPIC_SILENCE_MS = seconds(3)
 const ASPECTS = [...LIVE_TOPIC_ASPECTS, 'rights'] as const
 const BUDGET = { expected: minutes(1), deadline: hours(24) }
 
@@ -79,7 +79,7 @@ interface Obstacle {
 const addObstacles = (journalled: Readonly<Record<string, unknown>>) => ({ obstacles: [], ...journalled })
 
 /** Explains why a topic cannot be replaced now, judging by two surveys. Returns null if it can. */
-const findObstacle = (before: Survey, now: Survey, topic: string, backup: string): Message | null => {
+const findReplaceObstacle = (before: Survey, now: Survey, topic: string, backup: string): Message | null => {
   const [earlier, later] = [findLiveTopic(before, topic), findLiveTopic(now, topic)]
   if (!('target' in earlier && 'target' in later)) return 'its offsets could not be read'
   // A `target` of null means that the topic does not exist.
@@ -107,15 +107,15 @@ const chooseSilentTopics = (isKeptOut: ProducerCheck, topics: readonly string[],
     budget: BUDGET,
     resolve: async (world) => {
       const before = await world.survey(ASPECTS)
-      await world.clock.sleep(SILENCE_MS)
+      await world.clock.sleep(TOPIC_SILENCE_MS)
       const now = await world.survey(ASPECTS)
       const obstacles = topics.flatMap((topic) =>
-        compact([findObstacle(before, now, topic, backup)]).map((why) => ({
+        compact([findReplaceObstacle(before, now, topic, backup)]).map((why) => ({
           topic,
           why: spellCommands(why, world.selection),
         })),
       )
-      const silent = topics.filter((topic) => findObstacle(before, now, topic, backup) === null)
+      const silent = topics.filter((topic) => findReplaceObstacle(before, now, topic, backup) === null)
       const fenced = silent.filter((topic) => isKeptOut(now, topic))
       return { target: { topics: fenced.length > 0 ? fenced : silent, obstacles } }
     },

@@ -1,6 +1,6 @@
 // Makes a restore skip schema ids if it takes the topic of the Schema Registry back in time. Before it deletes
-// anything, the restore notes the highest id that it can find. It skips ids as soon as the topic has its final settings,
-// which a registry needs in order to start.
+// anything, the restore notes the highest id that it can find. It skips ids as soon as the topic has its final
+// settings, which a registry needs in order to start.
 
 import { getBackupSchemasTopic, listExportedRecords, readStoredRecords } from '../../backup/read/saved-schemas.ts'
 import { countPlaceholders, type TopicRestorePlan } from '../../backup/restore/plan.ts'
@@ -29,7 +29,7 @@ import {
   toStepId,
 } from './context.ts'
 
-const TIMEOUT_MS = hours(1)
+const SCHEMA_IDS_TIMEOUT_MS = hours(1)
 
 /** Whether the topic is the very one that was backed up, and the restore has nothing to load into it. */
 const isOriginal = async (restore: RestoreContext, world: ReadWorld, plan: TopicRestorePlan, id: string | null) => {
@@ -48,7 +48,7 @@ const isOriginal = async (restore: RestoreContext, world: ReadWorld, plan: Topic
 /** Returns null if the restore does not take the registry's topic back. A copy under another name is not that topic. */
 const findIdsInUse = async (restore: RestoreContext, world: ReadWorld): Promise<SchemaIdsInUse | null> => {
   if (!restoresData(restore) || restore.options.ignoresSchemas) return null
-  const signal = world.clock.deadline(TIMEOUT_MS)
+  const signal = world.clock.deadline(SCHEMA_IDS_TIMEOUT_MS)
   const metadata = await readChosenMetadata(restore, world, signal)
   const now = await world.survey([])
   const plans = indexTopicPlans(restore.plan.value())
@@ -88,7 +88,7 @@ export const planSchemaIdSkip = (restore: RestoreContext): SchemaIdSkip => {
     id: NOTE_SCHEMA_IDS_STEP_ID,
     title: 'Note the highest schema id',
     why: 'The restore takes the id counter of a Schema Registry back. New schemas must get higher ids than before.',
-    budget: { expected: seconds(1), deadline: TIMEOUT_MS },
+    budget: { expected: seconds(1), deadline: SCHEMA_IDS_TIMEOUT_MS },
     resolve: async (world) => ({ target: { ids: await findIdsInUse(restore, world) } }),
     isRoutine: () => true,
     summary: ({ ids }) => (ids === null ? 'no topic of a Schema Registry goes back in time' : `${ids.highestId}`),

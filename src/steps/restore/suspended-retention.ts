@@ -27,7 +27,7 @@ import {
   surveyWithDefaults,
   TOPICS_UNREADABLE,
 } from './context.ts'
-import { alterTopicConfigs, checkConfigsChanged } from './topic-configs.ts'
+import { applyTopicConfigChanges, checkConfigsChanged } from './topic-configs.ts'
 
 interface SuspendedTopic {
   readonly topic: string
@@ -100,7 +100,8 @@ const resolveSuspendedTopics = async (
   }
 }
 
-const formatNames = ({ topics }: SuspendedTopics): string => joinTruncatedBy(topics, ({ topic }) => topic, 10)
+const joinSuspendedTopicNames = ({ topics }: SuspendedTopics): string =>
+  joinTruncatedBy(topics, ({ topic }) => topic, 10)
 
 export const findSuspendedRetention = (source: RetentionSource): Decision<SuspendedTopics> =>
   decide<SuspendedTopics>({
@@ -109,7 +110,7 @@ export const findSuspendedRetention = (source: RetentionSource): Decision<Suspen
     why: 'They keep every record, although the backup has a retention for them. Their disks fill up.',
     budget: { expected: seconds(10), deadline: hours(1) },
     resolve: (world) => resolveSuspendedTopics(world, source),
-    summary: (suspended) => `${plural(suspended.topics.length, 'topic')}: ${formatNames(suspended)}`,
+    summary: (suspended) => `${plural(suspended.topics.length, 'topic')}: ${joinSuspendedTopicNames(suspended)}`,
   })
 
 /** Returns the changes that restore a topic's retention. A null removes the unlimited value that kdr has set. */
@@ -157,13 +158,13 @@ export const restoreSuspendedRetention = (suspended: Decision<SuspendedTopics>):
       challenge: 'expire',
     }),
     preview: (target, commands) => ({
-      sentence: `restore the retention of ${formatNames(target)} and let older records expire`,
+      sentence: `restore the retention of ${joinSuspendedTopicNames(target)} and let older records expire`,
       commands: target.topics
         .slice(0, 5)
         .map((each) => formatAlterConfigCommand(commands, { type: 'topic', name: each.topic }, toChanges(each))),
     }),
     act: (world, { topics }, signal) =>
-      alterTopicConfigs(world, new Map(topics.map((each) => [each.topic, toChanges(each)])), signal),
+      applyTopicConfigChanges(world, new Map(topics.map((each) => [each.topic, toChanges(each)])), signal),
     // A dry run needs no prediction here, because only the verification follows, and a dry run skips that.
     expect: (now) => now,
     done: checkRetention,
@@ -178,7 +179,7 @@ export const verifyRetention = (suspended: Decision<SuspendedTopics>): Step =>
     aspects: ['contents'],
     budget: { expected: seconds(1) },
     resolve: async () => ({ target: suspended.value() }),
-    preview: (target) => `read the settings of ${formatNames(target)}`,
+    preview: (target) => `read the settings of ${joinSuspendedTopicNames(target)}`,
     examined: (_, { topics }) => toEvidence(topics.length, 'topic'),
     done: (now, { topics }) => {
       const left = topics.filter(
@@ -186,6 +187,6 @@ export const verifyRetention = (suspended: Decision<SuspendedTopics>): Step =>
       )
       return left.length === 0
         ? { state: 'done', detail: `${plural(topics.length, 'topic has', 'topics have')} a retention again` }
-        : { state: 'under-way', detail: `kdr sees no retention on ${formatNames({ topics: left })}` }
+        : { state: 'under-way', detail: `kdr sees no retention on ${joinSuspendedTopicNames({ topics: left })}` }
     },
   })

@@ -79,7 +79,7 @@ type TopicConfigChanges = Readonly<Record<string, string | null>>
  * Changes the settings of these topics. Throws `settings-refused` with the refused ones, after it has changed the
  * others.
  */
-export const alterTopicConfigs = async (
+export const applyTopicConfigChanges = async (
   { change }: WriteWorld,
   changesByTopic: ReadonlyMap<string, TopicConfigChanges>,
   signal: AbortSignal,
@@ -180,7 +180,7 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
     act: async (world, target, signal) => {
       const changes = collectConfigChanges(await world.survey(CONFIG_ASPECTS), getTopicPlans(restore, target), spec)
       if (typeof changes === 'string') throw new KdrError(changes, { code: 'not-seen' })
-      await alterTopicConfigs(world, changes, signal)
+      await applyTopicConfigChanges(world, changes, signal)
     },
     expect: (now, target) =>
       withTopicOverrides(restore, now, target, (plan, overrides) => {
@@ -311,7 +311,7 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
         if (changes === null) throw new KdrError(`the settings of ${topic} could not be read`, { code: 'not-seen' })
         changesByTopic.set(topic, changes)
       }
-      await alterTopicConfigs(world, changesByTopic, signal)
+      await applyTopicConfigChanges(world, changesByTopic, signal)
     },
     expect: (now, { topics }) =>
       withTopicOverrides(restore, now, { topics: topics.map(({ topic }) => topic) }, ({ target }, overrides) => {

@@ -36,8 +36,8 @@ export interface RestoreTopicsTarget {
  * The most topics and partitions that kdr creates in one request, after which it reports progress. Brokers create a few
  * hundred replicas a second.
  */
-const TOPICS_PER_REQUEST = 500
-const PARTITIONS_PER_REQUEST = 2000
+const CREATED_TOPICS_PER_REQUEST = 500
+const CREATED_PARTITIONS_PER_REQUEST = 2000
 
 export const getTopicPlans = (
   { plan }: RestoreContext,
@@ -227,7 +227,12 @@ export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch =
     act: async (world, target, signal) => {
       const planned = toNewTopics(restore, getTopicPlans(restore, target))
       let done = 0
-      const chunks = inChunksBySize(planned, ({ partitions }) => partitions, PARTITIONS_PER_REQUEST, TOPICS_PER_REQUEST)
+      const chunks = inChunksBySize(
+        planned,
+        ({ partitions }) => partitions,
+        CREATED_PARTITIONS_PER_REQUEST,
+        CREATED_TOPICS_PER_REQUEST,
+      )
       for (const chunk of chunks) {
         const refused = await world.change.restore.createTopics(chunk, signal)
         // A topic that a client has just created is no error here. `done` compares its partitions with the plan.

@@ -25,6 +25,7 @@ import { buildFillerBatch, patchForProduce } from '../../model/batches/rewrite.t
 import { RESTORE_CAPABILITIES } from '../../model/capabilities.ts'
 import { CENTURY_MS, markRetention } from '../../model/contents.ts'
 import { listKnownValues } from '../../model/known.ts'
+import { CANARY_TOPIC_PREFIX } from '../../model/partitions.ts'
 import type { ProducerIdentity, ProducerKind } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -32,7 +33,6 @@ import { BROKER_DEFAULT_KEYS } from '../../survey/contents.ts'
 import { days, hours, MIB, minutes, seconds } from '../../units.ts'
 import {
   assignCanaryReplicas,
-  CANARY_TOPIC_PREFIX,
   type CanaryTarget,
   createProbeTopic,
   deleteAbandonedCanaries,
@@ -87,9 +87,9 @@ const RETENTION = 'retention.ms'
  * which kdr recognises a topic that is being loaded.
  */
 const RESTING_RETENTION = markRetention(days(1))
-/** Each new retention is one step shorter than the last, and they repeat after `RETENTION_STEPS` changes. */
+/** Each new retention is one step shorter than the last, and they repeat after `TRIAL_RETENTION_STEPS` changes. */
 const RETENTION_STEP_MS = minutes(2)
-const RETENTION_STEPS = 600
+const TRIAL_RETENTION_STEPS = 600
 
 /** Whether Kafka's error means that a rule of the cluster forbids a setting or topic. A missing permission does not. */
 export const isRefusedByRule = (error: string): boolean =>
@@ -142,7 +142,7 @@ class TrialTopic {
 
   /** Returns a retention that the topic has not had lately. */
   moveRetention(): string {
-    return markRetention(days(1) - (1 + (this.#moves++ % RETENTION_STEPS)) * RETENTION_STEP_MS)
+    return markRetention(days(1) - (1 + (this.#moves++ % TRIAL_RETENTION_STEPS)) * RETENTION_STEP_MS)
   }
 
   /** Returns the topic's own settings once they show the change. A broker that lags shows an earlier retention. */

@@ -1,5 +1,6 @@
 // Restores the topic settings that kdr does not know, such as those of a newer Kafka. They may refuse records, so they
-// come after the load. The cluster decides about each one: a refusal stops no restore. kdr never removes such a setting.
+// come after the load. The cluster decides about each one: a refusal stops no restore. kdr never removes such a
+// setting.
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { getUnknownConfigs } from '../../backup/restore/plan.ts'
 import { pickUnknownConfigs } from '../../backup/restore/topic-configs.ts'
@@ -21,13 +22,13 @@ interface TopicSetting {
 }
 
 export const listUnknownSettings = (topics: readonly TopicToRestore[]): readonly TopicSetting[] =>
-  topics.flatMap(({ name, source }) => toSettings(name, pickUnknownConfigs(source.configs ?? {})))
+  topics.flatMap(({ name, source }) => toTopicSettings(name, pickUnknownConfigs(source.configs ?? {})))
 
-const toSettings = (topic: string, configs: Readonly<Record<string, string>>): readonly TopicSetting[] =>
+const toTopicSettings = (topic: string, configs: Readonly<Record<string, string>>): readonly TopicSetting[] =>
   Object.entries(configs).map(([key, value]) => ({ topic, key, value }))
 
 const listPlannedSettings = ({ plan }: RestoreContext): readonly TopicSetting[] =>
-  plan.value().topics.flatMap((topic) => toSettings(topic.target, getUnknownConfigs(topic)))
+  plan.value().topics.flatMap((topic) => toTopicSettings(topic.target, getUnknownConfigs(topic)))
 
 /** Selects the settings that their topics are not seen to have. A declared topic gets its own from its operator. */
 const selectLacking = (now: Survey, settings: readonly TopicSetting[]): readonly TopicSetting[] =>
@@ -38,7 +39,10 @@ const selectLacking = (now: Survey, settings: readonly TopicSetting[]): readonly
 
 const describeSetting = ({ topic, key, value }: TopicSetting): string => `${topic}: ${key}=${value}`
 
-/** Sends the settings, and returns Kafka's errors by topic. It waits for the others to show, which ignored ones never do. */
+/**
+ * Sends the settings, and returns Kafka's errors by topic. It waits for the others to show, which ignored ones never
+ * do.
+ */
 const alterAndWait = async (world: WriteWorld, settings: readonly TopicSetting[], signal: AbortSignal) => {
   const changes = Array.from(
     groupBy(settings, ({ topic }) => topic),

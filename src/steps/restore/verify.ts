@@ -184,7 +184,7 @@ export const compareBoundaryRecords = async (
   return compared.filter((same) => same).length
 }
 
-const describeComparison = (compared: number, sampled: number): string => {
+const describeRecordComparison = (compared: number, sampled: number): string => {
   if (compared === 0)
     return (
       `nothing to compare: the first and last records of ${plural(sampled, 'partition')} have ` +
@@ -222,7 +222,7 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
     summary: (compared, { partitions }) =>
       compared === 'by-pods'
         ? 'each pod has compared the partitions that it loaded'
-        : describeComparison(compared, partitions),
+        : describeRecordComparison(compared, partitions),
     coverage: (compared) => ({ extent: compared === 0 ? 'nothing' : 'sample', what: 'the contents of the records' }),
   })
 }
@@ -235,7 +235,7 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
  * Counts the records that the source had and the target does not have: those that --to-time left out, and those in gaps
  * of the backup. Gaps whose records the source itself had deleted do not count. `kept` records were restored.
  */
-const countLackingRecords = ({ records, gaps }: StoredPartition, kept: number): number =>
+const countUnrestoredRecords = ({ records, gaps }: StoredPartition, kept: number): number =>
   gaps
     .filter((gap) => !isExpiredGap(gap) && decodeGap(withoutArchiveName(gap)) !== 'deleted')
     .reduce((sum, { from, to }) => sum + Number(BigInt(to) - BigInt(from)), Math.max(0, records - kept))
@@ -266,7 +266,7 @@ const listRestoredPartitions = async (
       topicId: findTopicId(now, target),
       sourceTopicId: partitionBackup.topicId,
       through: partitionBackup.end.toString(),
-      lacking: countLackingRecords(partitionBackup, records),
+      lacking: countUnrestoredRecords(partitionBackup, records),
       until: computeRestoredUntil(partitionBackup, restore.options.toTime),
     }
   }
@@ -360,7 +360,7 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
     done: (now, check) => checkRestoredTopics(restore, now, check),
   })
 
-const listBackupGaps = async (
+const listUnrestoredGaps = async (
   restore: RestoreContext,
   world: ReadWorld,
   signal: AbortSignal,
@@ -463,7 +463,7 @@ export const reportRestore = (
           ...listUnsavedParts(chain),
           ...plan.notRestored,
           ...listOmittedSettings(restore, now, metadata),
-          ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
+          ...(restoresData(restore) ? await listUnrestoredGaps(restore, world, signal) : []),
           ...compared.notRestored,
           ...groupPlan.value().notRestored,
           ...shareGroups,

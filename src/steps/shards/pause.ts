@@ -5,7 +5,7 @@ import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { seconds } from '../../units.ts'
 
-const CHECK_INTERVAL_MS = seconds(1)
+const PAUSE_CHECK_INTERVAL_MS = seconds(1)
 
 /**
  * Runs `work`, and meanwhile keeps the load paused exactly while the lock is expired. That also ends a pause which an
@@ -28,7 +28,7 @@ export const pauseWorkersWithLock = async (
       const isExpired = lock.isExpired()
       const isPaused: boolean = hasPaused || lease.load.pause?.isOn === true
       if (isExpired !== isPaused && (await claim.setPaused(isExpired))) hasPaused = isExpired
-      await clock.sleep(CHECK_INTERVAL_MS, finished.signal)
+      await clock.sleep(PAUSE_CHECK_INTERVAL_MS, finished.signal)
     }
   }
   const following = suppressUnhandledRejection(follow())

@@ -164,7 +164,7 @@ export const takeBookmarks = async (link: MirrorLink, signal: AbortSignal): Prom
 export const toBookmarksTopic = ({ source }: Pick<MirrorRoute, 'source'>): string => `__kdr_bookmarks_${source}`
 
 const BOOKMARKS_VERSION = 1
-const MAX_PART_BYTES = 256 * KIB
+const MAX_BOOKMARK_PART_BYTES = 256 * KIB
 
 type StoredMark = readonly [back: number, timestamp: Instant, hash: string, nth: number]
 
@@ -224,7 +224,9 @@ const fromStoredRow = ([topic, partition, topicId, compacted, groups, anchors]: 
  * positions still valid at that time.
  */
 export const encodeBookmarkRound = (label: BookmarkRoundLabel, rows: readonly PartitionBookmarks[]): RecordInput[] => {
-  const chunks = [...inChunksBySize(rows.map(toStoredRow), (row) => JSON.stringify(row).length, MAX_PART_BYTES)]
+  const chunks = [
+    ...inChunksBySize(rows.map(toStoredRow), (row) => JSON.stringify(row).length, MAX_BOOKMARK_PART_BYTES),
+  ]
   return (chunks.length === 0 ? [[]] : chunks).map((some, part, { length: parts }) => {
     const stored: StoredBookmarkPart = { version: BOOKMARKS_VERSION, ...label, part, parts, rows: some }
     return { key: null, value: Buffer.from(JSON.stringify(stored)) }

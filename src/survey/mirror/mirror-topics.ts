@@ -140,7 +140,7 @@ const decodeCheckpoint = ({ key, value, at }: KeyedRecord): Omit<MirrorCheckpoin
   return { group, topic, partition: key.readInt32BE(afterTopic), upstream, offset, metadata, at }
 }
 
-export const toGroupPartitionKey = ({ topic, partition, group }: TopicPartition & { readonly group: string }): string =>
+export const toMirrorGroupKey = ({ topic, partition, group }: TopicPartition & { readonly group: string }): string =>
   `${topic} ${partition} ${group}`
 
 /** Reads MirrorMaker's last checkpoint of each group and partition. Throws if their topic cannot be read. */
@@ -159,11 +159,11 @@ export const readCheckpoints = async (
   const noteRewind = (...records: KeyedRecord[]) => {
     const [before, after] = decodeEach(records, decodeCheckpoint)
     if (before !== undefined && after !== undefined && after.upstream < before.upstream)
-      rewinds.set(toGroupPartitionKey(after), after.at)
+      rewinds.set(toMirrorGroupKey(after), after.at)
   }
 
   return decodeEach(await readLatestByKey(target, topics, signal, noteRewind), decodeCheckpoint)
-    .map((checkpoint) => ({ ...checkpoint, rewoundAt: rewinds.get(toGroupPartitionKey(checkpoint)) ?? null }))
+    .map((checkpoint) => ({ ...checkpoint, rewoundAt: rewinds.get(toMirrorGroupKey(checkpoint)) ?? null }))
     .toSorted((a, b) => a.at - b.at)
 }
 

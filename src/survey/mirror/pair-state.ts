@@ -147,7 +147,7 @@ export const getMirrorLagLimit = ({ objectives }: PairSettings): Millis => Math.
 export const getBookmarkAgeLimit = ({ bookmarks }: PairSettings): Millis => Math.max(seconds(30), 3 * bookmarks.every)
 
 /** The most partitions whose records kdr compares. In a larger cluster it takes an evenly spread sample. */
-const MAX_SAMPLED_PARTITIONS = 500
+const MAX_MIRROR_SAMPLE_PARTITIONS = 500
 
 /**
  * Finds the partitions whose copy lacks a record older than `limit`. Heartbeats cannot show that, because they cover
@@ -160,7 +160,7 @@ const findStalledPartitions = async (
   signal: AbortSignal,
 ) => {
   const { source, target, route, settings, clock } = link
-  const sampleEvery = Math.ceil(partitions.length / MAX_SAMPLED_PARTITIONS)
+  const sampleEvery = Math.ceil(partitions.length / MAX_MIRROR_SAMPLE_PARTITIONS)
   // The records of a mirror with transforms cannot be compared, because it may change or drop them.
   let behind = settings?.transforms === true ? [] : partitions.filter((_, at) => at % sampleEvery === 0)
   const omitted = partitions.length - behind.length

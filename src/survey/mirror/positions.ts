@@ -19,7 +19,7 @@ import type { GroupOffset, GroupOffsets } from '../../ports/kafka-backup.ts'
 import { formatInstant, type Instant, type Millis } from '../../units.ts'
 import { type AnchorSearch, CLOCK_SLACK_MS, type LogAnchor, locateAnchor, readAnchor } from './anchors.ts'
 import { type BookmarkedGroup, type BookmarkHistory, type BookmarkRound, readBookmarks } from './bookmarks.ts'
-import { type MirrorCheckpoint, readCheckpoints, toGroupPartitionKey } from './mirror-topics.ts'
+import { type MirrorCheckpoint, readCheckpoints, toMirrorGroupKey } from './mirror-topics.ts'
 import {
   clampOffset,
   describeMirrorLogs,
@@ -273,7 +273,7 @@ const placeGroupsOfPartition = async (
 }
 
 /** Lowers the bookmark, or drops the checkpoint, if a later commit has a lower offset: the group was rewound since. */
-const applyRewind = (entry: PositionSources, offset: bigint, at: Instant, bookmarkedAt: Instant): void => {
+const applyGroupRewind = (entry: PositionSources, offset: bigint, at: Instant, bookmarkedAt: Instant): void => {
   const { bookmark, checkpoint } = entry
   if (offset < 0n) return
   if (bookmark !== undefined && at > bookmarkedAt && offset < bookmark.offset) entry.bookmark = { ...bookmark, offset }
@@ -296,7 +296,7 @@ const collectSources = (
   const add = (group: string, { topic: name, partition }: TopicPartition): PositionSources => {
     const original = toOriginalTopic(route, name)
     const row = { group, topic: original ?? toTargetTopic(route, name), partition }
-    const key = toGroupPartitionKey(row)
+    const key = toMirrorGroupKey(row)
     if (!mirrored.has(name)) mirrored.set(name, original !== null || isTopicMirrored(route, settings, name))
     if (mirrored.get(name) !== true || partition >= (partitions.get(row.topic)?.length ?? 0))
       missing.set(key, { ...row, topic: name })
@@ -313,14 +313,14 @@ const collectSources = (
     // of an offset that has been deleted since, and is ignored.
     const entry =
       isPlanned || checkpoint.at <= (history?.at ?? 0)
-        ? sources.get(toGroupPartitionKey(checkpoint))
+        ? sources.get(toMirrorGroupKey(checkpoint))
         : add(checkpoint.group, { topic, partition: checkpoint.partition })
     if (entry !== undefined) entry.checkpoint = checkpoint
   }
 
   if (!isPlanned) {
     for (const { group, offsets, at = commits.at } of commits.groups)
-      for (const row of offsets) applyRewind(add(group, row), row.offset, at, history?.at ?? 0)
+      for (const row of offsets) applyGroupRewind(add(group, row), row.offset, at, history?.at ?? 0)
     // MirrorMaker writes no checkpoint for a partition in which the group is far behind. So give each group a position
     // in all partitions of the topics that it reads.
     for (const [first] of groupBy(sources.values(), ({ group, topic }) => `${topic} ${group}`).values())

@@ -10,7 +10,7 @@ import type { RawFetchResult } from '../../ports/kafka-backup.ts'
 import { type Instant, MIB } from '../../units.ts'
 import type { MirrorSide } from './records.ts'
 
-const MAX_CACHED_BYTES = 32 * MIB
+const MAX_SHARED_READ_BYTES = 32 * MIB
 
 interface TimeQuestion extends TopicPartition {
   readonly time: Instant
@@ -77,7 +77,7 @@ const shareFetches = ({ backup }: MirrorSide): MirrorSide['backup']['fetchRaw'] 
       const result = { ...fetched, batches: Buffer.from(fetched.batches), release: () => {} }
       fetched.release()
       bytes += result.batches.length
-      if (bytes > MAX_CACHED_BYTES) {
+      if (bytes > MAX_SHARED_READ_BYTES) {
         cached.clear()
         bytes = result.batches.length
       }

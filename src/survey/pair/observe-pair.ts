@@ -24,9 +24,9 @@ import { readMirrorStatus } from './mirror-status.ts'
 import { pickNewestRecord, readPairRecord } from './record.ts'
 
 /** A topic that has not grown for so long is quiet. */
-const QUIET_MS: Millis = seconds(3)
+const QUIET_TOPIC_MS: Millis = seconds(3)
 /** A planned move begins only when the mirror is closer than this: producers wait while it copies the rest. */
-const MAX_LAG_MS: Millis = seconds(30)
+const MAX_MIRROR_LAG_MS: Millis = seconds(30)
 /** An empty answer that took longer than `after` is reused for the time `askAgain`. */
 const SILENCE = { after: seconds(2), askAgain: seconds(30) } as const
 
@@ -57,7 +57,7 @@ const createGrowthWatch = (clock: Clock) => {
     for (const [name, { partitions }] of contents.known ? contents.value.topics : []) {
       const ends = partitions.map((extent) => valueOrSafeChoice(extent, null)?.end).join()
       if (lastChanges.get(name)?.ends !== ends) lastChanges.set(name, { ends, since: clock.monotonic() })
-      if (began - (lastChanges.get(name)?.since ?? began) < QUIET_MS) growing.add(name)
+      if (began - (lastChanges.get(name)?.since ?? began) < QUIET_TOPIC_MS) growing.add(name)
     }
     return growing
   }
@@ -135,7 +135,7 @@ const listLaggingTopics = async (link: MirrorLink, topics: readonly string[], si
   // Brokers before Kafka 3.0 do not report that time, so the move then begins without this check.
   return unique(
     sourceTimes
-      .filter(({ timestamp = 0 }, at) => timestamp - (targetTimes[at]?.timestamp ?? 0) > MAX_LAG_MS)
+      .filter(({ timestamp = 0 }, at) => timestamp - (targetTimes[at]?.timestamp ?? 0) > MAX_MIRROR_LAG_MS)
       .map(({ topic }) => topic),
   )
 }

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
 import {
-  findMissingRecords,
+  findMissingLedgerRecords,
   type LedgerRecord,
   type PairDrillFacts,
   scorePairDrill,
@@ -122,6 +122,6 @@ it.each([
       await load.stopWriting()
     }
     const listIds = (alias: string) => load.ledger.filter(({ cluster }) => cluster === alias).map(({ id }) => id)
-    expect(findMissingRecords(load.ledger, [...listIds('b'), ...listIds('a')]).length > 0).toBe(isMissing)
+    expect(findMissingLedgerRecords(load.ledger, [...listIds('b'), ...listIds('a')]).length > 0).toBe(isMissing)
   },
 )

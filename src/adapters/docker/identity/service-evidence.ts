@@ -41,7 +41,11 @@ const openMountReader =
   }
 
 /** Searches the service's named volumes for a node's data. Returns null if its data folders are known anyway. */
-const searchVolumes = async (engine: DockerEngine, { volumes, env, roles }: ComposeService, signal: AbortSignal) => {
+const searchServiceVolumes = async (
+  engine: DockerEngine,
+  { volumes, env, roles }: ComposeService,
+  signal: AbortSignal,
+) => {
   const { configured, defaults } = listNodeDataPaths(env, roles)
   if (configured.length > 0 || defaults.some((each) => volumes.some(({ path }) => isInsideFolder(each, path))))
     return null
@@ -70,7 +74,7 @@ export const gatherServiceEvidence = async (
   const declared = await readCommandEvidence(command, read)
   if (declared.isTool || hasAllSettings(declared.process)) return declared
   const [disk, mounted] = await Promise.all([
-    searchVolumes(engine, service, signal).catch(() => null),
+    searchServiceVolumes(engine, service, signal).catch(() => null),
     findMountedSettings(
       [...configs, ...otherMounts].map(({ path }) => path),
       read,

@@ -185,7 +185,7 @@ const CONFLUENT_CLOUD = { prefix: 'lkc-', withholds: ['quorum', 'logDirs', 'reas
 /**
  * Returns whether a request has failed because the brokers refuse it or do not offer it, as opposed to not answering.
  */
-const isRefusal = (read: Known<unknown>): boolean =>
+const isRefusedRead = (read: Known<unknown>): boolean =>
   isUnknownBecause(read, 'not-offered') || isUnknownBecause(read, 'refused')
 
 interface RefusalFacts {
@@ -327,7 +327,7 @@ export const noneIfLacking = async <T>(
   signal: AbortSignal,
 ): Promise<Known<readonly T[]>> => {
   const read = await reading
-  if (!isRefusal(read)) return read
+  if (!isRefusedRead(read)) return read
   const why = (await readCapabilities(cluster, signal)).lacking[capability]
   if (why === undefined) return read
   const versions = await cluster.link((await cluster.metadata([], signal)).by, 'read').versions(signal)

@@ -32,7 +32,7 @@ import { formatKafkaError, kafkaResponseError, throwOnKafkaError } from '../prot
 import { readCapabilities } from './capabilities.ts'
 import { listGroupIds } from './groups.ts'
 
-const NAMES_PER_REQUEST = 1000
+const CONFIG_NAMES_PER_REQUEST = 1000
 
 type ConfigsByName = readonly (readonly [string, Known<ConfigValues>])[]
 
@@ -70,7 +70,7 @@ export const readEffectiveConfigs = async (
   if (type === 'topic') {
     const { by: endpoint } = await cluster.metadata([], signal)
     const results = []
-    for (const page of inChunks(names, NAMES_PER_REQUEST))
+    for (const page of inChunks(names, CONFIG_NAMES_PER_REQUEST))
       results.push(...(await describeConfigsPage(cluster, endpoint, { type, names: page, keys }, signal)))
     return new Map(results)
   }
@@ -263,7 +263,7 @@ export const readTopicOverrides = async (
 const CLIENT_SETTING_TYPES = ['group', 'client-metrics'] as const
 const UNSUPPORTED_VERSION = 35
 const GROUP_AUTHORIZATION_FAILED = 30
-const INVALID_REQUEST = 42
+const INVALID_REQUEST_CODE = 42
 
 /**
  * Returns whether the broker supports settings of this type. Groups have settings since Kafka 4.0, which kdr recognises
@@ -278,7 +278,7 @@ const hasClientSettings = async (link: BrokerLink, type: ClientSettings['type'],
  * Lists the resources of this type that have settings. Returns null if the broker cannot list them, and throws if it
  * refuses.
  */
-const listConfiguredNames = async (
+const listResourcesWithConfigs = async (
   cluster: ClusterClient,
   endpoint: string,
   type: ClientSettings['type'],
@@ -308,7 +308,7 @@ export const readClientSettings = (
     const settings: ClientSettings[] = []
     for (const type of CLIENT_SETTING_TYPES) {
       if (!(await hasClientSettings(cluster.link(endpoint, 'configs'), type, signal))) continue
-      const listed = await listConfiguredNames(cluster, endpoint, type, signal)
+      const listed = await listResourcesWithConfigs(cluster, endpoint, type, signal)
       const candidates =
         listed ?? unique([...groups, ...(await listGroupIds(cluster, signal))]).filter((name) => name !== '')
       for (const names of inChunks(candidates.toSorted(), OVERRIDES_PER_REQUEST)) {
@@ -318,7 +318,7 @@ export const readClientSettings = (
           // that kdr may not read is skipped.
           if (listed === null && answer.error === GROUP_AUTHORIZATION_FAILED) continue
           // A managed service may not know this type of resource.
-          if (answer.error === INVALID_REQUEST && (await readCapabilities(cluster, signal)).isService) continue
+          if (answer.error === INVALID_REQUEST_CODE && (await readCapabilities(cluster, signal)).isService) continue
           throwOnKafkaError(`DescribeConfigs of ${type} ${answer.name}`, answer.error, answer.message)
           const overrides = [...answer.own].flatMap(([key, value]) => (value === null ? [] : [[key, value] as const]))
           if (overrides.length > 0) settings.push({ type, name: answer.name, configs: Object.fromEntries(overrides) })

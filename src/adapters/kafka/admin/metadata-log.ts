@@ -23,7 +23,7 @@ import { noQuorumLeaderError } from './controller.ts'
 import { CLEANUP_POLICY_CONFIG, readTopicPolicies, TIERING_CONFIG, type TopicPolicies } from './metadata.ts'
 import { MetadataImage, parseMetadataRecord } from './metadata-image.ts'
 
-const MAX_FETCH_BYTES = 8 * MIB
+const MAX_METADATA_FETCH_BYTES = 8 * MIB
 
 interface RaftLeaderAddress {
   readonly endpoint: string
@@ -92,7 +92,7 @@ export class MetadataLogReader {
         leaderEpoch: epoch,
         offset: this.#offset,
         lastEpoch: this.#lastEpoch,
-        maxBytes: MAX_FETCH_BYTES,
+        maxBytes: MAX_METADATA_FETCH_BYTES,
       }
       const answer = await this.#cluster.request(endpoint, 'fetch', FetchMetadataLog, request, signal)
       throwOnKafkaError(`Fetch of the controllers' log from ${endpoint}`, answer.error)
@@ -133,7 +133,7 @@ export class MetadataLogReader {
         endpoint,
         'fetch',
         FetchSnapshot,
-        { leaderEpoch, id, position, maxBytes: MAX_FETCH_BYTES },
+        { leaderEpoch, id, position, maxBytes: MAX_METADATA_FETCH_BYTES },
         signal,
       )
       throwOnKafkaError(`FetchSnapshot from ${endpoint}`, answer.error)

@@ -207,7 +207,7 @@ const POLICY_KEYS = unique([
   TOPIC_BATCH_LIMIT.key,
   ...LOAD_MARKER_KEYS,
 ])
-const TOPICS_PER_REQUEST = 1000
+const TOPICS_PER_METADATA_REQUEST = 1000
 
 const FETCH_API_KEY = 1
 /**
@@ -278,7 +278,7 @@ export const readTopicPolicies = async (
     // lanes at a time. With ZooKeeper, the request may hang, so it goes on the lane `configs`.
     const lanes: readonly RequestLane[] = (await link.offers(DescribeQuorum, signal)) ? ['read', 'fetch'] : ['configs']
     // The lanes share this iterator, so each page is sent only once.
-    const pages = [...inChunks(topics, TOPICS_PER_REQUEST)].values()
+    const pages = [...inChunks(topics, TOPICS_PER_METADATA_REQUEST)].values()
     const drainPages = async (lane: RequestLane) => {
       for (const names of pages) {
         const request = { type: 'topic' as const, names, keys: POLICY_KEYS }
@@ -376,7 +376,7 @@ const findUnreadableTopic = (answer: MetadataResponse): string | null => {
   return broken === undefined ? null : `cannot describe topic ${broken.name}: ${getKafkaErrorName(broken.error)}`
 }
 
-const listBrokers = ({ brokers }: MetadataResponse) =>
+const listMetadataBrokers = ({ brokers }: MetadataResponse) =>
   brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack }))
 
 /** Reads the brokers and the table of all partitions. Throws `no-broker-answered`. */
@@ -394,7 +394,7 @@ export const readMetadataView = async (cluster: ClusterClient, signal: AbortSign
   return {
     clusterId: answer.clusterId,
     controllerId: answer.controllerId,
-    brokers: listBrokers(answer),
+    brokers: listMetadataBrokers(answer),
     partitions: PartitionTable.byTopic(
       answer.topics.map((topic) => toTopicInfo(topic, policiesOf(topic.name), source)),
       countMetadataPartitions(answer),
@@ -426,7 +426,7 @@ export const readPartialMetadata = async (
   return {
     clusterId: answer.clusterId,
     controllerId: answer.controllerId,
-    brokers: listBrokers(answer),
+    brokers: listMetadataBrokers(answer),
     rows: answer.topics.flatMap(({ name, partitions }) => partitions.map((row) => toRow(name, row))),
     by,
   }
@@ -452,7 +452,7 @@ export const readBackupTopics = async (
   const { answer, by } = metadata
   return {
     clusterId: answer.clusterId,
-    brokers: listBrokers(answer),
+    brokers: listMetadataBrokers(answer),
     topics: answer.topics.filter(isTopicReadable),
     // A managed service may have groups and transactions without showing Kafka's internal topics for them.
     ...(names === null && (await readCapabilities(cluster, signal)).isService && { mayHideInternal: true as const }),

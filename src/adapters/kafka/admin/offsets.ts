@@ -31,7 +31,7 @@ const FAR_FUTURE_MS = 2n ** 53n
  * The time limit for the binary search below, which sends about 50 requests in a row. A record that is not found by
  * then stays unknown, so that the caller is not delayed.
  */
-const SEARCH_TIMEOUT_MS: Millis = 4000
+const OFFSET_SEARCH_TIMEOUT_MS: Millis = 4000
 
 type OffsetLookup = PartitionResponse<ListOffsetsRow>
 
@@ -69,11 +69,11 @@ const searchLatestRecords = async (
   listOffsets: (rows: readonly (TopicPartition & { readonly timestamp: bigint })[]) => Promise<readonly OffsetLookup[]>,
 ): Promise<readonly OffsetLookup[]> => {
   const timedOut: OffsetLookup = {
-    why: `kdr did not find its latest record within ${SEARCH_TIMEOUT_MS / 1000} s`,
+    why: `kdr did not find its latest record within ${OFFSET_SEARCH_TIMEOUT_MS / 1000} s`,
     by: 'ListOffsets',
   }
   const results: OffsetLookup[] = partitions.map(() => timedOut)
-  const deadline = performance.now() + SEARCH_TIMEOUT_MS
+  const deadline = performance.now() + OFFSET_SEARCH_TIMEOUT_MS
   let searches = partitions.map(
     (at, index): TimestampSearch => ({ index, at, from: 0n, to: FAR_FUTURE_MS, found: timedOut }),
   )

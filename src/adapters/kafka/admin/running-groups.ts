@@ -16,7 +16,7 @@ import {
 } from '../messages/groups.ts'
 import { throwOnKafkaError } from '../protocol/error-codes.ts'
 
-const GROUPS_PER_REQUEST = 100
+const DESCRIBED_GROUPS_PER_REQUEST = 100
 
 /**
  * The requests that describe a group of each protocol type, in the order in which kdr tries them. `consumer` has two,
@@ -56,7 +56,7 @@ const listBrokerRunningGroups = async (
   for (const [type, message] of DESCRIBE_MESSAGES) {
     const undescribed = running.filter(({ id, protocolType }) => protocolType === type && !described.has(id))
     if (undescribed.length === 0 || !(await cluster.link(endpoint, 'read').offers(message, signal))) continue
-    for (const chunk of inChunks(undescribed, GROUPS_PER_REQUEST)) {
+    for (const chunk of inChunks(undescribed, DESCRIBED_GROUPS_PER_REQUEST)) {
       const ids = chunk.map(({ id }) => id)
       for (const answer of await cluster.request(endpoint, 'read', message, ids, signal))
         if (answer.error === 0 && answer.state !== 'Dead') described.set(answer.group, answer)

@@ -46,7 +46,7 @@ import type { WireMessage } from '../protocol/message.ts'
 import { readCapabilities } from './capabilities.ts'
 import { hasBuiltInAuthorizer } from './metadata.ts'
 
-const NAMES_PER_REQUEST = 1000
+const SECURITY_NAMES_PER_REQUEST = 1000
 /**
  * The errors of a principal that may not describe a resource. It then has no READ, WRITE, DELETE or ALTER either,
  * because each of those implies DESCRIBE.
@@ -78,7 +78,7 @@ const readAuthorizedOperations = async (
 ): Promise<readonly (readonly [string, Known<AclOperations>])[]> => {
   const by = `${message.name} from ${endpoint}`
   const permissions: (readonly [string, Known<AclOperations>])[] = []
-  for (const chunk of inChunks(names, NAMES_PER_REQUEST)) {
+  for (const chunk of inChunks(names, SECURITY_NAMES_PER_REQUEST)) {
     try {
       for (const row of await cluster.request(endpoint, 'read', message, chunk, signal))
         permissions.push([row.name, toKnownOperations(row, by)])

@@ -1,6 +1,7 @@
 // Reads and sets the start offsets of share groups. They commit no offsets, so OffsetFetch shows nothing of them.
 import { groupBy, inChunks } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
+import { SHARE_STATE_TOPIC } from '../../../model/client-view.ts'
 import { computeCoordinatorPartition, SHARE_GROUP_PROTOCOL } from '../../../model/contents.ts'
 import { type Known, listKnownValues, mapKnown, unknown } from '../../../model/known.ts'
 import { formatPartition } from '../../../model/partitions.ts'
@@ -24,7 +25,7 @@ import {
 import { COORDINATOR_RETRY_CODES, throwOnKafkaError, UNKNOWN_TOPIC_OR_PARTITION } from '../protocol/error-codes.ts'
 import type { ResponseOf, ResponseStatus } from '../protocol/message.ts'
 
-const GROUPS_PER_REQUEST = 50
+const SHARE_GROUPS_PER_REQUEST = 50
 const OFFSETS_PER_REQUEST = 200
 /**
  * The retries while a coordinator loads. They are short, so that they end within the time limit for reading the
@@ -74,7 +75,7 @@ const readBrokerShareGroups = async (
   const { groups } = await cluster.request(endpoint, 'read', ListGroups, null, signal)
   const ids = groups.filter(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL).map(({ id }) => id)
   const rows: ShareGroupRow[] = []
-  for (const chunk of inChunks(ids, GROUPS_PER_REQUEST)) {
+  for (const chunk of inChunks(ids, SHARE_GROUPS_PER_REQUEST)) {
     const read = poll(systemClock, () => cluster.request(endpoint, 'read', DescribeShareGroupOffsets, chunk, signal), {
       ...READ_RETRIES,
       until: (answers) => !answers.some((answer) => COORDINATOR_RETRY_CODES.includes(findError(answer).error)),
@@ -92,7 +93,6 @@ const readBrokerShareGroups = async (
 // acknowledgement, but before that acknowledgement has moved it. So it is one write behind, and stays so while the
 // group is idle. The code below corrects it from the acknowledgements in `__share_group_state`.
 
-const SHARE_STATE_TOPIC = '__share_group_state'
 /** kdr reads this many of the last records of a partition. Kafka writes the state of idle groups again every 5 min. */
 const STATE_TAIL_RECORDS = 20_000n
 const STATE_TIMEOUT_MS = seconds(10)

@@ -348,7 +348,7 @@ interface DeleteRecordsFailure {
 }
 /** The errors after which kdr retries. 6 is NOT_LEADER_OR_FOLLOWER, and 9 is REPLICA_NOT_AVAILABLE. */
 const DELETE_RETRY_CODES = [UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE, 6, REQUEST_TIMED_OUT, 9]
-const DELETE_TIMEOUT_MS: Millis = 5000
+const TOPIC_DELETE_TIMEOUT_MS: Millis = 5000
 
 /** Describes the failure of a partition without a leader. A retry may help, unless Metadata does not know the topic. */
 const toNoLeaderFailure = (why: string): DeleteRecordsFailure =>
@@ -376,9 +376,9 @@ const tryDeleteRecords = async (
         endpoint,
         'write',
         DeleteRecords,
-        { rows: leaderRows, timeout: DELETE_TIMEOUT_MS },
+        { rows: leaderRows, timeout: TOPIC_DELETE_TIMEOUT_MS },
         signal,
-        DELETE_TIMEOUT_MS,
+        TOPIC_DELETE_TIMEOUT_MS,
       )
       for (const { row, error } of listRefusedRows(leaderRows, answers))
         failures.set(row, { why: getKafkaErrorName(error), error, retriable: DELETE_RETRY_CODES.includes(error) })

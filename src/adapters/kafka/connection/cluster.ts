@@ -102,7 +102,7 @@ const CONTROLLER_GRACE_MS = 500
 /**
  * Each partition of the cluster adds this much to a request's timeout, because brokers of a large cluster need longer.
  */
-const EXTRA_MS_PER_PARTITION = 0.1
+const REQUEST_MS_PER_PARTITION = 0.1
 /** The extra time that a broker gets for Metadata, as long as it still answers pings. */
 const BUSY_METADATA_TIMEOUT_MS = 30_000
 /**
@@ -235,7 +235,7 @@ export class ClusterClient {
       message,
       request,
       signal,
-      extraTimeout + Math.round(this.#partitionCount * EXTRA_MS_PER_PARTITION),
+      extraTimeout + Math.round(this.#partitionCount * REQUEST_MS_PER_PARTITION),
     )
   }
 
@@ -250,7 +250,7 @@ export class ClusterClient {
   ): Promise<MetadataResponse> {
     const link = this.link(endpoint, 'read')
     await link.versions(signal)
-    const timeoutMs = this.#settings.requestTimeout + this.#partitionCount * EXTRA_MS_PER_PARTITION
+    const timeoutMs = this.#settings.requestTimeout + this.#partitionCount * REQUEST_MS_PER_PARTITION
     const answer = link.request(Metadata, topics, signal, BUSY_METADATA_TIMEOUT_MS)
 
     while (await isPendingAfter(answer, timeoutMs / 2)) {

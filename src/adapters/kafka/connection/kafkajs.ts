@@ -159,7 +159,7 @@ const suppressIdleTimer = (prototype: KafkajsRequestQueue): void => {
  * The size limit of a response through kafkajs. Real ones are smaller, because backups and restores move their records
  * through `RawLink`.
  */
-const MAX_RESPONSE_BYTES = 256 * MIB
+const MAX_KAFKAJS_RESPONSE_BYTES = 256 * MIB
 
 /**
  * Reports unreadable data to the callback. kafkajs parses inside the socket's data handler, where an exception would
@@ -186,6 +186,7 @@ const catchMalformedResponses = (
     } catch (error) {
       return fail(error)
     }
-    if (connection.bytesNeeded > MAX_RESPONSE_BYTES) fail(frameLengthError(connection.bytesNeeded - LENGTH_FIELD_BYTES))
+    if (connection.bytesNeeded > MAX_KAFKAJS_RESPONSE_BYTES)
+      fail(frameLengthError(connection.bytesNeeded - LENGTH_FIELD_BYTES))
   }
 }

@@ -1,6 +1,6 @@
 // The framing for `RawLink`, the connection that carries record batches. This file encodes request headers, tracks
 // requests that wait for a response, and cuts the incoming bytes into responses.
-import { sumBy } from '../../../collections.ts'
+import { countBytes } from '../../../collections.ts'
 import type { Slab, SlabPool } from '../../../model/memory.ts'
 import type { ReceiveBuffer } from '../../../ports/platform.ts'
 import { GIB, KIB, type Millis } from '../../../units.ts'
@@ -23,8 +23,6 @@ export interface PendingRawRequest extends RawRequest {
   readonly resolve: (frame: ResponseFrame) => void
   readonly reject: (reason: unknown) => void
 }
-
-const countBytes = (buffers: readonly Buffer[]): number => sumBy(buffers, ({ length }) => length)
 
 /** Passes the request to `send` and waits for its response. Rejects as soon as the signal aborts. */
 export const awaitRawResponse = (
@@ -77,11 +75,11 @@ export const encodeRequestHeader = ({ kind, buffers, correlationId }: RawRequest
  * How much kdr reads between two responses. The length of the next one is not known yet, so these bytes go into a small
  * buffer and are copied.
  */
-const READ_AHEAD_BYTES = 4 * KIB
+const FRAME_READ_AHEAD_BYTES = 4 * KIB
 export const LENGTH_FIELD_BYTES = 4
 const CORRELATION_ID_BYTES = 4
 /** The size limit of a response. kdr never asks for more, so a longer one does not come from a Kafka broker. */
-const MAX_FRAME_BYTES = GIB
+const MAX_KAFKA_FRAME_BYTES = GIB
 
 /** The letters `HTTP`, read as the length of an answer. */
 const HTTP_AS_LENGTH = 0x48_54_54_50
@@ -106,7 +104,7 @@ export interface ResponseFrame {
 export class ResponseFrameReader implements ReceiveBuffer {
   readonly #slabs: SlabPool | null
   readonly #onFrame: (frame: ResponseFrame) => void
-  readonly #readAhead = Buffer.allocUnsafe(READ_AHEAD_BYTES)
+  readonly #readAhead = Buffer.allocUnsafe(FRAME_READ_AHEAD_BYTES)
   readonly #length = Buffer.alloc(LENGTH_FIELD_BYTES)
   #lengthBytesRead = 0
   /** The memory of the response that is being received. It is null between two responses. */
@@ -169,7 +167,7 @@ export class ResponseFrameReader implements ReceiveBuffer {
     this.#lengthBytesRead += copied
     if (this.#lengthBytesRead < LENGTH_FIELD_BYTES) return copied
     const frameBytes = this.#length.readInt32BE(0)
-    if (frameBytes < CORRELATION_ID_BYTES || frameBytes > MAX_FRAME_BYTES) throw frameLengthError(frameBytes)
+    if (frameBytes < CORRELATION_ID_BYTES || frameBytes > MAX_KAFKA_FRAME_BYTES) throw frameLengthError(frameBytes)
     this.#lengthBytesRead = 0
     this.#receivedBytes = 0
     this.#frameBytes = frameBytes

@@ -36,17 +36,17 @@ const SLAB_POOL_BYTES = MAX_BUFFERED_FETCH_BYTES * 1.25
 /** How long a broker may wait for records. It is short, because callers fetch records that already exist. */
 const MAX_WAIT_MS: Millis = 50
 /** A broker that sends nothing at all for this long counts as hung. */
-const IDLE_TIMEOUT_MS: Millis = 4000
+const SILENT_BROKER_TIMEOUT_MS: Millis = 4000
 /** How long kdr looks for a leader; within this time it asks a hung broker twice. */
 const FIND_LEADER_TIMEOUT_MS: Millis = 8000
 /**
  * How long kdr repeats a fetch that is throttled by a quota. A broker never sends a batch that exceeds the quota of a
  * whole window, so the wait could be endless.
  */
-const THROTTLE_TIMEOUT_MS: Millis = 300_000
+const THROTTLED_FETCH_TIMEOUT_MS: Millis = 300_000
 /** How long kdr retries an unknown topic, because a broker that has just started does not know every topic yet. */
 const UNKNOWN_TOPIC_GRACE_MS: Millis = 2000
-const RETRY_INTERVAL_MS: Millis = 100
+const FETCH_RETRY_INTERVAL_MS: Millis = 100
 /**
  * How long kdr uses a follower before it asks the leader again (metadata.max.age.ms), and how long it
  * uses only the leader after a follower has failed.
@@ -136,7 +136,7 @@ export class RawFetcher {
     let firstReason: string | undefined
     const fetchOrFail = async (): Promise<RawFetchResult | TransientFetchFailure> => {
       let attempt: FetchAttempt = 'again'
-      while (attempt === 'again' && performance.now() - startedAt < THROTTLE_TIMEOUT_MS)
+      while (attempt === 'again' && performance.now() - startedAt < THROTTLED_FETCH_TIMEOUT_MS)
         attempt = await this.#fetchOnce(topicPartition, offset, options, signal)
       if (attempt === 'again') attempt = transientFailure('the quota of kdr (consumer_byte_rate) allows no fetch')
       if (!('why' in attempt)) return attempt
@@ -149,7 +149,7 @@ export class RawFetcher {
     const lastAttempt = await poll(systemClock, fetchOrFail, {
       // With `once`, the caller does not want a retry if the leader cannot read this offset.
       until: (each) => !('why' in each) || (options.once === true && each.error === READ_FAILED_ERROR),
-      every: RETRY_INTERVAL_MS,
+      every: FETCH_RETRY_INTERVAL_MS,
       timeout: FIND_LEADER_TIMEOUT_MS,
       signal,
     })
@@ -305,7 +305,7 @@ export class RawFetcher {
   }
 
   get #idleTimeoutMs(): Millis {
-    return Math.max(IDLE_TIMEOUT_MS, this.#settings.requestTimeout)
+    return Math.max(SILENT_BROKER_TIMEOUT_MS, this.#settings.requestTimeout)
   }
 
   /**

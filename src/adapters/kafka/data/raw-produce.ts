@@ -23,8 +23,8 @@ import { RawLeaderCache } from './raw-leaders.ts'
 /** How long a leader may wait for its followers. This is the default request.timeout.ms of Java's producer. */
 const ACK_TIMEOUT_MS: Millis = 30_000
 /** Extra time, so that the leader itself can report late followers. */
-const RESPONSE_GRACE_MS: Millis = 2000
-const CONNECT_TIMEOUT_MS: Millis = 4000
+const RAW_PRODUCE_GRACE_MS: Millis = 2000
+const PRODUCE_CONNECT_TIMEOUT_MS: Millis = 4000
 
 /**
  * kdr retries InitProducerId, because KRaft brokers that have just started answer with the errors of a loading
@@ -165,7 +165,7 @@ export class RawProducer {
       const { bytes, release } = await link.request(
         message,
         encodeProduceBuffers(rows, ACK_TIMEOUT_MS, message.flexible),
-        ACK_TIMEOUT_MS + RESPONSE_GRACE_MS,
+        ACK_TIMEOUT_MS + RAW_PRODUCE_GRACE_MS,
         signal,
       )
       const answers = decodeResponse(endpoint, message, bytes)
@@ -200,7 +200,7 @@ export class RawProducer {
       endpoint,
       this.#settings,
       null,
-      Math.max(CONNECT_TIMEOUT_MS, this.#settings.requestTimeout),
+      Math.max(PRODUCE_CONNECT_TIMEOUT_MS, this.#settings.requestTimeout),
     )
     this.#links.set(endpoint, link)
     return link

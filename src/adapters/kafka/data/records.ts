@@ -98,7 +98,7 @@ export const encodePlainBatch = (records: readonly RecordInput[], createdAt: Ins
 }
 
 /** Extra time, so that the leader itself can report late followers. */
-const RESPONSE_GRACE_MS: Millis = 500
+const RECORD_WRITE_GRACE_MS: Millis = 500
 
 /** Returns the endpoint of a partition's leader. Throws `no-leader`. */
 export const findLeaderEndpoint = async (
@@ -220,7 +220,7 @@ export const produceRecords = (
       Produce,
       { rows: [{ topic, partition, batch }], timeout },
       signal,
-      RESPONSE_GRACE_MS,
+      RECORD_WRITE_GRACE_MS,
     )
     const { error, message, baseOffset } = rows[0] ?? {
       error: -1,

@@ -22,7 +22,7 @@ import {
 import { readBitnamiListener } from './bitnami.ts'
 import { type KubeListener, type ListenerRequest, NO_LISTENER } from './request.ts'
 
-const READ_TIMEOUT_MS = seconds(15)
+const LISTENER_READ_TIMEOUT_MS = seconds(15)
 /** The listener is read again at most this often, because in an outage many requests to Kafka fail every second. */
 const MIN_READ_INTERVAL_MS = seconds(2)
 
@@ -60,7 +60,8 @@ export interface KubeListenerSource extends ListenerSource {
 }
 
 /** Serialises a listener to compare it with another. The problem's message is added, because JSON leaves it out. */
-const toText = (listener: KubeListener | null): string => JSON.stringify([listener, listener?.problem?.message])
+const serializeListener = (listener: KubeListener | null): string =>
+  JSON.stringify([listener, listener?.problem?.message])
 
 /**
  * Sorts a broker's addresses, the best one first. This is for clusters whose listener no operator or chart declares, so
@@ -95,13 +96,13 @@ export const openListenerSource = (
   let reading = { done: Promise.resolve(), until: 0 }
 
   const updateListener = async (currentRoster: readonly ExpectedPod[]): Promise<void> => {
-    const signal = AbortSignal.any([closed.signal, systemClock.deadline(READ_TIMEOUT_MS)])
+    const signal = AbortSignal.any([closed.signal, systemClock.deadline(LISTENER_READ_TIMEOUT_MS)])
     const next = await readListener(client, request, currentRoster, signal).catch((error: unknown) => {
       // A login that kdr has read stays in use while the API server does not answer.
       if (listener !== null && listener.problem === null) return listener
       return error instanceof KdrError ? { ...(listener ?? NO_LISTENER), problem: error } : listener
     })
-    if (toText(next) === toText(listener)) return
+    if (serializeListener(next) === serializeListener(listener)) return
     request.onSecrets?.([next?.tls?.key ?? [], next?.sasl?.password ?? []].flat())
     listener = next
   }
@@ -124,7 +125,7 @@ export const openListenerSource = (
 
   const listNodesAgain = (): void => {
     isListing = true
-    void listNodes(AbortSignal.any([closed.signal, systemClock.deadline(READ_TIMEOUT_MS)]))
+    void listNodes(AbortSignal.any([closed.signal, systemClock.deadline(LISTENER_READ_TIMEOUT_MS)]))
       .catch(() => null)
       .finally(() => {
         isListing = false

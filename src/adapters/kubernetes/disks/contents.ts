@@ -13,6 +13,7 @@ import type { MetadataLogCopy } from '../../../model/formats/metadata-log.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader } from '../../../ports/platform.ts'
 import { archiveFolderByShell } from '../../log-dir/archive-by-shell.ts'
+import { dataUnreachableError } from '../../log-dir/data-files.ts'
 import { measureDiskUsageByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { listMetadataDirByShell, readMetadataLog } from '../../log-dir/metadata-log.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
@@ -132,7 +133,7 @@ export const parseDiskScriptOutput = ({ stdout }: { readonly stdout: string | Bu
       return parseDisk(path, lines)
     })
 
-const copyFailedError = (podName: string, why: string): KdrError =>
+const podCopyFailedError = (podName: string, why: string): KdrError =>
   new KdrError(`cannot copy the data of ${podName}: ${why}`, {
     code: 'data-unreachable',
     hint:
@@ -141,7 +142,7 @@ const copyFailedError = (podName: string, why: string): KdrError =>
   })
 
 /** Yields a gzipped tar of a folder in a pod. Throws `data-unreachable`. */
-async function* streamArchive(
+async function* streamPodArchive(
   client: KubeClient,
   podName: string,
   container: string,
@@ -151,11 +152,9 @@ async function* streamArchive(
   try {
     yield* archiveFolderByShell((argv) => execInPodRaw(client, podName, container, argv, signal), path)
   } catch (error) {
-    throw hasCode(error, 'data-unreachable') ? copyFailedError(podName, errorMessage(error)) : error
+    throw hasCode(error, 'data-unreachable') ? podCopyFailedError(podName, errorMessage(error)) : error
   }
 }
-
-const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
 
 /**
  * Reads a broker's replicas through its running pod. Throws `data-unreachable`, also if kdr may not run a command
@@ -223,8 +222,8 @@ export const copyPodData = async (
   const pod = await readPod(client, podName, signal)
   const container = pod === null ? undefined : getMainContainer(pod)
   if (container === undefined || pod?.status?.phase !== 'Running')
-    throw copyFailedError(podName, 'its pod does not run')
-  return paths.map((path) => ({ path, tar: streamArchive(client, podName, container.name, path, signal) }))
+    throw podCopyFailedError(podName, 'its pod does not run')
+  return paths.map((path) => ({ path, tar: streamPodArchive(client, podName, container.name, path, signal) }))
 }
 
 const readDiskUsage = async (

@@ -10,7 +10,7 @@ import { formatClientKubectl } from '../kubectl-commands.ts'
 import { nullIfNotFound } from '../objects.ts'
 import { listResources } from '../resources.ts'
 
-const POLL_INTERVAL_MS = 300
+const CLAIM_POLL_INTERVAL_MS = 300
 
 /**
  * Deletes the claim, and waits until it is gone. Throws `conflict` if it has changed, and `not-removed` on a timeout.
@@ -35,7 +35,8 @@ export const deleteVolumeClaim = async (
     return current?.metadata?.uid !== uid
   }
 
-  if (await poll(systemClock, isGone, { until: Boolean, every: POLL_INTERVAL_MS, timeout: minutes(2), signal })) return
+  if (await poll(systemClock, isGone, { until: Boolean, every: CLAIM_POLL_INTERVAL_MS, timeout: minutes(2), signal }))
+    return
   throw new KdrError(`volume claim ${name} still exists 2 min after kdr deleted it`, {
     code: 'not-removed',
     hint: `${formatClientKubectl(client, `describe pvc ${name}`)} shows which pod or finalizer keeps it`,

@@ -17,9 +17,9 @@ import { listResources } from '../resources.ts'
 import { buildDiskPod, DISK_POD_LIFETIME_MS, type DiskPodRequest } from './disk-pod-spec.ts'
 import { getVolumeClaimName } from './volumes.ts'
 
-const POLL_INTERVAL_MS: Millis = 300
+const DISK_CONTAINER_POLL_INTERVAL_MS: Millis = 300
 /** The pod has its volumes already, so at most the image has to be pulled. */
-const START_TIMEOUT_MS = minutes(2)
+const DISK_CONTAINER_START_TIMEOUT_MS = minutes(2)
 const END_TIMEOUT_MS = seconds(10)
 
 /** Waits for the file `$1`, for at most `$2` seconds. The trap keeps the container from delaying the pod's deletion. */
@@ -30,7 +30,9 @@ while [ ! -e "$1" ] && [ "$left" -gt 0 ]; do sleep 1; left=$((left - 1)); done
 rm -f "$1"
 `
 
-/** Kubernetes cannot stop an ephemeral container, so kdr tells it by a file in the one folder that is always writable. */
+/**
+ * Kubernetes cannot stop an ephemeral container, so kdr tells it by a file in the one folder that is always writable.
+ */
 const toEndFile = (container: string): string => `/dev/shm/${container}.end`
 
 /** Whether the kubelet keeps the volumes of this pod mounted, as it does between two crashes. */
@@ -137,7 +139,7 @@ const waitForContainer = async (client: KubeClient, own: V1Pod, container: strin
     isReplaced(pod) || (getState(pod)?.running ?? getState(pod)?.terminated) !== undefined
 
   const subject = `container ${container}, which kdr added to pod ${getPodName(own)} to reach its disks,`
-  const schedule = { every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal }
+  const schedule = { every: DISK_CONTAINER_POLL_INTERVAL_MS, timeout: DISK_CONTAINER_START_TIMEOUT_MS, signal }
   const last = await pollPod(client, getPodName(own), isOver, schedule)
   if ('error' in last) throw podOutcomeUnknownError(`${subject} runs`, last.waited, last.error)
   const { running, waiting, terminated } = getState(last.pod) ?? {}
@@ -153,7 +155,7 @@ const waitForContainer = async (client: KubeClient, own: V1Pod, container: strin
  * Runs `work` with a shell in a new ephemeral container of the node's own pod. Throws `disk-unreachable`,
  * `outcome-unknown`, and the API server's errors.
  */
-export const withDiskContainer = async <T>(
+export const withEphemeralDiskContainer = async <T>(
   client: KubeClient,
   entry: EntryWithPod,
   request: DiskPodRequest,

@@ -78,7 +78,7 @@ export const requireUnselectedLabels = async (
 }
 
 /** Returns the API server's reason if an admission rule has refused the pod, and null for any other error. */
-const findRefusal = (error: unknown): string | null => {
+const findAdmissionRefusal = (error: unknown): string | null => {
   const { code, message } = getKubeStatusBody(error) ?? {}
   const isRefusal = [400, 403, 422].includes(Number(code)) && !String(message).includes('cannot create resource')
   return isRefusal ? String(message) : null
@@ -127,7 +127,7 @@ export const submitDiskPod = async (
       )
       .then(
         () => null,
-        (error: unknown) => findRefusal(error) ?? Promise.reject(error),
+        (error: unknown) => findAdmissionRefusal(error) ?? Promise.reject(error),
       )
   }
 

@@ -33,7 +33,7 @@ import { replaceLostClaims } from '../strimzi/pod-set-writes.ts'
 import { readKubeWorkload } from '../workload-writes.ts'
 import { buildNewVolumeAffinity } from './affinity.ts'
 import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput, readPodMetadataLog } from './contents.ts'
-import { findExclusivePod, submitDiskContainer, withDiskContainer } from './disk-container.ts'
+import { findExclusivePod, submitDiskContainer, withEphemeralDiskContainer } from './disk-container.ts'
 import { type DiskPodRules, requireUnselectedLabels, submitDiskPod } from './disk-pod-admission.ts'
 import {
   buildDiskPod,
@@ -44,10 +44,10 @@ import {
 } from './disk-pod-spec.ts'
 import { listDataMounts, type PodDataMount, type PodDisk } from './volumes.ts'
 
-const POLL_INTERVAL_MS: Millis = 300
+const DISK_POD_POLL_INTERVAL_MS: Millis = 300
 /** How long kdr waits for a pod that shows no sign of ever starting, and for a crashing container to exit. */
-const STUCK_TIMEOUT_MS: Millis = 60_000
-const DELETE_TIMEOUT_MS: Millis = 60_000
+const STUCK_DISK_POD_TIMEOUT_MS: Millis = 60_000
+const DISK_POD_DELETE_TIMEOUT_MS: Millis = 60_000
 
 interface ClaimMount extends PodDataMount {
   readonly claim: string
@@ -87,7 +87,7 @@ const mountForWriting = (purpose: DiskPodRequest['purpose'], claims: readonly Cl
 const podNotRemovedError = (client: KubeClient, name: string, cause: unknown): KdrError =>
   new KdrError(
     `pod ${name}, which kdr created to mount a disk, ` +
-      `still exists ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`,
+      `still exists ${formatDuration(DISK_POD_DELETE_TIMEOUT_MS)} after kdr deleted it`,
     {
       code: 'not-removed',
       hint:
@@ -99,10 +99,10 @@ const podNotRemovedError = (client: KubeClient, name: string, cause: unknown): K
 
 /** Deletes a pod and waits until it is gone, so that the next pod finds the disk free. Throws `not-removed`. */
 const deletePodAndWait = async (client: KubeClient, name: string): Promise<void> => {
-  const signal = systemClock.deadline(DELETE_TIMEOUT_MS)
+  const signal = systemClock.deadline(DISK_POD_DELETE_TIMEOUT_MS)
   try {
     await requestPodDeletion(client, name, { gracePeriodSeconds: 1 }, signal)
-    await pollPod(client, name, (pod) => pod === null, { every: POLL_INTERVAL_MS, signal })
+    await pollPod(client, name, (pod) => pod === null, { every: DISK_POD_POLL_INTERVAL_MS, signal })
   } catch (error) {
     if (hasCode(error, 'not-found')) return
     if (!signal.aborted) throw error
@@ -147,7 +147,7 @@ const BUSY_NODE_PATTERN = /Insufficient|Too many pods|unschedulable/
 const SCALE_UP_REASONS = ['TriggeredScaleUp', 'Nominated']
 
 /** Tells whether waiting cannot help, so that one lost disk does not hold up the recovery of the other brokers. */
-const isStuck = async (client: KubeClient, pod: V1Pod, signal: AbortSignal): Promise<boolean> => {
+const isDiskPodStuck = async (client: KubeClient, pod: V1Pod, signal: AbortSignal): Promise<boolean> => {
   const { waits } = getPodStartProgress(pod, null)
   if (pod.spec?.nodeName !== undefined) {
     const kubeNode = findByName((await takeKubeSnapshot(client, signal)).nodes, pod.spec.nodeName)
@@ -170,9 +170,13 @@ const waitForRunning = async (
   const givesUp = async (pod: V1Pod | null) =>
     pod === null ||
     hasPodEnded(pod) ||
-    (purpose !== 'place-copy' && (await isStuck(client, pod, signal).catch(() => false)))
+    (purpose !== 'place-copy' && (await isDiskPodStuck(client, pod, signal).catch(() => false)))
   for (let waited = 0; ; ) {
-    const last = await pollPod(client, name, isOver, { every: POLL_INTERVAL_MS, timeout: STUCK_TIMEOUT_MS, signal })
+    const last = await pollPod(client, name, isOver, {
+      every: DISK_POD_POLL_INTERVAL_MS,
+      timeout: STUCK_DISK_POD_TIMEOUT_MS,
+      signal,
+    })
     waited += last.waited
     if ('pod' in last && last.pod?.status?.phase === 'Running') return
     if (waited < DISK_POD_START_TIMEOUT_MS && ('error' in last || !(await givesUp(last.pod)))) continue
@@ -205,7 +209,7 @@ export const openDiskPodRunner = (client: KubeClient, rules: DiskPodRules): Disk
   const enqueue = createSerialQueue()
   return async (entry, request, work, signal) => {
     const exclusive = await findExclusivePod(client, entry, request, signal)
-    if (exclusive !== null) return withDiskContainer(client, exclusive, request, work, signal)
+    if (exclusive !== null) return withEphemeralDiskContainer(client, exclusive, request, work, signal)
 
     // Only controllers get new volumes while no other pod of their workload runs.
     const affinity =
@@ -374,7 +378,7 @@ export const moveAsideOnClaims = (
   const paths = claims.map(({ path }) => path)
 
   const move = async (run: DiskShell) => {
-    const schedule = { every: POLL_INTERVAL_MS, timeout: STUCK_TIMEOUT_MS, signal }
+    const schedule = { every: DISK_POD_POLL_INTERVAL_MS, timeout: STUCK_DISK_POD_TIMEOUT_MS, signal }
     // A pod's incarnation identifies the current start of its container, and is null while that does not run.
     const last = await pollPod(client, entry.name, (pod) => getPodIncarnation(pod) === null, schedule)
     if ('error' in last) throw last.error
@@ -410,7 +414,7 @@ const isUnderMount = (path: string, { path: mount }: ClaimMount): boolean =>
  * Returns a ZooKeeper server's folders for snapshots and transaction logs, which are often the same. Throws
  * `data-unreachable` if one is on no volume claim.
  */
-export const findZooKeeperDirs = (entry: ExpectedPod): { readonly log: string; readonly data: string } => {
+export const findPodZooKeeperDirs = (entry: ExpectedPod): { readonly log: string; readonly data: string } => {
   const { name, container } = entry
   const claims = listClaimMounts(entry)
   const isOnClaim = (path: string) => claims.some((mount) => isUnderMount(path, mount))

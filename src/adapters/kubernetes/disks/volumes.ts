@@ -216,7 +216,7 @@ const STATIC_PROVISIONER_PATTERN = /^local-volume-provisioner/
  * local or hostPath volume that was set up by hand, which after a reboot may be the mount point of an unmounted disk.
  * It is also false if kdr may not list volumes.
  */
-const isDedicatedDisk = (name: string | null, { claims, volumes }: KubeSnapshot): boolean => {
+const isDedicatedClaim = (name: string | null, { claims, volumes }: KubeSnapshot): boolean => {
   if (name === null || !volumes.known) return false
   const volume = findByName(volumes, findByName(claims, name)?.spec?.volumeName)
   const provisioner = volume?.metadata?.annotations?.[PROVISIONER_ANNOTATION]
@@ -232,7 +232,10 @@ const getZooKeeperDiskState = (
 ): NodeVolume['state'] => {
   if (!disk.readable) return unknown('kdr cannot list it', by)
   if (disk.zooKeeper !== null) return computeZooKeeperDiskState(disk.zooKeeper, contents, by)
-  return classifyUnusedZooKeeperDir({ path: disk.path, names: disk.entries, own: isDedicatedDisk(claim, snapshot) }, by)
+  return classifyUnusedZooKeeperDir(
+    { path: disk.path, names: disk.entries, own: isDedicatedClaim(claim, snapshot) },
+    by,
+  )
 }
 
 /**
@@ -261,7 +264,7 @@ const getKafkaDiskStates = (
       if (disk === undefined) return []
       const listing = disk.readable ? { names: listDiskEntries(disk) } : { names: null, unread: 'kdr cannot list it' }
       // `own` says that the directory is a disk of its own. Only then does an empty directory prove a loss.
-      return [{ path, own: isDedicatedDisk(claim, snapshot), metaVersion: disk.meta?.get('version'), ...listing }]
+      return [{ path, own: isDedicatedClaim(claim, snapshot), metaVersion: disk.meta?.get('version'), ...listing }]
     })
     .sort((a, b) => mountsInLogDirOrder.indexOf(a.path) - mountsInLogDirOrder.indexOf(b.path))
 

@@ -38,9 +38,9 @@ export interface MultiplexedConnection {
  * The timeout for the kubelet's first answer. The API server needs seconds to notice that a Kubernetes node is gone.
  */
 const HANDSHAKE_TIMEOUT_MS: Millis = 20_000
-const CLOSE_TIMEOUT_MS: Millis = 2_000
+const CHANNEL_CLOSE_TIMEOUT_MS: Millis = 2_000
 /** The largest frame that kdr accepts. An API server's frames are much smaller. */
-const MAX_FRAME_BYTES = 32 * MIB
+const MAX_CHANNEL_FRAME_BYTES = 32 * MIB
 const MAX_ERROR_BODY_LENGTH = 64 * KIB
 
 const ERROR_CODE_BY_STATUS: Readonly<Record<number, ErrorCode>> = { 403: 'forbidden', 404: 'not-found' }
@@ -73,8 +73,8 @@ const buildSocketOptions = async ({ transport, userAgent }: KubeClient): Promise
   const { agent, headers } = await transport.prepare('websocket')
   const limits = {
     handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
-    closeTimeout: CLOSE_TIMEOUT_MS,
-    maxPayload: MAX_FRAME_BYTES,
+    closeTimeout: CHANNEL_CLOSE_TIMEOUT_MS,
+    maxPayload: MAX_CHANNEL_FRAME_BYTES,
     perMessageDeflate: false,
   }
   return { agent, ...limits, headers: { ...headers, 'User-Agent': userAgent } }

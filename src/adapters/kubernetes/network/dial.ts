@@ -52,7 +52,7 @@ const toPodName = (namespace: string, name: string, subdomain: string | null): P
   pod: name,
   subdomain,
 })
-const toServiceName = (namespace: string, name: string): ServiceDnsName => ({
+const toServiceDnsName = (namespace: string, name: string): ServiceDnsName => ({
   kind: 'service',
   namespace,
   service: name,
@@ -90,11 +90,11 @@ export const listDnsTargets = (host: string, namespace: string): readonly Cluste
     return svcIndex !== null || third === namespace ? [toPodName(third, first, second ?? null)] : []
   // One label is a service or a pod.
   if (second === undefined)
-    return svcIndex === null ? [toServiceName(namespace, first), toPodName(namespace, first, null)] : []
+    return svcIndex === null ? [toServiceDnsName(namespace, first), toPodName(namespace, first, null)] : []
   // Two labels are `<service>.<namespace>` or, only without `.svc`, `<pod>.<service>`.
-  if (svcIndex !== null) return [toServiceName(second, first)]
+  if (svcIndex !== null) return [toServiceDnsName(second, first)]
   return second === namespace
-    ? [toPodName(namespace, first, second), toServiceName(second, first)]
+    ? [toPodName(namespace, first, second), toServiceDnsName(second, first)]
     : [toPodName(namespace, first, second)]
 }
 
@@ -127,7 +127,7 @@ const dialInCluster = (host: string, port: number, intake?: ReceiveBuffer): Dupl
 
 // Connections from outside the cluster: kdr resolves the name through the API server.
 
-const LOOKUP_TIMEOUT_MS: Millis = 15_000
+const SERVICE_LOOKUP_TIMEOUT_MS: Millis = 15_000
 const NO_SUCH_NAME = 'no-such-name'
 
 interface KubeDialer {
@@ -305,7 +305,7 @@ export const openKubeDialer = (client: KubeClient): KubeDialer => {
     const key = `${host}:${port}`
     const running = lookups.get(key)
     if (running !== undefined) return running
-    const pending = resolveAddress(host, port, systemClock.deadline(LOOKUP_TIMEOUT_MS))
+    const pending = resolveAddress(host, port, systemClock.deadline(SERVICE_LOOKUP_TIMEOUT_MS))
     lookups.set(key, pending)
     return pending.finally(() => lookups.delete(key))
   }

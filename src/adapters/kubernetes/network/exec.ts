@@ -21,7 +21,7 @@ const STATUS_CHANNEL = 3
 /**
  * Far more than any tool of Kafka prints. Without a limit, a command that never stops printing would fill the memory.
  */
-const MAX_OUTPUT_BYTES = 64 * MIB
+const MAX_POD_EXEC_OUTPUT_BYTES = 64 * MIB
 
 /** The result of a command, with its raw output, which may be binary. */
 export interface PodExecRawResult extends Omit<ExecResult, 'stdout'> {
@@ -89,8 +89,13 @@ const collectOutput = (pod: string) => {
     const data = (channel: number, chunk: Buffer): void => {
       chunksByChannel[channel]?.push(chunk)
       length += chunk.length
-      if (length > MAX_OUTPUT_BYTES)
-        fail(outcomeUnknownError(pod, `it printed more than ${MAX_OUTPUT_BYTES / MIB} MiB, and kdr stopped reading`))
+      if (length > MAX_POD_EXEC_OUTPUT_BYTES)
+        fail(
+          outcomeUnknownError(
+            pod,
+            `it printed more than ${MAX_POD_EXEC_OUTPUT_BYTES / MIB} MiB, and kdr stopped reading`,
+          ),
+        )
     }
     listener = { data, ended }
   })

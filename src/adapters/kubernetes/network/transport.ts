@@ -24,14 +24,14 @@ export interface KubeTransport {
   close(): void
 }
 
-const IDLE_TIMEOUT_MS = seconds(30)
+const IDLE_SOCKET_TIMEOUT_MS = seconds(30)
 const TUNNEL_TIMEOUT_MS = seconds(30)
 const SOCKS_PORT = 1080
 
 const getHost = ({ hostname }: URL): string => hostname.replace(/^\[|\]$/g, '')
 
 /** Connects through a proxy. The proxy resolves the server's name, which may exist only behind it. */
-const openTunnel = async (proxy: URL, target: ClientRequestArgs, { ca }: TlsSettings): Promise<Duplex> => {
+const openProxyTunnel = async (proxy: URL, target: ClientRequestArgs, { ca }: TlsSettings): Promise<Duplex> => {
   const [host, port, timeout] = [target.host ?? '', Number(target.port), TUNNEL_TIMEOUT_MS]
   if (proxy.protocol.startsWith('socks')) {
     const login = { userId: decodeURIComponent(proxy.username), password: decodeURIComponent(proxy.password) }
@@ -57,7 +57,7 @@ const routeThroughProxy = (agent: HttpAgent, proxy: URL, tls: TlsSettings): void
   const startTls =
     agent instanceof HttpsAgent ? (agent.createConnection.bind(agent) as (options: object) => Duplex) : null
   const createConnection: AgentConnect = (target, done) =>
-    void openTunnel(proxy, target, tls)
+    void openProxyTunnel(proxy, target, tls)
       .then((socket) => startTls?.({ ...target, socket }) ?? socket)
       .then(
         (socket) => done(null, socket),
@@ -113,7 +113,7 @@ const addImpersonation = (agent: HttpAgent, user: KubeUser): void => {
 
 const createAgent = (kubeconfig: LoadedKubeconfig, tls: TlsSettings, keepAlive: boolean): HttpAgent => {
   const { server, proxy, user } = kubeconfig
-  const options = keepAlive ? { keepAlive, timeout: IDLE_TIMEOUT_MS } : {}
+  const options = keepAlive ? { keepAlive, timeout: IDLE_SOCKET_TIMEOUT_MS } : {}
   const agent = /^https:/i.test(server)
     ? new HttpsAgent({ ...options, ...buildTlsOptions(kubeconfig, tls) })
     : new HttpAgent()

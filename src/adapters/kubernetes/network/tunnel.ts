@@ -29,12 +29,12 @@ const DATA_CHANNEL = 0
 const ERROR_CHANNEL = 1
 const PORT_BYTES = 2
 /** Well below the limit of one frame. */
-const CHUNK_BYTES = 256 * KIB
+const TUNNEL_CHUNK_BYTES = 256 * KIB
 /**
  * The protocol cannot close only one direction. So after kdr has finished writing, the tunnel stays open until it has
  * been silent for this long.
  */
-const LINGER_MS: Millis = 1_000
+const TUNNEL_LINGER_MS: Millis = 1_000
 
 /**
  * Builds an error with a `code` like those of net.Socket. Only ECONNREFUSED proves that no program listens in the pod.
@@ -66,7 +66,9 @@ export class PodTunnel extends Duplex {
   #refused: ((error: Error) => void) | null = null
   /** How many bytes of the port number are still to be skipped, on the data channel and on the error channel. */
   #skip: [number, number] = [PORT_BYTES, PORT_BYTES]
-  /** The timer that closes the tunnel after `LINGER_MS` of silence. It is null until kdr has finished writing. */
+  /**
+   * The timer that closes the tunnel after `TUNNEL_LINGER_MS` of silence. It is null until kdr has finished writing.
+   */
   #linger: NodeJS.Timeout | null = null
 
   constructor() {
@@ -163,8 +165,8 @@ export class PodTunnel extends Duplex {
       done(brokenPipeError())
       return
     }
-    const rest = chunk.subarray(CHUNK_BYTES)
-    this.#channels?.send(DATA_CHANNEL, chunk.subarray(0, CHUNK_BYTES), (error) => {
+    const rest = chunk.subarray(TUNNEL_CHUNK_BYTES)
+    this.#channels?.send(DATA_CHANNEL, chunk.subarray(0, TUNNEL_CHUNK_BYTES), (error) => {
       // A failed write is reported only when the connection ends, because that gives the reason, such as a refusal by
       // the pod.
       if (error && !this.#closed) this.#refused = done
@@ -180,7 +182,7 @@ export class PodTunnel extends Duplex {
 
   #restartLinger(): void {
     if (this.#linger !== null) clearTimeout(this.#linger)
-    this.#linger = setTimeout(() => this.#channels?.close(), LINGER_MS)
+    this.#linger = setTimeout(() => this.#channels?.close(), TUNNEL_LINGER_MS)
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {

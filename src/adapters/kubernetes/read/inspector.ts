@@ -97,9 +97,9 @@ const TIMEOUT_SHARES = { settings: 0.5, inspection: 0.75 } as const
 const KUBELET_BACKOFF_MS = seconds(10)
 /** How long kdr caches the state of intact disks that are not full, and the finding that a log has no id. */
 const CACHE_TTL_MS = seconds(30)
-const LOG_TAIL_LINES = 2000
+const POD_TAIL_LINES = 2000
 /** How much of the beginning of a log is searched. A broker prints its configuration, with its id, well within this. */
-const LOG_HEAD_BYTES = 256 * KIB
+const BROKER_ID_LOG_HEAD_BYTES = 256 * KIB
 
 /** Creates a cache whose values expire. Its `set` returns the value, and its `get` returns null on a miss. */
 const createTtlCache = <T>() => {
@@ -291,7 +291,7 @@ const createLogIdReader = (client: KubeClient) => {
   const missed = createTtlCache<true>()
 
   const searchLog = async (pod: V1Pod, roles: ExpectedPod['roles'], signal: AbortSignal): Promise<number | null> => {
-    for (const part of [{ tail: LOG_TAIL_LINES }, { head: LOG_HEAD_BYTES }]) {
+    for (const part of [{ tail: POD_TAIL_LINES }, { head: BROKER_ID_LOG_HEAD_BYTES }]) {
       const id = findNodeIdInLog(await readPodLog(client, pod, { previous: false, part }, signal), roles)
       if (id !== null) return id
     }

@@ -360,14 +360,14 @@ const readOperatedNode = async (context: KubeNodeReadContext, entry: ExpectedPod
 
 const ZOOKEEPER_OVERRIDE_PATTERN = /^(?:--override=)?zookeeper\.connect=(.+)$/
 
-const listCommandWords = (container: V1Container | undefined): readonly string[] =>
+const listContainerCommandWords = (container: V1Container | undefined): readonly string[] =>
   [...(container?.command ?? []), ...(container?.args ?? [])].flatMap((word) => word.split(/\s+/))
 
 /** Returns a broker's zookeeper.connect from its variables or its command line. Mounted files are not read. */
 const getZooKeeperConnect = ({ container, roles }: ExpectedPod): Pick<ClusterNode, 'zookeeperConnect'> => {
   const connectString =
     getContainerEnv(container, 'KAFKA_ZOOKEEPER_CONNECT', 'KAFKA_CFG_ZOOKEEPER_CONNECT') ??
-    listCommandWords(container).flatMap((word) => ZOOKEEPER_OVERRIDE_PATTERN.exec(word)?.[1] ?? [])[0]
+    listContainerCommandWords(container).flatMap((word) => ZOOKEEPER_OVERRIDE_PATTERN.exec(word)?.[1] ?? [])[0]
   return roles.includes('broker') && connectString !== undefined ? { zookeeperConnect: connectString } : {}
 }
 
@@ -385,7 +385,7 @@ export const getContainerSettings = (
   return readContainerSettings(roles, {
     variable: (name) => env.find((each) => each.name === name)?.value,
     mounts: (container?.volumeMounts ?? []).map(({ mountPath }) => mountPath),
-    args: listCommandWords(container),
+    args: listContainerCommandWords(container),
     // kdr does not read the variables that come from a Secret or a ConfigMap. With `envFrom`, their names are unknown
     // too, which `*` stands for.
     unread: compact([

@@ -48,7 +48,7 @@ done 2>/dev/null | grep -E '^ *${KEY_SOURCE}'`
 
 /** How long kdr waits before it tries again to read the settings of a pod. */
 const RETRY_MS = seconds(30)
-const LOG_HEAD_BYTES = 64 * KIB
+const SETTINGS_LOG_HEAD_BYTES = 64 * KIB
 
 const SHARED_SETTINGS = KEYS.map(toKafkaVariable)
 
@@ -175,7 +175,9 @@ const readOwnSettings = async (
   return (
     parseOwnSettings(result?.stdout.split('\n') ?? []) ??
     parseOwnSettings(
-      await readPodLog(client, pod, { previous: false, part: { head: LOG_HEAD_BYTES } }, signal).catch(() => []),
+      await readPodLog(client, pod, { previous: false, part: { head: SETTINGS_LOG_HEAD_BYTES } }, signal).catch(
+        () => [],
+      ),
       'the log of its start',
     )
   )

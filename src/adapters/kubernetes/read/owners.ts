@@ -7,7 +7,7 @@ import { advise, asNext, kdr, type Message, shellLine } from '../../../model/adv
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
 import { findHelmRelease, formatHelm, hasHelmLabels } from '../helm.ts'
-import { type KubectlFormatter, type KubectlScope, listClusterFlags } from '../kubectl-commands.ts'
+import { type KubectlFormatter, type KubectlScope, listKubeContextFlags } from '../kubectl-commands.ts'
 import { getSpecVersion, toWorkloadRef } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
 import { type ExpectedPod, getOrdinalRange, getPodTemplate } from './roster.ts'
@@ -139,7 +139,7 @@ const detectFlux: ManagerDetector = (chain, scope) => {
     const name = findLabel(chain, `${group}/name`)
     if (name === undefined) continue
     const namespace = findLabel(chain, `${group}/namespace`) ?? 'flux-system'
-    const fluxResource = [kind, name, '-n', namespace, ...listClusterFlags(scope)].join(' ')
+    const fluxResource = [kind, name, '-n', namespace, ...listKubeContextFlags(scope)].join(' ')
     return {
       name: 'Flux',
       reconciles: 'spec',

@@ -267,7 +267,7 @@ export const getPodWaitReason = (pod: V1Pod): PodWaitReason | null => {
 // deleted, its log is gone too.
 
 /** The most that kdr reads of a log. This is enough for any `tail` that it asks for, even with very long lines. */
-const MAX_LOG_BYTES = 8 * MIB
+const MAX_POD_LOG_BYTES = 8 * MIB
 
 interface PodLogQuery {
   readonly previous: boolean
@@ -307,7 +307,7 @@ export const readPodLog = async (
   if (!hasEverRun(status) || (previous && !hasPreviousRun(status))) return []
   const name = getPodName(pod)
   const container = getMainContainer(pod)?.name ?? ''
-  const bounds = 'tail' in part ? { tailLines: part.tail, limitBytes: MAX_LOG_BYTES } : { limitBytes: part.head }
+  const bounds = 'tail' in part ? { tailLines: part.tail, limitBytes: MAX_POD_LOG_BYTES } : { limitBytes: part.head }
   if ('tail' in part && part.tail <= 0) return []
 
   try {

@@ -29,7 +29,7 @@ const QUORUM_VARIABLES = ['KAFKA', 'KAFKA_CFG'].flatMap((prefix) => [
 ])
 
 const getRelease = (entry: ExpectedPod) => getReleaseName((entry.pod ?? getPodTemplate(entry))?.metadata?.labels ?? {})
-const getWorkloadName = ({ statefulSet, deployment }: ExpectedPod) => (statefulSet ?? deployment)?.metadata?.name
+const getReleaseWorkloadName = ({ statefulSet, deployment }: ExpectedPod) => (statefulSet ?? deployment)?.metadata?.name
 
 const toNodeGroup = (name: string, entries: readonly ExpectedPod[], nodes: readonly ReadNode[]): NodeGroup => {
   const brokers = entries.filter(({ roles }) => roles.includes('broker'))
@@ -47,7 +47,7 @@ const toNodeGroup = (name: string, entries: readonly ExpectedPod[], nodes: reado
       ...brokerNodes.map(({ zookeeperConnect }) => zookeeperConnect),
       ...brokers.map(({ container }) => getContainerEnv(container, ...QUORUM_VARIABLES)),
     ]),
-    workloads: unique(compact(entries.map(getWorkloadName))),
+    workloads: unique(compact(entries.map(getReleaseWorkloadName))),
   }
 }
 
@@ -79,7 +79,7 @@ const areSeparate = (a: NodeGroup, b: NodeGroup): boolean => {
 export const requireOneCluster = (roster: readonly ExpectedPod[], nodes: readonly ReadNode[]): void => {
   const stateful = roster.filter(({ roles }) => hasStatefulRole(roles))
   const groups = Array.from(
-    groupBy(stateful, (entry) => getRelease(entry) ?? getWorkloadName(entry) ?? ''),
+    groupBy(stateful, (entry) => getRelease(entry) ?? getReleaseWorkloadName(entry) ?? ''),
     ([name, entries]) => toNodeGroup(name, entries, nodes),
   )
 

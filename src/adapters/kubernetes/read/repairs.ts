@@ -5,6 +5,7 @@ import { compact } from '../../../collections.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { valueOrSafeChoice } from '../../../model/known.ts'
 import type { ClusterNode, ManualRepair } from '../../../model/node.ts'
+import { MIN_LOOP_RESTARTS } from '../../../model/node.ts'
 import { GIB, type Instant, MIB } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
 import { parseKubeQuantity } from '../disks/claims.ts'
@@ -15,7 +16,6 @@ import { findEarlyExit, getMainContainerStatus, getPodRevision } from './pods.ts
 import { type ExpectedPod, getContainerEnv } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
-const MIN_LOOP_RESTARTS = 2
 const LOG_RECOVERY_SECONDS = 3600
 const PROBE_KILL_PATTERN = /^Container (\S+) failed (liveness|startup) probe/
 /** The exit codes after SIGKILL and SIGTERM. */

@@ -31,7 +31,7 @@ const TEMPLATE_ERROR_PATTERN = /Image|(?:Create|Run)Container\w*Error/
  * Returns why the pod's container does not even start, if its template can be the cause: it requests too much, names a
  * bad image or configuration, or has a failing init container. Otherwise returns null.
  */
-const findStartObstacle = (pod: V1Pod): NodeRollout['obstacle'] => {
+const findRolloutObstacle = (pod: V1Pod): NodeRollout['obstacle'] => {
   const unschedulable = getUnschedulableReason(pod)
   if (unschedulable?.includes('Insufficient')) return { message: unschedulable, isInit: false }
   const waiting = getPodWaitReason(pod)
@@ -67,7 +67,7 @@ const findFailingRevision = ({ pod, statefulSet }: StatefulSetPod, now: Instant)
   const revision = getPodRevision(pod) === wanted ? 'new' : 'old'
   // After a single exit, an old pod may well start again, and its template may be the better one.
   const hasFailed = revision === 'new' || (getMainContainerStatus(pod)?.restartCount ?? 0) > 0
-  return findStartObstacle(pod) !== null || (hasFailed && findEarlyExit(pod, now) !== null) ? revision : null
+  return findRolloutObstacle(pod) !== null || (hasFailed && findEarlyExit(pod, now) !== null) ? revision : null
 }
 
 export const isStuckOnOldRevision = (entry: StatefulSetPod): boolean => findFailingRevision(entry, Date.now()) === 'old'
@@ -128,7 +128,7 @@ export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): 
   const { pod, statefulSet } = entry
   const revision = findFailingRevision(entry, context.now)
   if (pod === null || statefulSet === null || revision === null) return null
-  const failure = { revision, obstacle: findStartObstacle(pod) }
+  const failure = { revision, obstacle: findRolloutObstacle(pod) }
   if (revision === 'old')
     return { ...failure, command: shellLine(context.scope.kubectl(`delete pod ${getPodName(pod)}`)) }
   if (!isRollingOut(statefulSet, context.pods)) return null
@@ -145,5 +145,5 @@ export const findFinishedRollout = (entry: StatefulSetPod, context: RolloutConte
   if (pod === null || statefulSet === null || findFailingRevision(entry, context.now) !== 'new') return null
   // A StatefulSet of generation 1 has never been changed.
   if (isRollingOut(statefulSet, context.pods) || statefulSet.metadata?.generation === 1) return null
-  return { revision: 'new', obstacle: findStartObstacle(pod), ...formatRollback(statefulSet, context) }
+  return { revision: 'new', obstacle: findRolloutObstacle(pod), ...formatRollback(statefulSet, context) }
 }

@@ -51,19 +51,19 @@ const openConfigMapReader =
     return text === undefined ? null : { text, isStock: false }
   }
 
-const hasPort = (workload: PodWorkload, ...ports: readonly number[]): boolean =>
+const hasContainerPort = (workload: PodWorkload, ...ports: readonly number[]): boolean =>
   (getTemplateContainer(workload)?.ports ?? []).some(({ containerPort }) => ports.includes(containerPort))
 
 /**
  * Guesses whether a workload may run Kafka or ZooKeeper. kdr examines only those, so that it runs no command in the
  * pods of applications.
  */
-const mayRunServer = (workload: PodWorkload): boolean => {
+const mayWorkloadRunServer = (workload: PodWorkload): boolean => {
   const container = getTemplateContainer(workload)
   const { name, image, command = [], args = [] } = container ?? {}
   const isStateful = ['serviceName', 'volumeClaimTemplates'].some((key) => Reflect.get(workload.spec ?? {}, key))
   return (
-    hasPort(workload, 9092, 2181) ||
+    hasContainerPort(workload, 9092, 2181) ||
     getKafkaVariable(toVariables(container), 'ADVERTISED_LISTENERS') !== undefined ||
     (isStateful && /kafka|zookeeper/i.test([name, image, ...command, ...args].join(' ')))
   )
@@ -85,7 +85,7 @@ const gatherEvidence = async (workload: PodWorkload, reader: WorkloadReader) => 
   const [declared, process, mounted] = await Promise.all([
     readCommandEvidence({ entrypoint, command, variables, folder }, readFile),
     // Port 2181 means ZooKeeper, and `reader.process` can read only the settings of a Kafka process.
-    hasPort(workload, 2181) ? null : reader.process(workload),
+    hasContainerPort(workload, 2181) ? null : reader.process(workload),
     findMountedSettings(
       volumeMounts.map(({ mountPath }) => mountPath),
       readFile,
@@ -116,7 +116,7 @@ const identifyWorkload = async (
     return identity
   }
 
-  if (hasAllSettings(evidence.process) || hasPort(workload, 2181) || declared.roles.includes('zookeeper'))
+  if (hasAllSettings(evidence.process) || hasContainerPort(workload, 2181) || declared.roles.includes('zookeeper'))
     return declared
   const saved = (await selectors.readSavedNodes()).find((each) => each.name === name)
   if (saved === undefined) return declared
@@ -154,7 +154,7 @@ export const identifyWorkloads = async (
         each.spec?.selector &&
         // `releases` is ignored here, so that a labelled node of another release does not look like an unlabelled one.
         getTemplateRoles(each, { ...selectors, releases: undefined }).length === 0 &&
-        mayRunServer(each),
+        mayWorkloadRunServer(each),
     )
 
   const addIdentified = async (

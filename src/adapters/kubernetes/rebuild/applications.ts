@@ -195,7 +195,7 @@ export const getSavedReplicas = ({ metadata }: KubeWorkloadObject): number | nul
 }
 
 /** Returns whether a workload is switched off on purpose, because its manifest says 0 replicas. */
-const isSwitchedOff = ({ object }: ScalableKubeWorkload): boolean =>
+const isWorkloadSwitchedOff = ({ object }: ScalableKubeWorkload): boolean =>
   object.spec?.replicas === 0 && getSavedReplicas(object) === null && getDeclaredReplicas(object) === 0
 
 /**
@@ -249,7 +249,7 @@ const countActivePods = (
   return known(isCurrent ? (status?.readyReplicas ?? 0) : 0, 'its status')
 }
 
-const toApplication = (
+const toKubeApplication = (
   { client, pods, scalers }: NamespaceWorkloads,
   workload: ScalableKubeWorkload,
   { name, role, because }: Pick<KafkaApplication, 'name' | 'role' | 'because'>,
@@ -358,7 +358,7 @@ export const listKubeApplications = async (
     (each) =>
       !configured.has(each) &&
       !isClusterWorkload(each.object, selectors) &&
-      !isSwitchedOff(each) &&
+      !isWorkloadSwitchedOff(each) &&
       !isPartOfKafka(each),
   )
   const findServiceRole = ({ object }: ScalableKubeWorkload) =>
@@ -368,19 +368,19 @@ export const listKubeApplications = async (
     const name = formatWorkloadName(workload)
     const role = findServiceRole(workload)
     if (role !== undefined)
-      return [toApplication(ownSpace, workload, { name, role, because: 'it keeps its data in Kafka' })]
+      return [toKubeApplication(ownSpace, workload, { name, role, because: 'it keeps its data in Kafka' })]
     if (getSavedReplicas(workload.object) !== null)
-      return [toApplication(ownSpace, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
+      return [toKubeApplication(ownSpace, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
     const spec = workload.object.spec?.template.spec
     // If the configuration names applications, kdr does not look for further ones by their settings.
     const address = configuredNames.length > 0 || spec === undefined ? null : await findAddress(spec)
     return address === null
       ? []
-      : [toApplication(ownSpace, workload, { name, role: 'application', because: `its settings name ${address}` })]
+      : [toKubeApplication(ownSpace, workload, { name, role: 'application', because: `its settings name ${address}` })]
   })
 
   const configuredApplications = [...configured].map(([workload, { space, name, selectedBy }]) => ({
-    ...toApplication(space, workload, {
+    ...toKubeApplication(space, workload, {
       name,
       role: findServiceRole(workload) ?? 'application',
       because: `the configuration names ${selectedBy?.pattern ?? 'it'}`,

@@ -4,6 +4,7 @@
 
 import type { V1Deployment, V1StatefulSet, V1StatefulSetSpec } from '@kubernetes/client-node'
 import { hasCode, KdrError } from '../../../errors.ts'
+import { LAST_APPLIED_ANNOTATION } from '../../../model/rebuild.ts'
 import { getKubeStatusBody, type KubeClient } from '../client.ts'
 import { releaseManagedFields } from '../field-managers.ts'
 import { formatClientKubectl, SAVED_REPLICAS_ANNOTATION } from '../kubectl-commands.ts'
@@ -18,7 +19,6 @@ import {
   type KubeJsonObject,
   type KubeManifest,
   type KubePatch,
-  LAST_APPLIED_ANNOTATION,
   nullIfNotFound,
   patchKubeObject,
   readKubeObject,
@@ -77,7 +77,7 @@ interface ThreeWayVersions<T> {
   readonly live: T
 }
 
-const isEmpty = (object: KubeJsonObject): boolean => Object.keys(object).length === 0
+const isEmptyObject = (object: KubeJsonObject): boolean => Object.keys(object).length === 0
 const getOwnValue = (object: KubeJsonObject, key: string): unknown =>
   Object.hasOwn(object, key) ? object[key] : undefined
 
@@ -129,7 +129,7 @@ const buildItemsPatch = (
       itemField,
       hasStrategy(field, 'retainKeys'),
     )
-    return isEmpty(patch) ? [] : [{ [key]: item[key], ...patch }]
+    return isEmptyObject(patch) ? [] : [{ [key]: item[key], ...patch }]
   })
 
   const removed = keysOf(lastItems).filter((each) => !desiredKeys.includes(each) && liveKeys.includes(each))
@@ -156,7 +156,7 @@ const buildFieldPatch = (
   if (desired === null || desired === undefined) return live === undefined ? {} : { [name]: null }
   if (isKubeJsonObject(desired) && isKubeJsonObject(live) && !hasStrategy(field, 'replace')) {
     const patch = buildMappingPatch({ last, desired, live }, field, hasStrategy(field, 'retainKeys'))
-    return isEmpty(patch) ? {} : { [name]: patch }
+    return isEmptyObject(patch) ? {} : { [name]: patch }
   }
   if (Array.isArray(desired) && Array.isArray(live) && hasStrategy(field, 'merge')) {
     const key = field.schema['x-kubernetes-patch-merge-key']
@@ -246,7 +246,7 @@ const buildThreeWayPatch = async (
     { schema: schema ?? {}, openApi },
     false,
   )
-  if (isEmpty(body)) return null
+  if (isEmptyObject(body)) return null
   return { type: schema === undefined ? 'merge-patch+json' : 'strategic-merge-patch+json', body }
 }
 

@@ -111,7 +111,7 @@ export const listUnboundVolumes = async (
 // The code below keeps old brokers out of a new cluster. They would not find their topics there, and would delete the
 // last copies.
 
-const oldDataError = (message: string, hint: Message): KdrError =>
+const oldClaimDataError = (message: string, hint: Message): KdrError =>
   new KdrError(message, { code: 'old-data', exit: 'refused', hint })
 
 /** Throws the refusal `old-data` if a volume has data, or if it exists and kdr could not read it. */
@@ -123,14 +123,14 @@ const refuseOldVolume = (
 ): void => {
   const claim = backing?.claim ?? path
   if (state.known && state.value === 'intact')
-    throw oldDataError(
+    throw oldClaimDataError(
       `volume claim ${claim} of ${name} holds data`,
       advise`${kdrNext('diagnose')} shows how to keep the data`,
     )
   if (state.known || backing?.phase !== 'Bound') return
 
   const remove = formatClientKubectl(client, `delete pvc ${claim}`)
-  throw oldDataError(
+  throw oldClaimDataError(
     `volume claim ${claim} of ${name} still has its volume, which may hold data: ${state.why}`,
     lost.includes(name)
       ? `kdr deletes no volume claim that has a volume. If its data is lost for good: ${remove}; ` +
@@ -150,7 +150,7 @@ const refuseUnboundVolumes = async (
     ({ name, state }) => state.known || !lost.includes(name),
   )
   if (blocking !== undefined)
-    throw oldDataError(
+    throw oldClaimDataError(
       `volume ${blocking.name} may hold data: ${blocking.what}`,
       `give the volume back to its claim: ${blocking.giveBack}`,
     )
@@ -160,7 +160,7 @@ const refuseUnboundVolumes = async (
  * Throws the refusal `old-data` if the claim of a stopped node may have data. `lost` names the nodes that the user
  * has declared lost, which only changes the advice.
  */
-const refuseOldData = async (
+const refuseOldClaimData = async (
   { client, selectors }: KubeRebuildContext,
   inspector: PodInspector,
   lost: readonly string[],
@@ -171,7 +171,7 @@ const refuseOldData = async (
   for (const node of stopped) for (const volume of node.volumes) refuseOldVolume(node, volume, lost, client)
 }
 
-const POLL_INTERVAL_MS = seconds(1)
+const DEPLOY_POLL_INTERVAL_MS = seconds(1)
 const NEW_KIND_TIMEOUT_MS = seconds(60)
 
 /**
@@ -234,7 +234,7 @@ export const waitForStatefulSets = async (
   }
   await poll(systemClock, () => askThroughOutages(areReady, request, signal), {
     until: Boolean,
-    every: POLL_INTERVAL_MS,
+    every: DEPLOY_POLL_INTERVAL_MS,
     signal,
   })
 }
@@ -276,7 +276,7 @@ const waitForKindServed = (
 ): Promise<unknown> =>
   poll(systemClock, () => askThroughOutages((attempt) => findApiResource(client, manifest, attempt), wait, signal), {
     until: Boolean,
-    every: POLL_INTERVAL_MS,
+    every: DEPLOY_POLL_INTERVAL_MS,
     timeout: NEW_KIND_TIMEOUT_MS,
     signal,
   })
@@ -356,7 +356,7 @@ export const deployKubeCluster = async (
   for (const { metadata } of plan.lostNamespaces) await waitForNamespaceDeletion(client, metadata.name, request, signal)
   await askThroughOutages((attempt) => refuseUnboundVolumes(context, lost, attempt), request, signal)
   // If an earlier rebuild has begun, the data on the claims is that of the new cluster.
-  if (plan.begun !== true) await refuseOldData(context, inspector, lost, signal)
+  if (plan.begun !== true) await refuseOldClaimData(context, inspector, lost, signal)
 
   for (const namespace of plan.lostNamespaces) await createLostNamespace(client, namespace, signal)
   const listClaims = async (attempt: AbortSignal) =>
@@ -373,6 +373,6 @@ export const deployKubeCluster = async (
 
   // `registered` asks Kafka whether every broker is registered. Only then is the rebuild finished.
   if (registered !== undefined)
-    await poll(systemClock, () => registered(), { until: Boolean, every: POLL_INTERVAL_MS, signal })
+    await poll(systemClock, () => registered(), { until: Boolean, every: DEPLOY_POLL_INTERVAL_MS, signal })
   await askThroughOutages((attempt) => removeRebuildMarks(context, attempt), request, signal)
 }

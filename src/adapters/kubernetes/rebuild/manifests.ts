@@ -2,6 +2,7 @@
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { FAILSAFE_SCHEMA, loadAll, Type, YAMLException } from 'js-yaml'
+import { isNumeric } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import type { Message } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
@@ -22,7 +23,7 @@ const NOT_FINITE_PATTERN = /^(?:[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN))$/
  * Parses a YAML integer, or returns null if it is not one of 64 bits. The result is a bigint only if a number would
  * lose digits.
  */
-const parseInteger = (text: string): number | bigint | null => {
+const parseYamlInteger = (text: string): number | bigint | null => {
   const [, sign, digits] = INTEGER_PATTERN.exec(text) ?? []
   if (digits === undefined) return null
   // A leading 0 means octal, which BigInt writes as 0o.
@@ -38,7 +39,9 @@ const parsePlainScalar = (text: string): unknown => {
   // A number begins with a sign, a digit, or a dot and a digit. It may have underscores, as in 1_000.
   if (!/^(?:[-+\d]|\.\d+(?:_\d+)*(?:e.*)?$)/i.test(text)) return text
   const digits = text.replaceAll('_', '')
-  return parseInteger(digits) ?? (FLOAT_PATTERN.test(digits) && Number.isFinite(Number(digits)) ? Number(digits) : text)
+  return (
+    parseYamlInteger(digits) ?? (FLOAT_PATTERN.test(digits) && Number.isFinite(Number(digits)) ? Number(digits) : text)
+  )
 }
 
 /**
@@ -55,8 +58,6 @@ const createTaggedType = (name: string, accepts: (value: unknown) => boolean): T
     construct: (text) => parsePlainScalar(text ?? ''),
   })
 
-const isNumber = (value: unknown): boolean => typeof value === 'number' || typeof value === 'bigint'
-
 const KUBECTL_YAML_SCHEMA = FAILSAFE_SCHEMA.extend({
   implicit: [
     new Type('!plain', {
@@ -68,7 +69,7 @@ const KUBECTL_YAML_SCHEMA = FAILSAFE_SCHEMA.extend({
     createTaggedType('null', (value) => value === null),
     createTaggedType('bool', (value) => typeof value === 'boolean'),
     createTaggedType('int', (value) => typeof value === 'bigint' || Number.isInteger(value)),
-    createTaggedType('float', isNumber),
+    createTaggedType('float', isNumeric),
     new Type('tag:yaml.org,2002:binary', {
       kind: 'scalar',
       construct: (text) => Buffer.from(text ?? '', 'base64').toString(),
@@ -216,7 +217,7 @@ const extractManifests = (value: unknown, location: string): readonly KubeManife
 
 const MAX_MANIFEST_BYTES = 32 * MIB
 
-const readManifestFile = (file: string): readonly KubeManifest[] => {
+const readKubeManifestFile = (file: string): readonly KubeManifest[] => {
   try {
     if (statSync(file).size > MAX_MANIFEST_BYTES) throw new Error(`it has more than ${formatBytes(MAX_MANIFEST_BYTES)}`)
     return parseKubectlYaml(readFileSync(file)).flatMap((document, at) =>
@@ -266,7 +267,7 @@ const getObjectKey = ({ apiVersion, kind, metadata }: KubeManifest): string =>
 export const readKubeManifests = (paths: readonly string[], namespace: string): readonly KubeManifest[] => {
   const manifests = paths
     .flatMap(listManifestFiles)
-    .flatMap(readManifestFile)
+    .flatMap(readKubeManifestFile)
     .map((object) => ({
       ...object,
       metadata: { ...object.metadata, namespace: object.metadata.namespace || namespace },

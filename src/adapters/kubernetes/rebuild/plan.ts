@@ -5,16 +5,11 @@ import { createHash } from 'node:crypto'
 import type { V1StatefulSet } from '@kubernetes/client-node'
 import { compact, unique } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
+import { LAST_APPLIED_ANNOTATION } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
 import { adviseHelmAdoption, findHelmRelease, HELM_RELEASE_ANNOTATION, hasHelmLabels } from '../helm.ts'
 import { formatClientKubectl, toCommandTarget } from '../kubectl-commands.ts'
-import {
-  isKubeJsonObject,
-  type KubeJsonObject,
-  type KubeManifest,
-  LAST_APPLIED_ANNOTATION,
-  toKubectlJson,
-} from '../objects.ts'
+import { isKubeJsonObject, type KubeJsonObject, type KubeManifest, toKubectlJson } from '../objects.ts'
 import { getRolesOfPod, type RoleSelectors } from '../read/roster.ts'
 import { identifyManifests } from '../read/unlabelled.ts'
 import { getControllerRef, listResourcePage } from '../resources.ts'
@@ -53,12 +48,14 @@ const getItemKey = (value: unknown, at: number): string =>
   isKubeJsonObject(value) && typeof value['name'] === 'string' ? value['name'] : String(at)
 
 /** Lists the values in an object with their paths, such as `spec.replicas`. A text gives one entry for each line. */
-const flattenSettings = (value: unknown, path: string): readonly (readonly [string, string])[] => {
+const flattenManifestValues = (value: unknown, path: string): readonly (readonly [string, string])[] => {
   if (Array.isArray(value))
-    return value.flatMap((each, at) => flattenSettings(each, `${path}[${getItemKey(each, at)}]`))
+    return value.flatMap((each, at) => flattenManifestValues(each, `${path}[${getItemKey(each, at)}]`))
   if (isKubeJsonObject(value) && Object.keys(value).length === 0) return [[path, EMPTY_MAPPING]]
   if (isKubeJsonObject(value))
-    return Object.entries(value).flatMap(([key, each]) => flattenSettings(each, path === '' ? key : `${path}.${key}`))
+    return Object.entries(value).flatMap(([key, each]) =>
+      flattenManifestValues(each, path === '' ? key : `${path}.${key}`),
+    )
   if (value === null || value === undefined) return []
   const lines = String(value).trimEnd().split('\n')
   return lines.length === 1 ? [[path, String(value)]] : lines.map((line, at) => [`${path} line ${at + 1}`, line])
@@ -78,7 +75,7 @@ const getUserMetadata = ({ annotations, ...metadata }: KubeJsonObject): KubeJson
 const toSettingsMap = (object: unknown): ReadonlyMap<string, string> => {
   const { status: _, metadata, ...rest } = JSON.parse(JSON.stringify(object)) as KubeJsonObject
   return new Map(
-    flattenSettings({ ...rest, metadata: getUserMetadata(isKubeJsonObject(metadata) ? metadata : {}) }, ''),
+    flattenManifestValues({ ...rest, metadata: getUserMetadata(isKubeJsonObject(metadata) ? metadata : {}) }, ''),
   )
 }
 
@@ -175,7 +172,7 @@ const resolveRebuildSource = async (
  * Returns a hash of the desired state, with which kdr notices a change after the user has seen the plan. The
  * progress of the rebuild does not affect it.
  */
-const computeDigest = ({ manifests, statefulSets }: KubeRebuildSource): string => {
+const computeManifestsDigest = ({ manifests, statefulSets }: KubeRebuildSource): string => {
   const desired = statefulSets.map(({ statefulSet, replicas }) => [
     statefulSet.metadata?.name,
     replicas,
@@ -397,7 +394,7 @@ export const planKubeRebuild = async (
 
   return {
     source: parts.source,
-    digest: computeDigest(parts),
+    digest: computeManifestsDigest(parts),
     parts,
     lostNamespaces,
     ...findStoppedServices(context, planned),

@@ -193,7 +193,10 @@ type KubeVolumeClaim = V1PersistentVolumeClaim
 
 const getClaimUid = ({ metadata }: KubeVolumeClaim): string => metadata?.uid ?? ''
 const isClaimBound = ({ status }: KubeVolumeClaim): boolean => status?.phase === 'Bound'
-const listBoundClaims = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[]): readonly KubeVolumeClaim[] =>
+const listBoundStatefulSetClaims = (
+  statefulSet: V1StatefulSet,
+  claims: readonly KubeVolumeClaim[],
+): readonly KubeVolumeClaim[] =>
   claims.filter((claim) => isClaimBound(claim) && isStatefulSetClaim(statefulSet, claim.metadata?.name ?? ''))
 
 /**
@@ -204,7 +207,7 @@ export const formatRebuildMark = (
   statefulSet: V1StatefulSet,
   claims: readonly KubeVolumeClaim[],
   now: Instant,
-): string => [formatInstant(now), ...listBoundClaims(statefulSet, claims).map(getClaimUid)].join(' ')
+): string => [formatInstant(now), ...listBoundStatefulSetClaims(statefulSet, claims).map(getClaimUid)].join(' ')
 
 /** Parses a StatefulSet's mark into its time and the UIDs of its claims. Returns null if it has none. */
 const parseRebuildMark = ({
@@ -221,7 +224,7 @@ const isClaimInMark = (statefulSet: V1StatefulSet, claim: KubeVolumeClaim): bool
 
 /** Returns whether the StatefulSet has bound claims that its mark does not name yet. */
 export const isRebuildMarkStale = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[]): boolean =>
-  listBoundClaims(statefulSet, claims).some((claim) => !isClaimInMark(statefulSet, claim))
+  listBoundStatefulSetClaims(statefulSet, claims).some((claim) => !isClaimInMark(statefulSet, claim))
 
 /**
  * Returns whether the volume was provisioned for this claim, and so has no older data. Provisioners name a volume after
@@ -250,7 +253,7 @@ export const isRebuildResumable = (
 
   const boundUids = claims.filter(isClaimBound).map(getClaimUid)
   const hasOnlyNewDisks = (statefulSet: V1StatefulSet) =>
-    listBoundClaims(statefulSet, claims).every(
+    listBoundStatefulSetClaims(statefulSet, claims).every(
       (claim) => hasRebuildMark(statefulSet) && (isClaimInMark(statefulSet, claim) || isFirstClaimOfVolume(claim)),
     )
   return markedQuorumClaims.every((uid) => boundUids.includes(uid)) && statefulSets.every(hasOnlyNewDisks)

@@ -11,9 +11,9 @@ import { isTransientKubeError } from '../retry.ts'
 
 export type RebuildWait = Pick<DeployRequest, 'report' | 'stallTimeout' | 'confirmLock'>
 
-const RETRY_INTERVAL_MS = seconds(1)
+const REBUILD_RETRY_INTERVAL_MS = seconds(1)
 /** Ends an attempt whose connection has stalled. An attempt makes several requests. */
-const ATTEMPT_TIMEOUT_MS = seconds(30)
+const REBUILD_ATTEMPT_TIMEOUT_MS = seconds(30)
 
 /** Repeats `ask` until the API server answers. If it writes, a second attempt must change nothing more. */
 export const askThroughOutages = async <T>(
@@ -24,11 +24,11 @@ export const askThroughOutages = async <T>(
   const attempt = async (): Promise<T> => {
     // During an outage the Lease may expire, and a colleague may take it.
     await confirmLock?.()
-    return ask(AbortSignal.any([signal, systemClock.deadline(ATTEMPT_TIMEOUT_MS)]))
+    return ask(AbortSignal.any([signal, systemClock.deadline(REBUILD_ATTEMPT_TIMEOUT_MS)]))
   }
   const answer = await retry(systemClock, attempt, {
     when: (error) => !signal.aborted && isTransientKubeError(error),
-    every: RETRY_INTERVAL_MS,
+    every: REBUILD_RETRY_INTERVAL_MS,
     timeout: stallTimeout,
     signal,
     onWait: (error) => report?.(`waiting for the API server: ${errorMessage(error)}`),

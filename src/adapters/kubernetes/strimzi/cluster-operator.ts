@@ -19,7 +19,7 @@ import { isHeldDown, type StrimziNode, type StrimziSnapshot } from './pod-sets.t
 const OPERATOR_SELECTOR = 'strimzi.io/kind=cluster-operator'
 /** The labels of its Deployment: from Strimzi's manifests and chart, and from the Operator Lifecycle Manager. */
 const DEPLOYMENT_SELECTORS = ['app=strimzi', 'olm.owner']
-const START_TIMEOUT_MS = minutes(4)
+const OPERATOR_START_TIMEOUT_MS = minutes(4)
 
 /** Returns whether a Deployment is a Cluster Operator that watches this namespace. An empty value or `*` means all. */
 const watchesNamespace = ({ metadata, spec }: V1Deployment, namespace: string): boolean => {
@@ -30,7 +30,7 @@ const watchesNamespace = ({ metadata, spec }: V1Deployment, namespace: string): 
   return watched.split(',').some((each) => ['', '*', namespace].includes(each.trim()))
 }
 
-const isScaledUp = ({ spec }: V1Deployment): boolean => spec?.replicas !== 0
+const isOperatorScaledUp = ({ spec }: V1Deployment): boolean => spec?.replicas !== 0
 
 /**
  * Finds the Deployments of the Cluster Operators that watch this namespace. It looks in `local`, the namespace's own
@@ -46,14 +46,14 @@ export const findClusterOperators = async (
     all.filter((each) => watchesNamespace(each, client.namespace))
   let operators = selectWatching(listVisibleObjects(local))
   for (const labelSelector of DEPLOYMENT_SELECTORS) {
-    if (operators.some(isScaledUp)) break
+    if (operators.some(isOperatorScaledUp)) break
     const listing = client.call(signal, { verb: 'list', resource: 'deployments.apps', namespace: null }, (options) =>
       client.apps.listDeploymentForAllNamespaces({ labelSelector }, options),
     )
     const listed = selectWatching((await listing.catch(onCode(null, 'forbidden')))?.items ?? [])
-    if (operators.length === 0 || listed.some(isScaledUp)) operators = listed
+    if (operators.length === 0 || listed.some(isOperatorScaledUp)) operators = listed
   }
-  return operators.some(isScaledUp) ? operators.filter(isScaledUp) : operators
+  return operators.some(isOperatorScaledUp) ? operators.filter(isOperatorScaledUp) : operators
 }
 
 export const isOperatorRunning = ({ operators }: StrimziSnapshot): Known<boolean> => {
@@ -61,7 +61,7 @@ export const isOperatorRunning = ({ operators }: StrimziSnapshot): Known<boolean
   if (first === undefined) return unknown('kdr does not find its Deployment', 'Deployments')
   // With several operators, kdr cannot tell which one manages this Kafka, or name the one that it would restart.
   if (operators.length > 1) return unknown(`${operators.length} of its Deployments watch this namespace`, 'Deployments')
-  const isRunning = isScaledUp(first) && (first.status?.readyReplicas ?? 0) > 0
+  const isRunning = isOperatorScaledUp(first) && (first.status?.readyReplicas ?? 0) > 0
   return known(isRunning, `Deployment ${first.metadata?.name} in namespace ${first.metadata?.namespace}`)
 }
 
@@ -125,10 +125,10 @@ export const restartClusterOperator = async (client: KubeClient, operator: V1Dep
 
   const isOld = (pod: V1Pod) => oldPods.some(({ metadata }) => metadata?.uid === pod.metadata?.uid)
   const isReplaced = (pods: readonly V1Pod[]) => !pods.some(isOld) && pods.some(isPodReady)
-  const schedule = { until: isReplaced, every: seconds(1), timeout: START_TIMEOUT_MS, signal }
+  const schedule = { until: isReplaced, every: seconds(1), timeout: OPERATOR_START_TIMEOUT_MS, signal }
   if (isReplaced(await poll(systemClock, listPods, schedule))) return
 
-  throw new KdrError(`Deployment ${name} has no ready pod after ${formatDuration(START_TIMEOUT_MS)}`, {
+  throw new KdrError(`Deployment ${name} has no ready pod after ${formatDuration(OPERATOR_START_TIMEOUT_MS)}`, {
     code: 'start-failed',
     hint: formatClientKubectl(operatorClient, `describe pod -l ${OPERATOR_SELECTOR}`),
   })

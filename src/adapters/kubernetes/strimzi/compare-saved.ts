@@ -6,7 +6,7 @@ import { listSavedObjects, type StrimziObject } from './save.ts'
 
 /** The fields by which a Secret lets the same clients in. A renewal changes the certificates, but not the CA's key. */
 const IDENTITY_FIELDS = ['ca.key', 'password']
-const MAX_PARALLEL_READS = 8
+const PARALLEL_STRIMZI_COMPARISONS = 8
 
 /** Reads the live objects. `list` returns those of the brokers' Kafka. */
 interface LiveObjects {
@@ -27,10 +27,14 @@ export const listLackingObjects = async (
   }
   const topics = await listMissing('KafkaTopic', getTopicName)
   const users = await listMissing('KafkaUser', ({ metadata }) => metadata.name)
-  const secrets = await mapConcurrently(listSavedObjects(saved, 'Secret'), MAX_PARALLEL_READS, async (secret) => {
-    const found = await live.find(secret)
-    return (found === null || IDENTITY_FIELDS.some((field) => found.data?.[field] !== secret.data?.[field])) && secret
-  })
+  const secrets = await mapConcurrently(
+    listSavedObjects(saved, 'Secret'),
+    PARALLEL_STRIMZI_COMPARISONS,
+    async (secret) => {
+      const found = await live.find(secret)
+      return (found === null || IDENTITY_FIELDS.some((field) => found.data?.[field] !== secret.data?.[field])) && secret
+    },
+  )
   return [
     ...[...compact(secrets), ...users].map(({ kind, metadata }) => ({ kind, name: metadata.name })),
     ...topics.map((each) => ({ kind: each.kind, name: each.metadata.name, topic: getTopicName(each) })),

@@ -71,7 +71,7 @@ type KafkaUserWithLogin = StrimziResource<
 const getListenerStatus = ({ status }: KafkaWithListeners, { name }: StrimziListenerSpec) =>
   status?.listeners?.find((each) => each.name === name)
 
-const listServiceAddresses = (kafka: KafkaWithListeners, listener: StrimziListenerSpec): readonly string[] => {
+const listBootstrapServiceAddresses = (kafka: KafkaWithListeners, listener: StrimziListenerSpec): readonly string[] => {
   const { name, namespace } = kafka.metadata
   const internal = listener.type === 'internal' ? [`${name}-kafka-bootstrap.${namespace}.svc:${listener.port}`] : []
   return getListenerStatus(kafka, listener)?.bootstrapServers?.split(',') ?? internal
@@ -85,7 +85,7 @@ const findConfiguredListener = (kafka: KafkaWithListeners, bootstrap: readonly s
   kafka.spec?.kafka?.listeners?.find((listener) =>
     bootstrap.some(
       (address) =>
-        listServiceAddresses(kafka, listener).includes(address) ||
+        listBootstrapServiceAddresses(kafka, listener).includes(address) ||
         (address.startsWith(`${kafka.metadata.name}-`) && address.endsWith(`:${listener.port}`)),
     ),
   )
@@ -105,7 +105,7 @@ const listFittingTypes = ({ tls, sasl }: ListenerRequest, user: ToolLogin | null
  * Chooses the listener for kdr's login. Among those with the best authentication type, it prefers an internal one, then
  * one with the cluster's CA, then one without TLS unless the login needs TLS.
  */
-const chooseListener = (
+const chooseStrimziListener = (
   listeners: readonly StrimziListenerSpec[],
   request: ListenerRequest,
   user: ToolLogin | null,
@@ -258,7 +258,7 @@ const resolveListener = async (lookup: StrimziLookup): Promise<KubeListener> => 
 
   const listeners = configured === undefined ? (kafka.spec?.kafka?.listeners ?? []) : [configured]
   const { login, data, problem } = await readUser(lookup)
-  const fitting = chooseListener(listeners, request, login)
+  const fitting = chooseStrimziListener(listeners, request, login)
   const listener = fitting ?? listeners[0]
   if (listener === undefined) return NO_LISTENER
 
@@ -275,7 +275,7 @@ const resolveListener = async (lookup: StrimziLookup): Promise<KubeListener> => 
   return {
     ...NO_LISTENER,
     port: listener.port,
-    services: listServiceAddresses(kafka, listener),
+    services: listBootstrapServiceAddresses(kafka, listener),
     isExternal: listener.type !== 'internal' || listener.configuration?.brokerCertChainAndKey !== undefined,
     tls: tls
       ? { ca: trust.ca, cert: readFromSecret(login?.certificate?.chain), key: readFromSecret(login?.certificate?.key) }

@@ -9,7 +9,7 @@ import { execInPod } from '../network/exec.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import type { StrimziNode } from './pod-sets.ts'
 
-const PROBE_TIMEOUT_MS = seconds(3)
+const HANG_PROBE_TIMEOUT_MS = seconds(3)
 
 /** Prints `state` for each Java process (T: stopped by a signal), and `idle` with the age of the metadata log. */
 const PROBE_SCRIPT = `
@@ -48,7 +48,7 @@ export const writesMetadataWhenIdle = (node: Pick<StrimziNode, 'kafka'> | undefi
  * Runs the probe in a node's pod. If that fails, it reports no sign of a hang. Rejects only with the signal's reason.
  */
 export const probeHang = (client: KubeClient, { name, container }: ExpectedPod, signal: AbortSignal) => {
-  const signalWithTimeout = AbortSignal.any([signal, systemClock.deadline(PROBE_TIMEOUT_MS)])
+  const signalWithTimeout = AbortSignal.any([signal, systemClock.deadline(HANG_PROBE_TIMEOUT_MS)])
   return execInPod(client, name, container?.name ?? '', ['sh', '-c', PROBE_SCRIPT], signalWithTimeout)
     .then(({ stdout }) => stdout)
     .catch(unlessAborted(signal, () => ''))

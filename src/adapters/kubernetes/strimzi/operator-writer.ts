@@ -20,7 +20,7 @@ interface FreshEntry {
   readonly snapshot: KubeSnapshot
 }
 
-const refusedError = (message: string): KdrError =>
+const operatorChangeRefusedError = (message: string): KdrError =>
   new KdrError(message, { code: 'workload-changed', exit: 'refused', hint: advise`Look again: ${kdrNext('diagnose')}` })
 
 /** Makes the operator create the pod of a node that is about to start. Throws `workload-changed`. */
@@ -30,7 +30,7 @@ export const prepareStrimziStart = async (client: KubeClient, { entry, snapshot 
   if (node?.kafka === undefined || snapshot.strimzi === undefined || getPodIncarnation(pod) !== null) return
   // Without a running operator, kdr would delete the node's pod, and nothing would create it again.
   if (isKnownFalse(isOperatorRunning(snapshot.strimzi)))
-    throw refusedError(`kdr cannot start ${node.name}: Strimzi's Cluster Operator does not run`)
+    throw operatorChangeRefusedError(`kdr cannot start ${node.name}: Strimzi's Cluster Operator does not run`)
 
   // kdr puts back an entry that it took out of the pod set (`saved`). Any other held node starts when the pause ends.
   if (node.listing === 'saved') await movePodSetEntry(client, node, 'listed', signal)
@@ -45,7 +45,7 @@ export const createStrimziWriter = (
     const { entry, snapshot } = await readEntry(name, signal)
     const [node, { strimzi }] = [entry.strimzi, snapshot]
     if (node?.kafka === undefined || strimzi === undefined)
-      throw refusedError(`kdr no longer finds the Kafka resource of ${name}`)
+      throw operatorChangeRefusedError(`kdr no longer finds the Kafka resource of ${name}`)
     return { node, strimzi, kafka: node.kafka }
   }
 
@@ -63,7 +63,7 @@ export const createStrimziWriter = (
       // A pause that is only requested is enough if the operator is down, because it reads the pause first when it
       // starts.
       if (!isPauseInEffect(kafka) && !(isPauseRequested(kafka) && isKnownFalse(isOperatorRunning(strimzi))))
-        throw refusedError(`kdr cannot hold ${name} down: Kafka ${kafka.metadata.name} is not paused`)
+        throw operatorChangeRefusedError(`kdr cannot hold ${name} down: Kafka ${kafka.metadata.name} is not paused`)
       // A node that is not `listed` in its pod set is already held.
       if (node.listing !== 'listed') return
       saveManifest(`${JSON.stringify(node.template, null, 2)}\n`)

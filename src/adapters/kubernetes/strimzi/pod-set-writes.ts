@@ -26,7 +26,7 @@ import {
 } from './pod-sets.ts'
 import { listStrimziResources, STRIMZI_CLUSTER_LABEL } from './resources.ts'
 
-const POLL_INTERVAL_MS = 300
+const POD_SET_POLL_INTERVAL_MS = 300
 
 /**
  * Moves a node's entry between the pod set's spec (`listed`) and kdr's annotation on it (`saved`). A saved node gets no
@@ -62,7 +62,11 @@ export const movePodSetEntry = (
     await patchKubeObject(client, podSet, { type: 'merge-patch+json', body }, signal, {})
   }
 
-  return retry(systemClock, move, { when: (error) => hasCode(error, 'conflict'), every: POLL_INTERVAL_MS, signal })
+  return retry(systemClock, move, {
+    when: (error) => hasCode(error, 'conflict'),
+    every: POD_SET_POLL_INTERVAL_MS,
+    signal,
+  })
 }
 
 /**

@@ -198,7 +198,7 @@ const toChange = (change: DeploymentChange['change'], what: string): DeploymentC
   diff: [],
 })
 
-const listChanges = (state: StrimziRebuildState, namespaceName: string): readonly DeploymentChange[] => {
+const listStrimziChanges = (state: StrimziRebuildState, namespaceName: string): readonly DeploymentChange[] => {
   const { name, saved, kafka, mark, isPaused, namespace, kept, lostClaims, missingClaims, missing } = state
   const isTerminating = namespace?.metadata.deletionTimestamp !== undefined
   const findVolume = (claim: string) => kept.find((volume) => getVolumeClaim(volume) === claim)?.metadata?.name
@@ -252,7 +252,7 @@ export const toStrimziPlan = (
     digest: createHash('sha256')
       .update(JSON.stringify([source.name, keptVolumes?.names.toSorted()]))
       .digest('hex'),
-    changes: listChanges(state, namespace),
+    changes: listStrimziChanges(state, namespace),
     brokerIds: state.savedPools
       .filter(({ spec }) => [spec?.['roles']].flat().includes('broker'))
       .flatMap(({ status }) => status?.nodeIds ?? []),

@@ -71,7 +71,7 @@ interface StrimziRebuild extends RebuildWait {
  * Polls until `findPending` returns null instead of a text about what is still missing. Without `timeout`, only the
  * signal ends the wait.
  */
-const waitFor = (
+const waitUntilNothingPending = (
   rebuild: StrimziRebuild,
   findPending: (attempt: AbortSignal) => Promise<string | null>,
   timeout?: Millis,
@@ -132,7 +132,7 @@ const releaseDeletedTopics = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, state } = rebuild
   if (state.deletedTopics.length === 0) return
   for (const topic of state.deletedTopics) await removeTopicFinalizer(rebuild, topic)
-  await waitFor(rebuild, async (attempt) => {
+  await waitUntilNothingPending(rebuild, async (attempt) => {
     const topics = await listClusterObjects(client, 'KafkaTopic', attempt, state.name)
     const stillDeleting = topics.find(({ metadata }) => metadata.deletionTimestamp !== undefined)?.metadata
     return stillDeleting === undefined
@@ -144,7 +144,7 @@ const releaseDeletedTopics = async (rebuild: StrimziRebuild): Promise<void> => {
 const createNamespace = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, source, signal } = rebuild
   const namespace = toCoreObject('Namespace', client.namespace)
-  await waitFor(rebuild, async (attempt) => {
+  await waitUntilNothingPending(rebuild, async (attempt) => {
     if ((await findObject(client, namespace, attempt))?.metadata.deletionTimestamp === undefined) return null
     for (const topic of await listClusterObjects(client, 'KafkaTopic', attempt))
       await removeTopicFinalizer({ ...rebuild, signal: attempt }, topic)
@@ -175,7 +175,7 @@ const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
     const { name = '', uid, labels = {} } = lost.metadata ?? {}
     const claim = { ...toCoreObject('PersistentVolumeClaim', name), metadata: { name, labels } }
     await deleteLostClaim(client, lost, signal)
-    await waitFor(rebuild, async (attempt) =>
+    await waitUntilNothingPending(rebuild, async (attempt) =>
       (await listResources(client, 'persistentvolumeclaims', attempt)).some(({ metadata }) => metadata?.uid === uid)
         ? `volume claim ${name} is being deleted`
         : null,
@@ -189,7 +189,7 @@ const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
     await createClaim(claim, volume)
   }
 
-  await waitFor(rebuild, async (attempt) => {
+  await waitUntilNothingPending(rebuild, async (attempt) => {
     const claims = await listResources(client, 'persistentvolumeclaims', attempt)
     const unbound = state.kept.find((volume) =>
       claims.every(({ spec, status }) => spec?.volumeName !== volume.metadata?.name || status?.phase !== 'Bound'),
@@ -200,7 +200,7 @@ const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
 
 const waitForPause = (rebuild: StrimziRebuild): Promise<unknown> => {
   const { client, state } = rebuild
-  return waitFor(rebuild, async (attempt) =>
+  return waitUntilNothingPending(rebuild, async (attempt) =>
     isPauseInEffect(await readKafkaResource(client, state.name, attempt))
       ? null
       : `Strimzi has not paused Kafka ${state.name} yet. If this lasts, restart its Cluster Operator, ` +
@@ -255,7 +255,7 @@ const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
   for (const suffix of DEPLOYMENT_SUFFIXES)
     await remove({ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name: `${name}-${suffix}` } })
   for (const podSet of await listClusterObjects(client, 'StrimziPodSet', signal, name)) await remove(podSet)
-  await waitFor(rebuild, async (attempt) => {
+  await waitUntilNothingPending(rebuild, async (attempt) => {
     const labelSelector = `${STRIMZI_CLUSTER_LABEL}=${name},strimzi.io/kind=Kafka`
     const [pod] = await listResources(client, 'pods', attempt, { labelSelector })
     return pod === undefined ? null : `pod ${pod.metadata?.name} is stopping`
@@ -303,12 +303,12 @@ const findPendingUser = async ({ client, state, signal }: StrimziRebuild): Promi
 const waitForCluster = async (rebuild: StrimziRebuild, registered: DeployRequest['registered']): Promise<void> => {
   const { client, state } = rebuild
   const read = (attempt: AbortSignal) => readKafkaResource(client, state.name, attempt)
-  await waitFor(rebuild, async (attempt) => {
+  await waitUntilNothingPending(rebuild, async (attempt) => {
     if ((await registered?.()) ?? true) return null
     const problem = (await read(attempt)).status?.conditions?.find(({ type }) => type === 'NotReady')?.message
     return `Strimzi is starting the nodes of Kafka ${state.name}${problem === undefined ? '' : `: ${problem}`}`
   })
-  await waitFor(
+  await waitUntilNothingPending(
     rebuild,
     async (attempt) =>
       hasStrimziCondition(await read(attempt), 'Ready')

@@ -3,17 +3,11 @@
 import { compact, omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError, onKdrError } from '../../../errors.ts'
 import type { SavedDeployment } from '../../../model/rebuild.ts'
+import { LAST_APPLIED_ANNOTATION } from '../../../model/rebuild.ts'
 import { mapConcurrently } from '../../../ports/async.ts'
 import type { SavedDeploymentAccess } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
-import {
-  isKubeJsonObject,
-  type KubeJsonObject,
-  type KubeManifest,
-  LAST_APPLIED_ANNOTATION,
-  nullIfNotFound,
-  readKubeObject,
-} from '../objects.ts'
+import { isKubeJsonObject, type KubeJsonObject, type KubeManifest, nullIfNotFound, readKubeObject } from '../objects.ts'
 import { listResourcePage, listResources } from '../resources.ts'
 import {
   listStrimziResources,
@@ -101,14 +95,14 @@ const REFERENCE_FIELDS = new Map([
  * Lists the objects that a spec refers to, such as the certificates of listeners, passwords, and the ConfigMaps for
  * metrics and logging. `field` is the name of the field that has `value`.
  */
-const listReferences = (value: unknown, field = ''): readonly StrimziObject[] => {
-  if (Array.isArray(value)) return value.flatMap((each) => listReferences(each, field))
+const listReferencedObjects = (value: unknown, field = ''): readonly StrimziObject[] => {
+  if (Array.isArray(value)) return value.flatMap((each) => listReferencedObjects(each, field))
   if (!isKubeJsonObject(value) || field === 'config') return []
   // In any other field, `secretName` names a Secret.
   const [kind = 'Secret', key = 'secretName'] = REFERENCE_FIELDS.get(field) ?? []
   const name = value[key]
   if (typeof name === 'string') return [toCoreObject(kind, name)]
-  return Object.entries(value).flatMap(([inner, each]) => listReferences(each, inner))
+  return Object.entries(value).flatMap(([inner, each]) => listReferencedObjects(each, inner))
 }
 
 /**
@@ -122,7 +116,7 @@ const listNodeReferences = (owner: StrimziObject, resources: readonly StrimziObj
       pool === owner || (owner.kind === 'Kafka' && cluster === owner.metadata.name) ? pool.status?.nodeIds : []
     return (ids ?? []).map((id) => ({ id: `${id}`, pod: `${cluster}-${pool.metadata.name}-${id}` }))
   })
-  return listReferences(owner.spec).flatMap(({ kind, metadata: { name } }) => {
+  return listReferencedObjects(owner.spec).flatMap(({ kind, metadata: { name } }) => {
     const expanded = nodes.map(({ id, pod }) => name.replaceAll('{nodeId}', id).replaceAll('{nodePodName}', pod))
     return (name.includes('{') ? expanded : [name]).map((each) => toCoreObject(kind, each))
   })
@@ -233,7 +227,7 @@ export const listBackupReads = async (client: KubeClient, encrypted: boolean, si
   ]
 }
 
-const MAX_PARALLEL_READS = 8
+const PARALLEL_STRIMZI_READS = 8
 const MAX_NAMES_SHOWN = 5
 
 const formatObjectNames = (objects: readonly StrimziObject[]): string => {
@@ -281,7 +275,7 @@ export const saveStrimziDeployment = async (
 
   const readOrReportLack = async (wanted: readonly StrimziObject[], consequence: string) => {
     // Each result is the object, or the text of the error that reading it gave.
-    const results = await mapConcurrently(wanted, MAX_PARALLEL_READS, (each) =>
+    const results = await mapConcurrently(wanted, PARALLEL_STRIMZI_READS, (each) =>
       readKubeObject<StrimziObject>(client, each, signal).catch(onKdrError(signal, errorMessage)),
     )
     const failed = wanted.filter((_, at) => typeof results[at] === 'string')

@@ -92,13 +92,13 @@ const selectUserAccess = (access: ClientAccess, user: string, managesAcls: boole
     .filter(({ mechanisms }) => mechanisms.length > 0),
 })
 
-const getUserName = ({ metadata, spec }: KafkaUserResource): string =>
+const getKafkaUserName = ({ metadata, spec }: KafkaUserResource): string =>
   spec?.authentication?.type.startsWith('tls') ? `CN=${metadata.name}` : metadata.name
 
 /** Returns the part of a user's access that its KafkaUser does not declare, and that the operator would remove. */
 const omitDeclared = (userAccess: ClientAccess, resource: KafkaUserResource): ClientAccess => {
   const { authentication, authorization, quotas = {} } = resource.spec ?? {}
-  const bindings = (authorization?.acls ?? []).flatMap((rule) => toBindings(`User:${getUserName(resource)}`, rule))
+  const bindings = (authorization?.acls ?? []).flatMap((rule) => toBindings(`User:${getKafkaUserName(resource)}`, rule))
   const declared = new Set(bindings.map(toAclKey))
   return {
     acls: userAccess.acls.filter((acl) => !declared.has(toAclKey(acl))),
@@ -139,7 +139,7 @@ const buildKafkaUser = (rules: UserOperatorRules, user: string, lost: ClientAcce
   }
 }
 
-const isEmpty = ({ acls, quotas, scramUsers }: ClientAccess): boolean =>
+const hasNoAccessSettings = ({ acls, quotas, scramUsers }: ClientAccess): boolean =>
   acls.length + quotas.length + scramUsers.length === 0
 
 /**
@@ -152,7 +152,7 @@ export const forecastUserOperator = (
 ): Pick<AccessForecast, 'removed' | 'tolerated'> => {
   const resources = new Map(rules.users.map((resource) => [resource.metadata.name, resource]))
   /** The principal that each KafkaUser stands for, including the KafkaUsers that kdr proposes. */
-  const userByName = new Map(rules.users.map((resource) => [resource.metadata.name, getUserName(resource)]))
+  const userByName = new Map(rules.users.map((resource) => [resource.metadata.name, getKafkaUserName(resource)]))
   const removed: RemovedAccess[] = []
   const tolerated: ClientAccess[] = []
   const users = compact([
@@ -176,7 +176,7 @@ export const forecastUserOperator = (
     // `a` and `CN=a` are two users, but would need the same KafkaUser `a`. `owner` is the one for which that stands.
     const owner = userByName.get(name) ?? user
     const lost = resource !== undefined && owner === user ? omitDeclared(userAccess, resource) : userAccess
-    if (isEmpty(lost)) continue
+    if (hasNoAccessSettings(lost)) continue
     userByName.set(name, owner)
 
     const reportRemoved = (remedy: string, manifest: string | null = null) =>

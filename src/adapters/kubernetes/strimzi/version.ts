@@ -26,7 +26,7 @@ const OPERATOR_IMAGE_PATTERN = /strimzi\/operator:(\d+\.\d+\.\d+)/
  * Returns Strimzi's version. The operator's image is preferred, because a Kafka's status shows only the version of the
  * last successful reconciliation.
  */
-const findVersion = (operators: readonly V1Deployment[], kafkas: readonly StrimziObject[]): Known<string> => {
+const findStrimziVersion = (operators: readonly V1Deployment[], kafkas: readonly StrimziObject[]): Known<string> => {
   const containers = operators.length === 1 ? (operators[0]?.spec?.template.spec?.containers ?? []) : []
   const [tag] = compact(containers.map(({ image = '' }) => OPERATOR_IMAGE_PATTERN.exec(image)?.[1]))
   if (tag !== undefined) return known(tag, 'the image of the Cluster Operator')
@@ -106,7 +106,7 @@ export const readStrimziSupport = async (
 
   const localDeployments = await listResources(client, 'deployments.apps', signal).catch(onCode([], 'forbidden'))
   const operators = await findClusterOperators(client, known(localDeployments, 'Deployments'), signal)
-  const version = findVersion(operators, live)
+  const version = findStrimziVersion(operators, live)
   const isBefore = (release: string) => version.known && isStrimziBefore(version.value, release)
 
   return {

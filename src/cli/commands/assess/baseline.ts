@@ -124,7 +124,7 @@ const readNamedBaseline = async (
   )
 }
 
-const TIMESTAMP_PATTERN = /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/
+const ISO_TIME_PATTERN = /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/
 
 type BaselineInvocation = Invocation<CommonOptions & { readonly against?: string }>
 
@@ -133,7 +133,7 @@ export const parseAgainstFlag = ({
   options,
 }: BaselineInvocation): { readonly name: string | null; readonly time: Instant | null } => {
   const given = options.against ?? 'latest'
-  return { name: given === 'latest' ? null : given, time: TIMESTAMP_PATTERN.test(given) ? parseInstant(given) : null }
+  return { name: given === 'latest' ? null : given, time: ISO_TIME_PATTERN.test(given) ? parseInstant(given) : null }
 }
 
 const chooseBaseline = async (invocation: BaselineInvocation, query: BaselineQuery): Promise<ChosenBaseline> => {

@@ -36,7 +36,7 @@ export interface BaselineComparison extends InventoryComparison {
   readonly backup: string | null
 }
 
-const READ_TIMEOUT_MS = minutes(2)
+const ASSESS_READ_TIMEOUT_MS = minutes(2)
 
 const findBackupBefore = async (store: BackupStoreReader, { clusterId, takenAt }: SavedSurvey, signal: AbortSignal) =>
   (await scanBackupStore(store, signal)).backups.findLast(
@@ -44,7 +44,7 @@ const findBackupBefore = async (store: BackupStoreReader, { clusterId, takenAt }
   )?.name
 
 /** Reads the baseline if it is a backup, and otherwise the last backup before it. Returns null if there is none. */
-const readBackup = async (invocation: Invocation, against: AssessBaseline) => {
+const readBaselineBackup = async (invocation: Invocation, against: AssessBaseline) => {
   const { signal } = invocation.interruption
   const given = parseAgainstFlag(invocation).name ?? ''
   const chosen = isArchiveFileName(given) ? chooseBackupStore(invocation, given) : findBackupStore(invocation)
@@ -100,12 +100,12 @@ export const compareWithBaseline = async (
     const isCopied = (topic: string) => !isMirrorOwnTopic(topic, [topic.split('.')[0] || topic])
     return compare(filterInventoryTopics(saved, isCopied), addOriginalNames(present))
   }
-  const backup = await toKnown(readBackup(invocation, against), 'backup store', signal)
+  const backup = await toKnown(readBaselineBackup(invocation, against), 'backup store', signal)
   if (!backup.known) return compare(addMetadata(saved, toUnknownInventory(backup), backup), present)
   if (backup.value === null) return compare(saved, present)
 
   const { name, inventory } = backup.value
-  const deadline = ports.clock.deadline(READ_TIMEOUT_MS, signal)
+  const deadline = ports.clock.deadline(ASSESS_READ_TIMEOUT_MS, signal)
   const live = await toKnown(readClusterInventory(ports, settings.schemaRegistry.topic, deadline), 'Kafka', signal)
   const lack = unknown('the backup does not have every topic', name)
   const earlier = against.kind === 'backup' ? inventory : addMetadata(saved, inventory, lack)

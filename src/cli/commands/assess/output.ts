@@ -108,7 +108,7 @@ const groupLossRows = (partitions: readonly PartitionAssessment[]): readonly Los
 
 const MAX_ROWS = 20
 
-const formatLostCount = (partitions: readonly PartitionAssessment[]): string => {
+const formatTotalLoss = (partitions: readonly PartitionAssessment[]): string => {
   if (partitions.every(({ lost }) => lost === null)) return 'loss unknown'
   const lost = sumBy(partitions, (row) => row.lost ?? 0)
   return lost === 0 ? 'nothing lost' : `${formatThousands(lost)} lost`
@@ -120,7 +120,7 @@ const formatLossRow = ({ topic, state, partitions }: LossRow, columns: number): 
   const worstLabel = partitions.length === 1 || worst === undefined ? '' : `${formatPartition(worst)}: `
   const ranges = formatIdRanges(partitions.map(({ partition }) => partition)).join(',')
   return [
-    ...wrapText(`${topic} ${ranges}: ${state}, ${formatLostCount(partitions)}`, columns, '  ', '    '),
+    ...wrapText(`${topic} ${ranges}: ${state}, ${formatTotalLoss(partitions)}`, columns, '  ', '    '),
     ...wrapText(`${worstLabel}${worst?.because ?? ''}`, columns, '    ', '    '),
   ]
 }

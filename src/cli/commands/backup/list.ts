@@ -47,7 +47,8 @@ const UNLISTED_NOTES: readonly (readonly [UnlistedArchive['kind'], (files: strin
   ['unclear', (files) => `not usable, because they have no backup manifest and are cut off or corrupted: ${files}`],
 ]
 
-const formatObjectNames = (objects: readonly StoredObject[]): string => joinTruncatedBy(objects, ({ name }) => name, 3)
+const joinStoredObjectNames = (objects: readonly StoredObject[]): string =>
+  joinTruncatedBy(objects, ({ name }) => name, 3)
 
 /** Returns the backups in which a verification has found damage, and the later backups that depend on them. */
 const findCorruptChains = (
@@ -109,10 +110,10 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     for (const [kind, describe] of UNLISTED_NOTES) {
       const archives = own.filter((archive) => archive.kind === kind)
       const files = archives.flatMap(({ parts }) => parts)
-      if (files[0] !== undefined) note(describe(formatObjectNames(files), nameBackupOfFile(files[0].name)))
+      if (files[0] !== undefined) note(describe(joinStoredObjectNames(files), nameBackupOfFile(files[0].name)))
     }
 
-    if (foreign.length > 0) note(`not listed, because kdr did not write them: ${formatObjectNames(foreign)}`)
+    if (foreign.length > 0) note(`not listed, because kdr did not write them: ${joinStoredObjectNames(foreign)}`)
     if (unread.length > 0) note(`kdr cannot read ${joinTruncated(unread, 3)}, where the old script may have archives`)
     return 'ok'
   })

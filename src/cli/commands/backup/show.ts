@@ -278,7 +278,7 @@ const toBackupDetailsJson = ({
 })
 
 /** Lists the offsets of all groups, or of the named one. Throws `no-such-group` if the backup lacks that group. */
-const listGroupOffsets = (metadata: BackupMetadata, name: string | undefined): readonly GroupOffsetRow[] => {
+const listGroupOffsetRows = (metadata: BackupMetadata, name: string | undefined): readonly GroupOffsetRow[] => {
   const shown = listGroupsWithOffsets(metadata).filter(({ group }) => group === (name ?? group))
   if (name !== undefined && shown.length === 0)
     throw usageError(
@@ -345,7 +345,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       incomplete: compact([...archive.manifest.incomplete, ...chainProblems, damage]),
       lossy: legacy?.lossy ?? null,
       expires: metadata && findExpiringTopics(archive, metadata, Date.now()),
-      offsets: metadata && listGroupOffsets(metadata, group),
+      offsets: metadata && listGroupOffsetRows(metadata, group),
       deployment: hasDeployment ? deploymentSummary : undefined,
     }
     if (terminal.format === 'json') terminal.json(toBackupDetailsJson(view))

@@ -163,7 +163,7 @@ const computeSurveyTimeout = (usual: Millis): Millis =>
   usual > MAX_SURVEY_TIMEOUT_MS
     ? usual
     : Math.max(MIN_SURVEY_TIMEOUT_MS, Math.min(MAX_SURVEY_TIMEOUT_MS, RESPONSE_BUDGET_MS - performance.now()))
-const WATCH_INTERVAL_MS: Millis = seconds(5)
+const DIAGNOSE_WATCH_INTERVAL_MS: Millis = seconds(5)
 
 /**
  * Records that an incident is over, if the cluster is healthy and no recovery is running. Returns its loss, or null if
@@ -184,7 +184,7 @@ export const getDiagnosisExit = (
   return isCheck && isBroken ? 'failed' : 'ok'
 }
 
-const diagnose = async (
+const showDiagnosis = async (
   invocation: InvocationOf<typeof spec>,
   world: World,
   ports: DiagnosisPorts,
@@ -224,13 +224,13 @@ const diagnose = async (
 }
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
-  const interval = getWatchInterval(invocation, WATCH_INTERVAL_MS)
+  const interval = getWatchInterval(invocation, DIAGNOSE_WATCH_INTERVAL_MS)
   const runs = await watchRunHistory(invocation, { quick: true })
   const ports = openDiagnosisPorts(invocation, runs)
   return withWorld(
     invocation,
     'read',
-    (world) => diagnose(invocation, world, ports, interval),
+    (world) => showDiagnosis(invocation, world, ports, interval),
     computeSurveyTimeout,
   ).finally(runs.close)
 }

@@ -9,18 +9,20 @@ import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 const CHECK = defineDoctorCheck('deployment-data', 'Deployment without broker data', 'optional')
 
 /** The search is limited, because a compose file may lie in a home folder or a large repository. */
-const MAX_DEPTH = 4
+const MAX_DEPLOYMENT_SEARCH_DEPTH = 4
 const SKIPPED_FOLDERS = ['.git', '.local', '.cache', 'node_modules']
 /** A data folder of Kafka has the file `meta.properties`, and one of ZooKeeper has the folder `version-2`. */
 const DATA_MARKERS = ['meta.properties', 'version-2']
 
-const findDataFolders = (folder: string, depth = 0): readonly string[] => {
+const findLocalDataFolders = (folder: string, depth = 0): readonly string[] => {
   try {
     const entries = readdirSync(folder, { withFileTypes: true })
     if (entries.some(({ name }) => DATA_MARKERS.includes(name))) return [folder]
     return entries
-      .filter((entry) => depth < MAX_DEPTH && entry.isDirectory() && !SKIPPED_FOLDERS.includes(entry.name))
-      .flatMap(({ name }) => findDataFolders(join(folder, name), depth + 1))
+      .filter(
+        (entry) => depth < MAX_DEPLOYMENT_SEARCH_DEPTH && entry.isDirectory() && !SKIPPED_FOLDERS.includes(entry.name),
+      )
+      .flatMap(({ name }) => findLocalDataFolders(join(folder, name), depth + 1))
   } catch {
     // Skip a folder that cannot be read. This user could not copy it along with the deployment files either.
     return []
@@ -38,7 +40,7 @@ export const checkDeploymentData = (
   if (target.platform !== 'docker' || !members.known) return []
   const inUse = members.value.flatMap(({ volumes }) => volumes.map(({ name }) => name))
   const roots = deployment.map((path) => (statSync(path, { throwIfNoEntry: false })?.isFile() ? dirname(path) : path))
-  const copies = unique(roots.flatMap((root) => findDataFolders(root))).filter(
+  const copies = unique(roots.flatMap((root) => findLocalDataFolders(root))).filter(
     (folder) => !inUse.some((mount) => `${folder}/`.startsWith(`${mount}/`)),
   )
   if (copies.length === 0) return []

@@ -15,10 +15,10 @@ import { minutes, plural } from '../../../units.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 const DEPLOYMENT = defineDoctorCheck('loss-deployment', 'Deployment for a complete loss', 'optional')
-const PLAN_TIMEOUT_MS = minutes(1)
+const DEPLOYMENT_CHECK_TIMEOUT_MS = minutes(1)
 
 /** Plans the rebuild and the start of the applications. The finding fails if anything would be in their way. */
-const planRebuild = async (
+const judgeRebuildPlan = async (
   reader: RebuildReader,
   { rebuild }: World['settings'],
   signal: AbortSignal,
@@ -89,7 +89,13 @@ export const checkRebuildPlan = async (
     return [DEPLOYMENT.fail('no deployment files are configured', 'name them as deployment in the configuration')]
 
   try {
-    return [await planRebuild(ports.platform.rebuild, settings, ports.clock.deadline(PLAN_TIMEOUT_MS, signal))]
+    return [
+      await judgeRebuildPlan(
+        ports.platform.rebuild,
+        settings,
+        ports.clock.deadline(DEPLOYMENT_CHECK_TIMEOUT_MS, signal),
+      ),
+    ]
   } catch (error) {
     signal.throwIfAborted()
     const toFinding = hasCode(error, 'bad-deployment', 'no-deployment') ? DEPLOYMENT.fail : DEPLOYMENT.unknown

@@ -52,7 +52,12 @@ const attempt = (
   )
 
 /** Combines attempts into a finding that gives each reason once. */
-const toFinding = (check: typeof DISK, attempts: readonly Attempt[], success: string, fix: string): DoctorFinding => {
+const toAttemptsFinding = (
+  check: typeof DISK,
+  attempts: readonly Attempt[],
+  success: string,
+  fix: string,
+): DoctorFinding => {
   const failed = attempts.filter(({ why }) => why !== null)
   const joinNames = (some: readonly Attempt[]) => joinTruncated(some.map(({ name }) => name))
   if (failed.length === 0) return check.pass(toEvidence(attempts.length, 'node'), `${success} ${joinNames(attempts)}`)
@@ -77,7 +82,7 @@ const checkDiskPods = async (context: OutageContext): Promise<DoctorFinding | nu
   const attempts = await Promise.all(
     samples.map(({ name }) => attempt(context, name, (limit) => tryDiskPod(name, limit))),
   )
-  return toFinding(DISK_POD, attempts, 'a dry run has admitted it for', 'check that kdr may create pods')
+  return toAttemptsFinding(DISK_POD, attempts, 'a dry run has admitted it for', 'check that kdr may create pods')
 }
 
 const checkDiskReading = async (context: OutageContext): Promise<DoctorFinding> => {
@@ -92,7 +97,7 @@ const checkDiskReading = async (context: OutageContext): Promise<DoctorFinding> 
       )
   }
   const surveyTimeout = Math.max(context.surveyTimeout, MIN_DISK_TIMEOUT_MS)
-  return toFinding(
+  return toAttemptsFinding(
     DISK,
     [await attempt({ ...context, surveyTimeout }, name, read)],
     'kdr has read the log end offsets on',
@@ -139,7 +144,7 @@ const checkVoters = async (context: OutageContext): Promise<DoctorFinding> => {
     'let kdr reach and log in to the port of every voter: while all brokers are down, it must ask them directly'
   return ofVoters.length === 0
     ? VOTERS.unknown('kdr sees no voter on the platform', fix)
-    : toFinding(VOTERS, ofVoters, 'kdr has reached', fix)
+    : toAttemptsFinding(VOTERS, ofVoters, 'kdr has reached', fix)
 }
 
 /** Returns no finding if kdr sees no nodes, because the check of the platform reports that. */

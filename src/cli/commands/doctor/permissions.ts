@@ -25,6 +25,7 @@ import { toEvidence } from '../../../model/evidence.ts'
 import { nameCommand } from '../../../model/kdr-command.ts'
 import { isKnownFalse, type Known, valueOrSafeChoice } from '../../../model/known.ts'
 import { formatKubectlAt } from '../../../model/location.ts'
+import { CANARY_TOPIC_PREFIX } from '../../../model/partitions.ts'
 import type { Survey } from '../../../model/survey.ts'
 import { canRunJobsWithout, filterNamespaced, formatMissingPermissions } from '../../../operations/permissions.ts'
 import type { World } from '../../../operations/world.ts'
@@ -102,8 +103,6 @@ const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> 
   produce: [['WRITE', 'own']],
 }
 
-/** The prefix of the canary topics. kdr checks the ACLs for one sample name with this prefix. */
-const CANARY_TOPIC_PREFIX = '__kdr_canary_'
 const SAMPLE_CANARY_TOPIC = `${CANARY_TOPIC_PREFIX}000000000000`
 
 const isZooKeeperMode = ({ coordination }: Survey): boolean =>
@@ -111,7 +110,7 @@ const isZooKeeperMode = ({ coordination }: Survey): boolean =>
 
 type RegistryAclTargets = Pick<RegistrySurveySettings, 'topic' | 'group'>
 
-const listTopicNames = ({ partitions }: Survey): readonly string[] =>
+const listSurveyedTopicNames = ({ partitions }: Survey): readonly string[] =>
   partitions.known ? partitions.value.topics.map(({ name }) => name) : []
 
 /**
@@ -125,7 +124,7 @@ const listRequiredAcls = (survey: Survey, hasRegistry: boolean): readonly Requir
   const all = Object.values(ACLS_BY_METHOD).flat()
   const applies = {
     schemas: hasRegistry,
-    group: hasRegistry && listTopicNames(survey).includes(OFFSETS_TOPIC),
+    group: hasRegistry && listSurveyedTopicNames(survey).includes(OFFSETS_TOPIC),
     cluster: !isManagedService(survey),
     topics: true,
     own: true,
@@ -246,7 +245,9 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   // A `standalone` registry, such as Apicurio, keeps its schemas in no topic that kdr knows, so it needs no ACLs here.
   const hasRegistry =
     surveyedRegistry === null ? world.settings.schemaRegistry.urls.length > 0 : surveyedRegistry.standalone !== true
-  const topics = unique(compact([SAMPLE_CANARY_TOPIC, hasRegistry && registry.topic, ...listTopicNames(survey)]))
+  const topics = unique(
+    compact([SAMPLE_CANARY_TOPIC, hasRegistry && registry.topic, ...listSurveyedTopicNames(survey)]),
+  )
   let authorized: AuthorizedOperations
 
   try {
@@ -322,7 +323,7 @@ export const checkRestoreAcls = async (
 
   const { backup, clock } = world.ports
   const signal = clock.deadline(world.surveyTimeout, interrupt)
-  const topics = listTopicNames(survey).filter((name) => isSelectedForBackup(name, []) && isRestoredTopic(name))
+  const topics = listSurveyedTopicNames(survey).filter((name) => isSelectedForBackup(name, []) && isRestoredTopic(name))
   try {
     const groups = await backup.groupNames(signal)
     const needs = listFullRestorePermissions(topics, groups, survey)

@@ -22,7 +22,7 @@ const CHECKS_BY_NEED = {
 } satisfies Record<AccessCheck['need'], unknown>
 
 /** Combines the checks of one kind of access into a finding. It is unknown if none of their problems is proven. */
-const toFinding = (need: AccessCheck['need'], checks: readonly AccessCheck[]): DoctorFinding => {
+const toAccessFinding = (need: AccessCheck['need'], checks: readonly AccessCheck[]): DoctorFinding => {
   const { pass, fail, unknown } = CHECKS_BY_NEED[need]
   const failed = checks.flatMap(({ subject, problem }) => (problem === null ? [] : [{ subject, ...problem }]))
   const noun = need === 'login' ? 'host' : 'node'
@@ -42,7 +42,9 @@ export const checkPlatformAccess = async (
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> =>
   checkAccess?.(signal)
-    .then((checks) => Array.from(groupBy(checks, ({ need }) => need)).map(([need, same]) => toFinding(need, same)))
+    .then((checks) =>
+      Array.from(groupBy(checks, ({ need }) => need)).map(([need, same]) => toAccessFinding(need, same)),
+    )
     .catch(
       unlessAborted(signal, (error) => [CHECKS_BY_NEED.login.unknown(errorMessage(error), kdr('diagnose', '-v'))]),
     ) ?? []

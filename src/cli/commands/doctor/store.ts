@@ -20,7 +20,7 @@ const STORE = defineDoctorCheck('backup-store', 'Backup store', 'optional')
 /**
  * Locks the store, then writes, reads and deletes a file. Returns whether kdr may delete. Throws the store's errors.
  */
-const probeStore = (store: BackupStore, signal: AbortSignal): Promise<boolean> => {
+const testStoreAccess = (store: BackupStore, signal: AbortSignal): Promise<boolean> => {
   const name = `kdr-doctor-${randomBytes(6).toString('hex')}`
   const probe = async (): Promise<boolean> => {
     // Use a signal that never aborts, so that the test file is also deleted after Ctrl-C.
@@ -55,7 +55,7 @@ const checkOpenStore = async (
   if (deleted !== 'unknown' && deleted?.undelete !== undefined)
     return STORE.fail(describeDeletedBackups(deleted), deleted.undelete.command)
 
-  const mayDelete = await probeStore(store, signal)
+  const mayDelete = await testStoreAccess(store, signal)
   const facts = compact([
     `${location} answers${isEmpty ? ' and is empty' : ''}`,
     `kdr can lock, write${mayDelete ? ', read and delete' : ' and read, but not delete, so old backups stay'}`,

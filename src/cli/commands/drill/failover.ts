@@ -157,7 +157,7 @@ const createMover = async (
   }
 }
 
-const buildReport = (
+const buildFailoverDrillReport = (
   { pair, kafka, phases }: DrillPair,
   platform: string,
   fault: PairDrillFault | null,
@@ -174,7 +174,9 @@ const buildReport = (
 })
 
 /** Lists the rows of the result. The ledger counts the drill's test records. */
-const listReportRows = (report: ReturnType<typeof buildReport>): readonly (readonly Message[])[] => {
+const listFailoverDrillRows = (
+  report: ReturnType<typeof buildFailoverDrillReport>,
+): readonly (readonly Message[])[] => {
   const { ledger, standby, fault, clientsSeconds, stranded, strandedFound } = report
   const mirror = `MirrorMaker 2 ${report.mirror === 'connect' ? 'on Connect' : 'dedicated'}, ${report.policy} policy`
   const found = strandedFound === null ? '' : `; the failback found ${strandedFound}`
@@ -234,13 +236,13 @@ const drillPair = async (
   for (const { run } of result.runs)
     recordDrillScore({ store: runs, ports, redact: terminal.redact }, { ...result, run })
 
-  const report = buildReport(lab, ports.platform.kind, request.fault, result)
+  const report = buildFailoverDrillReport(lab, ports.platform.kind, request.fault, result)
   if (terminal.format === 'text')
     printLines(
       terminal,
       formatDrillResult(
         report,
-        spellCommands(listReportRows(report), terminal.selection),
+        spellCommands(listFailoverDrillRows(report), terminal.selection),
         await loadTextStyle(terminal),
         terminal.columns,
       ),

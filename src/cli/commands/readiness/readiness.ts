@@ -83,7 +83,11 @@ export const spec = defineCommand({
 })
 
 /** Returns the result of `work`, or an unknown value with the reason if it fails. Throws only after an interrupt. */
-const readOrUnknown = async <T>(interruption: AbortSignal, by: string, work: () => Promise<T>): Promise<Known<T>> => {
+const readUnlessInterrupted = async <T>(
+  interruption: AbortSignal,
+  by: string,
+  work: () => Promise<T>,
+): Promise<Known<T>> => {
   try {
     return known(await work(), by)
   } catch (error) {
@@ -97,7 +101,7 @@ const readFromStore = <T>(
   work: (store: BackupStoreReader, signal: AbortSignal) => Promise<T>,
 ): Promise<Known<T>> => {
   const { signal } = invocation.interruption
-  return readOrUnknown(signal, 'backup store', () =>
+  return readUnlessInterrupted(signal, 'backup store', () =>
     withStore(withoutOutageWait(chooseBackupStore(invocation)), (store) => work(store, signal)),
   )
 }
@@ -125,7 +129,7 @@ const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Prom
     const { listExpiryRules } = store
     return {
       ...(listExpiryRules && {
-        expiryRules: await readOrUnknown(signal, 'backup store', () => listExpiryRules(signal)),
+        expiryRules: await readUnlessInterrupted(signal, 'backup store', () => listExpiryRules(signal)),
       }),
       last: last === null ? null : { name: last.name, at: parseInstant(last.date) },
       ...(partial[0] !== undefined && { partial: partial[0].name }),
@@ -217,7 +221,7 @@ const gatherRestoreFacts = async (
     chosen && toStoreAccess(chosen),
     invocation.interruption.signal,
   )
-  const suspendedRetention = await readOrUnknown(signal, 'DescribeConfigs', () =>
+  const suspendedRetention = await readUnlessInterrupted(signal, 'DescribeConfigs', () =>
     readSuspendedRetention(ports.kafka, survey, records, ports.clock.deadline(surveyTimeout, signal)),
   )
   const last = backups.known ? backups.value.last : null
@@ -253,7 +257,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
   const { signal } = invocation.interruption
   const { ports, settings } = world
   const readWithTimeout = <T>(by: string, work: (deadline: AbortSignal) => Promise<T>) =>
-    readOrUnknown(signal, by, () => work(ports.clock.deadline(world.surveyTimeout, signal)))
+    readUnlessInterrupted(signal, by, () => work(ports.clock.deadline(world.surveyTimeout, signal)))
   const survey = await surveyForDiagnosis(world, signal, [...DIAGNOSIS_ASPECTS, 'throttles'])
   const diagnosisPorts = openDiagnosisPorts(invocation)
 
@@ -269,7 +273,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     servers === undefined ? null : readWithTimeout('ApiVersions', servers),
     readBackupFacts(invocation, survey.clusterId),
     readDrillFacts(invocation),
-    readOrUnknown(signal, 'configuration', () =>
+    readUnlessInterrupted(signal, 'configuration', () =>
       withPairOfCluster(invocation, world.name, async (opened) =>
         markAbandonedMove(diagnosisPorts, await readPairFacts(opened, world.surveyTimeout, signal)),
       ),
@@ -405,7 +409,7 @@ const publishMetrics = async (invocation: ReadinessInvocation): Promise<ExitName
     withReadiness(invocation, async (world, facts, results) => {
       const { name: cluster, ports, surveyTimeout } = world
       const { signal } = interruption
-      const groups = await readOrUnknown(signal, 'OffsetFetch', () =>
+      const groups = await readUnlessInterrupted(signal, 'OffsetFetch', () =>
         readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)),
       )
       const losses = facts.store?.topics.known ? facts.store.topics.value : undefined

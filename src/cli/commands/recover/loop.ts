@@ -98,7 +98,10 @@ export const toDiagnosedState = (view: DiagnosisView): ViewedState => {
 }
 
 /** Diagnoses the cluster. It opens the cluster again each time, because a recovery may have replaced its nodes. */
-const diagnose = async ({ invocation, style }: LoopSession, writeTest?: WriteTest): Promise<ViewedState> => {
+const diagnoseReopenedCluster = async (
+  { invocation, style }: LoopSession,
+  writeTest?: WriteTest,
+): Promise<ViewedState> => {
   const runs = await watchRunHistory(invocation, { quick: true })
   const view = await withWorld(invocation, 'read', (world) => {
     const busy = openBusyLine(invocation.terminal, style)
@@ -126,7 +129,7 @@ const testClusterWrites = async (session: LoopSession, state: ViewedState): Prom
     return { kafka: { result: 'not-tested', detail: error.message }, registry: null }
   })
   return hasFailedWrite(writeTest) || describeDifferingLists(state.survey) !== null
-    ? diagnose(session, writeTest)
+    ? diagnoseReopenedCluster(session, writeTest)
     : toDiagnosedState({ ...state.view, survey: { ...state.survey, writeTest } })
 }
 
@@ -211,7 +214,7 @@ const END_TEXTS: Readonly<Record<RecoveryEnd, string>> = {
 const hasClientFindings = ({ end, state }: RecoveryLoopResult<ViewedState>): boolean =>
   end === 'healthy' && state.view.clients.findings.length > 0
 
-const describeEnd = (result: RecoveryLoopResult<ViewedState>): string => {
+const describeLoopEnd = (result: RecoveryLoopResult<ViewedState>): string => {
   const { storedData, isStoreVerdict } = result.state.diagnosis
   if (result.end === 'unknown' && isStoreVerdict)
     return `NOT RECOVERED: ${storedData === 'unread' ? UNREAD_STORE_WARNING : 'the cluster may have lost its data'}`
@@ -262,7 +265,7 @@ const printEnding = (session: LoopSession, result: RecoveryLoopResult<ViewedStat
   const wasUseless = end === 'no-progress' && lastAttempt !== undefined && hasCompleted(lastAttempt)
   if (wasUseless || endsWithDiagnosis(result)) supersedeRunAdvice(session)
   if (lastAttempt !== undefined) print('')
-  print(`${describeEnd(result)}${attempts.length > 1 ? ` (after ${attempts.length} runs)` : ''}.`)
+  print(`${describeLoopEnd(result)}${attempts.length > 1 ? ` (after ${attempts.length} runs)` : ''}.`)
   const { writeTest } = state.survey
   // The diagnosis below may have a failed write as its reason.
   if (writeTest && state.diagnosis.because !== writeTest.kafka?.detail) print(...describeWriteTest(writeTest))
@@ -290,7 +293,7 @@ const formatLoopJunit = (result: RecoveryLoopResult<ViewedState>): string =>
       group: 'recover',
       seconds: 0,
       result: result.exit === 'ok' ? 'passed' : 'failure',
-      message: `${describeEnd(result)}; ${EXIT_CODES[result.exit].means}`,
+      message: `${describeLoopEnd(result)}; ${EXIT_CODES[result.exit].means}`,
     },
   ])
 
@@ -330,7 +333,7 @@ export const runRecoveryLoop = async (invocation: LoopInvocation): Promise<ExitN
   const session: LoopSession = { invocation, ports, style: await loadTextStyle(terminal), events: [] }
   let announcedVerdict = ''
   const result = await recoverUntilHealthy({
-    diagnose: () => diagnose(session),
+    diagnose: () => diagnoseReopenedCluster(session),
     testWrites: (state) => testClusterWrites(session, state),
     run: (request, state) => runRecovery(session, request, state),
     wait: (duration, state) => {

@@ -36,7 +36,7 @@ export const spec = defineCommand({ flags: STORE_FLAG, examples: ['kdr runs hand
  * The timeout for reading the cluster. It is short, so that the handover still appears soon if the cluster does not
  * answer.
  */
-const SURVEY_TIMEOUT_MS = seconds(20)
+const HANDOVER_SURVEY_TIMEOUT_MS = seconds(20)
 
 interface HandoverClusterState {
   /** The current diagnosis. In both fields, a string is the reason why kdr could not read the value. */
@@ -93,7 +93,7 @@ const readClusterState = async (
 
     return await withWorld(ofCluster, 'read', async (world) => {
       const [ports, { signal }] = [openDiagnosisPorts(ofCluster), invocation.interruption]
-      const survey = await surveyForDiagnosis(world, world.ports.clock.deadline(SURVEY_TIMEOUT_MS, signal))
+      const survey = await surveyForDiagnosis(world, world.ports.clock.deadline(HANDOVER_SURVEY_TIMEOUT_MS, signal))
       if (!isSameCluster(survey.target, started.identity))
         return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
 

@@ -31,7 +31,7 @@ export const spec = defineCommand({
   examples: ['kdr runs list', 'kdr runs list --store s3://kafka-backups/prod'],
 })
 
-const formatRunResult = (summary: RunSummary): string => {
+const formatListedRunResult = (summary: RunSummary): string => {
   const { state, finished, lines, shared } = summary
   // An earlier attempt to abandon a run keeps its own result.
   if (summary.abandoned !== undefined && (finished === null || summary.started?.scenario !== ABANDON_RUNBOOK_ID))
@@ -56,7 +56,7 @@ export const toRunListJson = (summary: RunSummary) => {
     finishedAt: finished?.at ?? null,
     state: summary.state,
     outcome: finished?.outcome ?? null,
-    result: formatRunResult(summary),
+    result: formatListedRunResult(summary),
     exitCode: finished?.exitCode ?? null,
     rtoSeconds: finished?.rtoSeconds ?? null,
     rpoRecords: finished?.rpoRecords ?? null,
@@ -99,7 +99,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     summary.started === null ? '?' : nameRunScenario(summary.started),
     summary.started?.cluster ?? '?',
     formatRto(summary),
-    formatRunResult(summary),
+    formatListedRunResult(summary),
   ])
   if (rows.length > 0)
     printLines(terminal, formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'TIME', 'OUTCOME'], ...rows]))

@@ -222,7 +222,7 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
     terminal.out(isResumable(summary) ? formatOpenRun(summary) : advise`Unfinished: ${formatResumeCommand(started)}`)
 }
 
-const POLL_INTERVAL_MS = 500
+const JOURNAL_POLL_INTERVAL_MS = 500
 /**
  * How long to wait for the last lines of a colleague's run. A background process uploads them after that kdr has died.
  */
@@ -283,7 +283,11 @@ const followJournal = async (
     return summary.state !== 'unfinished' || (crashed && lines.length === printedCount && !mayGetMore)
   }
 
-  await poll(localState.clock, printNewLines, { until: Boolean, every: POLL_INTERVAL_MS, signal: interruption.signal })
+  await poll(localState.clock, printNewLines, {
+    until: Boolean,
+    every: JOURNAL_POLL_INTERVAL_MS,
+    signal: interruption.signal,
+  })
   return summary
 }
 

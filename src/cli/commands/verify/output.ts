@@ -42,7 +42,7 @@ const listGradedChecks = ({ checks }: Spelt<VerifyPartReport>): readonly Spelt<R
   checks.filter(({ result }) => result !== 'NOT_CHECKED')
 
 /** Lists what was not checked: things that the cluster does not have, and checks that had nothing to examine. */
-const listNotChecked = ({
+const listUnverifiedItems = ({
   checks,
   notChecked,
 }: Spelt<VerifyPartReport>): readonly { readonly id?: string; readonly what: string; readonly why: string }[] => [
@@ -90,7 +90,7 @@ const formatVerdictLine = (view: VerificationView): string => {
   })
   const summary =
     checks.length === 0 ? 'there was nothing to check' : `${counts.join(', ')} of ${plural(checks.length, 'check')}`
-  const skipped = view.parts.flatMap(listNotChecked).length
+  const skipped = view.parts.flatMap(listUnverifiedItems).length
   return `${computeOverallGrade(listChecks(view))}: ${summary}${skipped === 0 ? '' : `; ${skipped} not checked`}`
 }
 
@@ -152,7 +152,7 @@ const formatParts = (view: VerificationView, style: TextStyle, columns: number, 
   view.parts.flatMap((report) => [
     style.bold(formatHeading(report.part)),
     ...formatGradedChecks(report, style, columns, verbose),
-    ...listNotChecked(report).flatMap(({ what, why }) =>
+    ...listUnverifiedItems(report).flatMap(({ what, why }) =>
       wrapText(
         `${'not checked'.padEnd(GRADE_COLUMN_WIDTH)}${what}: ${why}`,
         columns,
@@ -202,7 +202,7 @@ export const toVerificationJson = (view: VerificationView): unknown => {
         commands,
       })),
     ),
-    notChecked: parts.flatMap((report) => listNotChecked(report).map((each) => ({ part: report.part, ...each }))),
+    notChecked: parts.flatMap((report) => listUnverifiedItems(report).map((each) => ({ part: report.part, ...each }))),
     groups: parts
       .flatMap(({ groups }) => groups)
       .map(({ group, state, behind, trend, caughtUpIn: wait }) => ({

@@ -13,7 +13,7 @@ import { toPlainWord } from '../../../model/evidence.ts'
 import { withChecksum } from '../../../model/formats/checksum.ts'
 import type { TargetIdentity } from '../../../model/node.ts'
 import { onOpenWorld } from '../../../operations/ports.ts'
-import { type VerifyRequest, verify } from '../../../operations/verify.ts'
+import { runVerification, type VerifyRequest } from '../../../operations/verify.ts'
 import type { World } from '../../../operations/world.ts'
 import { VERIFY_PARTS, type VerifyPart } from '../../../scenarios/verify/id.ts'
 import type { VerifyOptions, VerifyPartReport } from '../../../scenarios/verify/report.ts'
@@ -176,7 +176,7 @@ const shouldSendLoad = ({ options }: VerifyInvocation, parts: readonly VerifyPar
   return hasBaseline && options.watch === undefined
 }
 
-const WATCH_INTERVAL_MS: Millis = seconds(60)
+const VERIFY_WATCH_INTERVAL_MS: Millis = seconds(60)
 
 /** Returns the part that the argument names, or all parts. Commander has already checked the name. */
 const selectParts = ({ args: [named] }: Invocation): readonly VerifyPart[] =>
@@ -217,7 +217,7 @@ const createVerifier = async (
       result,
       parts: reports,
       findings,
-    } = await verify(request, {
+    } = await runVerification(request, {
       ...onOpenWorld(ports, world),
       // The signal stops the verification, though never in the middle of a change.
       interrupt: { signal, cause: () => interruption.cause() },
@@ -268,7 +268,7 @@ const verifyUnlessLocked = async (verifyOnce: ClusterVerifier, signal: AbortSign
 
 export const run = async (invocation: VerifyInvocation): Promise<ExitName> => {
   const { terminal } = invocation
-  const [interval, parts] = [getWatchInterval(invocation, WATCH_INTERVAL_MS), selectParts(invocation)]
+  const [interval, parts] = [getWatchInterval(invocation, VERIFY_WATCH_INTERVAL_MS), selectParts(invocation)]
   if (invocation.options.saveBaseline && !parts.includes('performance'))
     throw usageError(
       '--save-baseline needs the performance part',

@@ -9,18 +9,18 @@ import { type KdrLine, kdrLine, type PageAction, type StepText } from './text.ts
 type KafkaTools = Pick<PageSite, 'kafka'>
 
 /** Returns a command that prints one line for each registered broker. */
-export const listBrokers = ({ kafka }: KafkaTools): string =>
+export const formatListBrokersCommand = ({ kafka }: KafkaTools): string =>
   `${kafka('kafka-broker-api-versions', [])} | grep -F ') ->'`
 
-export const listPartitions = (
+export const formatListPartitionsCommand = (
   { kafka }: KafkaTools,
   which: 'unavailable' | 'under-replicated' | 'under-min-isr' | 'at-min-isr',
 ): string => kafka('kafka-topics', ['--describe', `--${which}-partitions`])
 
-export const describeGroups = ({ kafka }: KafkaTools): string =>
+export const formatDescribeGroupsCommand = ({ kafka }: KafkaTools): string =>
   kafka('kafka-consumer-groups', ['--describe', '--all-groups'])
 
-export const findHangingTransactions = ({ kafka, brokerIds }: PageSite): readonly string[] =>
+export const formatFindHangingCommands = ({ kafka, brokerIds }: PageSite): readonly string[] =>
   brokerIds.map((id) => kafka('kafka-transactions', ['find-hanging', '--broker-id', id]))
 
 /**
@@ -31,7 +31,7 @@ const askZooKeeper = (address: string): string =>
   `exec 3<>/dev/tcp/${address.replace(/:(\d+)$/, '/$1')} && echo srvr >&3 && grep -e Mode -e Zxid -e serving <&3`
 
 /** Returns the actions that show whether the ZooKeeper ensemble or the KRaft quorum has a leader. */
-export const checkQuorum = (site: PageSite): readonly PageAction[] =>
+export const checkQuorumByHand = (site: PageSite): readonly PageAction[] =>
   compact([
     site.mayHaveZooKeeper && {
       text:
@@ -46,9 +46,12 @@ export const checkQuorum = (site: PageSite): readonly PageAction[] =>
   ])
 
 /** Returns the first actions of a recovery: look at the nodes and the quorum, and save the leaders and ISRs. */
-export const inspectCluster = (site: PageSite): readonly PageAction[] => [
-  { text: 'List the nodes, and the brokers that are registered:', commands: [...site.listNodes(), listBrokers(site)] },
-  ...checkQuorum(site),
+export const inspectClusterByHand = (site: PageSite): readonly PageAction[] => [
+  {
+    text: 'List the nodes, and the brokers that are registered:',
+    commands: [...site.listNodes(), formatListBrokersCommand(site)],
+  },
+  ...checkQuorumByHand(site),
   {
     text: 'Save the leaders and in-sync replicas (ISR) as they are now:',
     commands: [`${site.kafka('kafka-topics', ['--describe'])} >> partitions-before.txt`],
@@ -77,7 +80,7 @@ export const stopBroker = (site: PageSite): StepText => {
     actions: [
       {
         text: `If broker ${id} is still registered, check that the partitions can spare it:`,
-        commands: [listPartitions(site, 'at-min-isr'), listPartitions(site, 'under-min-isr')],
+        commands: [formatListPartitionsCommand(site, 'at-min-isr'), formatListPartitionsCommand(site, 'under-min-isr')],
       },
       site.platform !== 'kubernetes' && {
         text: 'If its process still runs, stop it:',
@@ -94,7 +97,7 @@ export const stopBroker = (site: PageSite): StepText => {
       },
     ],
     workedIf: `broker ${id} is not in the list of brokers. Its session ends up to 20 s after its process.`,
-    check: [listBrokers(site)],
+    check: [formatListBrokersCommand(site)],
   }
 }
 
@@ -102,7 +105,7 @@ export const stopBroker = (site: PageSite): StepText => {
 export const checkBrokerDisks = (site: PageSite, recover: KdrLine): StepText => ({
   why: EMPTY_LEADER_RISK,
   actions: [
-    { text: 'List the partitions that have no leader:', commands: [listPartitions(site, 'unavailable')] },
+    { text: 'List the partitions that have no leader:', commands: [formatListPartitionsCommand(site, 'unavailable')] },
     {
       text:
         'If the list is not empty, this broker may have the last copy of these partitions. ' +
@@ -131,13 +134,15 @@ export const startBroker = (site: PageSite, recover: KdrLine): StepText => {
       },
     ],
     workedIf: `broker ${id} is in the list of brokers again. After a crash, it first recovers its logs.`,
-    check: [listBrokers(site)],
+    check: [formatListBrokersCommand(site)],
   }
 }
 
 export const waitForReplicas = (site: PageSite): StepText => ({
   why: 'Until its replicas are in sync, a second failure can stop writes or lose records. Restart no other broker.',
-  actions: [{ text: 'Repeat this command every minute:', commands: [listPartitions(site, 'under-replicated')] }],
+  actions: [
+    { text: 'Repeat this command every minute:', commands: [formatListPartitionsCommand(site, 'under-replicated')] },
+  ],
   workedIf: `it prints nothing. If the list stops shrinking, \`${nameCommand('diagnose')}\` names the cause.`,
 })
 
@@ -167,7 +172,7 @@ export const sendTestRecord = ({ kafka }: KafkaTools, replicationFactor = 3): Pa
   ],
 })
 
-export const electPreferredLeaders = ({ kafka }: KafkaTools): PageAction => ({
+export const electPreferredLeadersByHand = ({ kafka }: KafkaTools): PageAction => ({
   text: 'Elect the preferred leaders. Kafka elects only replicas that are in sync:',
   commands: [kafka('kafka-leader-election', ['--election-type', 'preferred', '--all-topic-partitions'])],
 })
@@ -181,5 +186,5 @@ export const verifyCluster = (site: PageSite, ...extraActions: readonly PageActi
     { text: 'Let kdr check the rest, such as disks, consumer groups and services:', commands: [kdrLine('verify')] },
   ],
   workedIf: 'the consumer prints `hello`, and no partition is under-replicated, now and a minute later.',
-  check: [listPartitions(site, 'under-replicated')],
+  check: [formatListPartitionsCommand(site, 'under-replicated')],
 })

@@ -1,6 +1,6 @@
 // Which folders of a ZooKeeper container get the snapshots and the transaction logs of a copy.
 import { expect, it } from 'vitest'
-import { findZooKeeperDirs } from '../../../../src/adapters/docker/data-dirs.ts'
+import { findContainerZooKeeperDirs } from '../../../../src/adapters/docker/data-dirs.ts'
 
 it.each([
   { paths: ['/data', '/datalog'], env: {}, expected: { data: '/data', log: '/datalog' } },
@@ -13,5 +13,5 @@ it.each([
   { paths: ['/zk'], env: { ZOO_DATA_DIR: '/zk', ZOO_DATA_LOG_DIR: '/zk' }, expected: { data: '/zk', log: '/zk' } },
   { paths: ['/datalog'], env: { ZOO_DATA_LOG_DIR: '/datalog' }, expected: { data: '', log: '/datalog' } },
 ])("kdr finds ZooKeeper's folders for snapshots and logs among $paths", ({ paths, env, expected }) => {
-  expect(findZooKeeperDirs(paths, new Map(Object.entries(env)))).toEqual(expected)
+  expect(findContainerZooKeeperDirs(paths, new Map(Object.entries(env)))).toEqual(expected)
 })

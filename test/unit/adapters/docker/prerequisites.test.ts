@@ -2,7 +2,11 @@
 import { expect, it } from 'vitest'
 import { parseComposeConfig } from '../../../../src/adapters/docker/compose.ts'
 import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
-import { listDependencies, listExternals, requireCreatable } from '../../../../src/adapters/docker/prerequisites.ts'
+import {
+  listDependencies,
+  listExternals,
+  requireCreatableNetworks,
+} from '../../../../src/adapters/docker/prerequisites.ts'
 
 const parse = (services: object, resources = {}) =>
   parseComposeConfig('shop', JSON.stringify({ services, ...resources }))
@@ -40,6 +44,8 @@ it('refuses to create an external Docker network whose subnet it would have to g
     { networks: { lan: { name: 'office', external: true } } },
   )
   const engine = { endpoint: resolveDockerEndpoint({ host: 'unix:///none', context: null }, {}) }
-  expect(() => requireCreatable(engine, listExternals(all.slice(0, 1)))).not.toThrow()
-  expect(() => requireCreatable(engine, listExternals(all))).toThrow('cannot create the external network office')
+  expect(() => requireCreatableNetworks(engine, listExternals(all.slice(0, 1)))).not.toThrow()
+  expect(() => requireCreatableNetworks(engine, listExternals(all))).toThrow(
+    'cannot create the external network office',
+  )
 })

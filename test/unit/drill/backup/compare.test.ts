@@ -1,7 +1,7 @@
 // The comparison of a lab with a backup finds each way in which a restore can be wrong.
 import { describe, expect, it } from 'vitest'
 import { openBackupChain } from '../../../../src/backup/read/chain.ts'
-import { compareWithBackup } from '../../../../src/drill/backup/compare.ts'
+import { compareLabWithBackup } from '../../../../src/drill/backup/compare.ts'
 import { keepOnlyRecords } from '../../../../src/drill/backup/records-only.ts'
 import { BATCH_FIELD_OFFSET } from '../../../../src/model/batches/batch.ts'
 import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
@@ -32,7 +32,7 @@ const backUp = async (batches: readonly Buffer[], position: number, configs = {}
 }
 
 const compare = (archives: Awaited<ReturnType<typeof backUp>>, lab: FakeCluster) =>
-  compareWithBackup({
+  compareLabWithBackup({
     archives,
     topics: ['orders'],
     kafka: lab.backup,

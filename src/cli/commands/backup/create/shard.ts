@@ -25,7 +25,7 @@ import {
 
 /** How long the other shards wait for the first one. */
 const FIRST_SHARD_TIMEOUT_MS: Millis = minutes(10)
-const POLL_INTERVAL_MS: Millis = seconds(1)
+const SHARD_COMMAND_POLL_INTERVAL_MS: Millis = seconds(1)
 
 /**
  * Waits until the first shard has planned a backup, and returns its name. Throws a usage error (exit 2) if no backup
@@ -46,7 +46,7 @@ const waitForShardPlan = async (
 
   const name = await poll(clock, find, {
     until: (found) => found !== null,
-    every: POLL_INTERVAL_MS,
+    every: SHARD_COMMAND_POLL_INTERVAL_MS,
     timeout: FIRST_SHARD_TIMEOUT_MS,
     signal,
   })

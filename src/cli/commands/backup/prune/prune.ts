@@ -14,7 +14,7 @@ import { listBackupRemovals, type PruneResult, removeBackups } from '../../../..
 import type { PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
 import { type CatalogCache, createCatalogCache } from '../../../../backup/read/catalog.ts'
 import { withDeletionLock } from '../../../../backup/write/store-lock.ts'
-import { compact, omitUndefined, sumBy } from '../../../../collections.ts'
+import { compact, omitUndefined, sumBytes } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
 import type { AskedGate } from '../../../../engine/events.ts'
 import { requireEffect, toGateFields } from '../../../../engine/gate-requirements.ts'
@@ -58,8 +58,6 @@ export const spec = defineCommand({
 })
 
 type PruneInvocation = InvocationOf<typeof spec>
-
-const sumBytes = (items: readonly { readonly bytes: number }[]): number => sumBy(items, ({ bytes }) => bytes)
 
 /** Says what --forget-topic does to one topic: `copies` chains have the topic, and the plan deletes `going` of them. */
 const formatForgottenTopic = ({ copies, going }: ForgottenTopic): string => {

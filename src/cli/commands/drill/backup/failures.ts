@@ -52,7 +52,7 @@ const isWrongArgument = async ({ invocation, store, backup }: DrillAttempt, erro
 }
 
 /** Returns the cluster's id if there can be no doubt about it. The drill must not ask the cluster. */
-const findClusterId = async ({
+const findUnambiguousClusterId = async ({
   invocation: { interruption },
   clusters,
   store,
@@ -77,7 +77,7 @@ export const saveAsFailedDrill =
     const subject = {
       cluster: clusters.name,
       kafka: options.kafka ?? DEFAULT_DRILL_KAFKA_VERSION,
-      backup: backup ?? { cluster_id: await findClusterId(attempt), name: null, date: null },
+      backup: backup ?? { cluster_id: await findUnambiguousClusterId(attempt), name: null, date: null },
       at: (await openLocalState(env)).clock.now(),
     }
     const report = buildBackupDrillReport(

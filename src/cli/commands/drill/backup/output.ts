@@ -34,14 +34,14 @@ export const openRestoreProgress = (terminal: Terminal, style: TextStyle): Pick<
   return { sink, close: line.close }
 }
 
-const describeOffsets = ({ partitions, renumbered }: NonNullable<BackupDrillReport['compared']>): string =>
+const describeComparedOffsets = ({ partitions, renumbered }: NonNullable<BackupDrillReport['compared']>): string =>
   renumbered === 0
     ? 'compared in every partition'
     : `compared in ${partitions - renumbered} of ${plural(partitions, 'partition')}; any restore renumbers the ` +
       'others, as after compaction or transactions'
 
 const MAX_PROBLEMS_SHOWN = 10
-const LABEL_COLUMNS = 'Records  '.length
+const DRILL_LABEL_COLUMNS = 'Records  '.length
 
 /** Formats the result of the drill. `stored` is the location of its saved report, or null if kdr could not save it. */
 export const formatBackupDrillReport = (
@@ -56,12 +56,12 @@ export const formatBackupDrillReport = (
     report.backedUpAt !== null && ['Backup', `${report.backup}, taken ${formatUtcTime(report.backedUpAt)}`],
     topics !== null && ['Topics', `${topics} (${scope}), without their settings and ACLs`],
     ['Records', compared === null ? 'not compared' : `${formatThousands(compared.records)} match the backup`],
-    compared !== null && ['Offsets', describeOffsets(compared)],
+    compared !== null && ['Offsets', describeComparedOffsets(compared)],
     compared !== null && ['Groups', `${compared.groups} compared`],
     stored !== null && ['Result', stored],
   ])
   const rows = values.flatMap(([label, value]) =>
-    wrapText(value, columns - LABEL_COLUMNS).map((line, at) => [at === 0 ? label : '', line]),
+    wrapText(value, columns - DRILL_LABEL_COLUMNS).map((line, at) => [at === 0 ? label : '', line]),
   )
 
   const hiddenProblems = problems.length - MAX_PROBLEMS_SHOWN

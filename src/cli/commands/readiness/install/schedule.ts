@@ -205,7 +205,7 @@ const formatNoteComment = (schedule: HostSchedule): readonly string[] => {
 type HostCommand = Pick<ScheduledJob, 'args' | 'namesCluster' | 'environment'>
 
 /** The whole command line of a job. */
-const listCommandWords = (
+const listJobCommandWords = (
   { kdr, clusterFlags = [] }: HostSchedule,
   { args, namesCluster, environment }: HostCommand,
 ): readonly string[] => {
@@ -218,7 +218,7 @@ const listCommandWords = (
 export const formatCrontab = (schedule: HostSchedule): readonly string[] => {
   const { jobs, variables } = schedule
   const load = variables.length === 0 ? '' : `set -a; . ${getEnvironmentFile(schedule)}; `
-  const command = (job: ScheduledJob) => listCommandWords(schedule, job).map(shellQuote).join(' ')
+  const command = (job: ScheduledJob) => listJobCommandWords(schedule, job).map(shellQuote).join(' ')
   // Discard the output of a quiet job, or cron would send a mail every minute.
   const discard = (args: readonly string[]) => (args.includes('--quiet') ? ' > /dev/null' : '')
   return [
@@ -266,7 +266,7 @@ const formatUnitPrefixScript = ({ cluster, selector, clusterFlags = [] }: HostSc
 /** The sections `[Unit]` and `[Service]`. */
 const formatServiceUnit = (schedule: HostSchedule, job: HostCommand, user: string, type: 'oneshot' | 'simple') => {
   const words = job.args.slice(0, 2).filter((word) => !word.startsWith('-'))
-  const command = listCommandWords(schedule, job).map(quoteUnitArgument)
+  const command = listJobCommandWords(schedule, job).map(quoteUnitArgument)
   const environment = schedule.variables.length === 0 ? [] : [`EnvironmentFile=${getEnvironmentFile(schedule)}`]
   return {
     head: ['[Unit]', `Description=kdr ${words.join(' ')} (${toSafeFileName(schedule.cluster)})`],

@@ -314,11 +314,12 @@ const findLastKnownLeader = ({ leader, isr, elr, lastKnownElr }: PartitionRow): 
 /**
  * Returns the replicas that may lead without loss, which are the ISR and the eligible leader replicas (ELR) together.
  * Returns null if there is none, or they could not be read. Kafka 4.x shows an empty ISR once its last member has died
- * (KIP-966). The only replica of a partition has every record, so it counts even if the ELR is empty.
+ * (KIP-966). The only replica of a partition has every record, so it counts even if the ELR is empty. The ELR can still
+ * list a broker that a reassignment has removed, which Kafka never elects.
  */
 export const getLastKnownIsr = (row: PartitionRow): readonly number[] | null => {
   if (row.elr === null) return row.isr.length > 0 && row.leader >= 0 ? row.isr : null
-  const union = [...new Set([...row.isr, ...row.elr])]
+  const union = [...new Set([...row.isr, ...row.elr.filter((id) => row.replicas.includes(id))])]
   if (union.length > 0) return union
   return row.replicas.length === 1 && findLastKnownLeader(row) === row.replicas[0] ? row.replicas : null
 }
@@ -333,12 +334,13 @@ export const findCrashedLastLeader = (row: PartitionRow): number | null =>
 
 /**
  * Whether Kafka will elect no replica by itself, whichever of them runs. A change of min.insync.replicas erases the ELR
- * and the last leader (ClearElrRecord), and a partition without a leader has an empty ISR.
+ * and the last leader (ClearElrRecord), and a partition without a leader has an empty ISR. An ELR of former replicas
+ * has the same effect.
  */
 export const hasNoElectableReplica = (row: PartitionRow): boolean =>
   row.leader < 0 &&
   row.isr.length === 0 &&
-  row.elr?.length === 0 &&
+  row.elr?.some((id) => row.replicas.includes(id)) === false &&
   !row.replicas.includes(findLastKnownLeader(row) ?? -1)
 
 /**

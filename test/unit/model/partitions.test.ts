@@ -1,7 +1,12 @@
 // The columns give back what was put into them, and the ISR on record is what KIP-966 makes of it.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { getLastKnownIsr, type PartitionRow, PartitionTable } from '../../../src/model/partitions.ts'
+import {
+  getLastKnownIsr,
+  listElectableReplicas,
+  type PartitionRow,
+  PartitionTable,
+} from '../../../src/model/partitions.ts'
 import { makeRow, makeTopic } from '../../helpers/survey.ts'
 
 const ids = fc.uniqueArray(fc.integer({ min: 0, max: 2_147_483_647 }), { maxLength: 6 })
@@ -71,12 +76,18 @@ describe('PartitionTable', () => {
   })
 })
 
+it('no replica is electable if the ELR lists only former replicas', () => {
+  const row = makeRow('t', 0, [1, 2], { leader: -1, isr: [], elr: [3], lastKnownElr: [1] })
+  expect(listElectableReplicas(row)).toEqual([])
+})
+
 describe('getLastKnownIsr', () => {
   const of = (change: Partial<PartitionRow>) => getLastKnownIsr(makeRow('t', 0, [1, 2, 3], change))
   it.each([
     ['returns the ISR', { isr: [1, 2] }, [1, 2]],
     ['returns the union of the ISR and the ELR', { isr: [1], elr: [2] }, [1, 2]],
     ['returns the last in-sync replica that ZooKeeper keeps', { isr: [2], leader: -1 }, [2]],
+    ['ignores a former replica in the ELR', { isr: [], leader: -1, elr: [3, 4] }, [3]],
     ['returns the ELR if the ISR is empty', { isr: [], leader: -1, elr: [3] }, [3]],
     [
       'ignores the last known ELR, because electing it would be unclean',

@@ -42,6 +42,11 @@ export const GUARDS = {
     force: 'only while unclean election is off; you type the loss',
   },
   MOVING: { name: 'moving-replicas', refuses: 'moving replicas while another reassignment moves them', force: null },
+  'still-gone': {
+    name: 'still-gone',
+    refuses: 'a move or an election that relies on --gone, if that broker is back or is starting',
+    force: null,
+  },
   CLUSTER: {
     name: 'other-cluster',
     refuses: 'joining nodes to a quorum of another cluster; a KRaft controller on the disk of a ZooKeeper broker',

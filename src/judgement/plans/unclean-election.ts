@@ -13,7 +13,7 @@ import {
 } from '../../model/partitions.ts'
 import { findBrokerById, findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
-import { getBrokerStatus, listFailedLogDirs } from '../brokers/status.ts'
+import { getBrokerStatus, isBrokerUp, listFailedLogDirs } from '../brokers/status.ts'
 import {
   type ElectionEvidence,
   type ElectionLoss,
@@ -68,12 +68,12 @@ export type LeaderlessVerdict =
 /**
  * Whether the broker's data is proven lost. That is so if each volume no longer exists or is an empty file system
  * (adapters report `gone` and `blank` only for these), or if the operator has given the broker up with `--gone`. A
- * released volume can still be given back, and data that kdr has seen outweighs what the operator typed.
+ * released volume can still be given back, and data or a running broker that kdr sees outweighs what the operator typed.
  */
 export const isDataProvenLost = (now: Survey, id: number, givenUp: readonly number[] = []): boolean => {
   const volumes = findBrokerNode(now, id)?.volumes ?? []
   if (volumes.some(({ state }) => isKnownAs(state, 'intact'))) return false
-  if (givenUp.includes(id)) return true
+  if (givenUp.includes(id) && !isBrokerUp(now, id)) return true
   return volumes.length > 0 && volumes.every(({ state, backing }) => state.known && backing?.phase !== 'Released')
 }
 

@@ -5,8 +5,6 @@
 // The brokers start in two rounds. The "safe" starts come first. The "later" starts follow the elections, when brokers
 // on empty disks may start too.
 
-import { choose, type RunbookPart } from '../../engine/step.ts'
-import { nameBrokers } from '../../model/broker-names.ts'
 import { watchArrivals } from '../../steps/brokers/arrivals.ts'
 import { createCutOffSets } from '../../steps/brokers/cut-off-sets.ts'
 import { takeOutageSnapshot } from '../../steps/brokers/evidence.ts'
@@ -32,26 +30,17 @@ import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { repairFullDisks } from '../../steps/disks/several-disks.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { electUncleanLeaders } from '../../steps/partitions/elect-unclean.ts'
+import { moveReplicasOfGoneBrokers } from '../../steps/partitions/gone-replicas.ts'
 import {
   checkHangingTransactions,
   electPreferredIfAnyLost,
   judgeLeaderlessPartitions,
   requirePartitionLeaders,
 } from '../../steps/partitions/leaderless.ts'
-import {
-  cancelStuckMoves,
-  excludeGoneBrokers,
-  moveReplicas,
-  planReplicaMoves,
-  waitForRunningMoves,
-} from '../../steps/partitions/reassign.ts'
+import { excludeGoneBrokers, planReplicaMoves } from '../../steps/partitions/reassign.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { createSavedReplicaReader } from '../../steps/partitions/saved-replicas.ts'
-import {
-  liftCancelledThrottle,
-  removeReplicationThrottle,
-  setReplicationThrottle,
-} from '../../steps/partitions/throttle.ts'
+import { removeReplicationThrottle } from '../../steps/partitions/throttle.ts'
 import {
   disableUncleanElection,
   recordUncleanElectionTopics,
@@ -122,35 +111,6 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
     ...wireVerification({ ...proof, priorProblems }, disks, () => null, stability),
   })
 }
-
-/** Builds the choice that moves replicas off the brokers that `--gone` names. Without that flag it does nothing. */
-const moveReplicasOfGoneBrokers = (
-  gone: readonly number[],
-  { outage, moves }: ReturnType<typeof declareMultiBrokerDecisions>,
-): RunbookPart =>
-  choose({
-    id: 'replace',
-    title: 'Replicas of lost brokers',
-    pick: () =>
-      gone.length === 0
-        ? { branch: 'whole', because: 'none, because --gone names no broker', routine: true }
-        : { branch: 'moved', because: `${nameBrokers(gone)} will not come back` },
-    branches: [
-      { id: 'whole', when: 'every broker will come back', parts: [] },
-      {
-        id: 'moved',
-        when: 'a broker will not come back (--gone)',
-        parts: [
-          cancelStuckMoves(outage),
-          liftCancelledThrottle(gone),
-          moves.step,
-          setReplicationThrottle(moves),
-          moveReplicas(moves),
-          waitForRunningMoves(gone),
-        ],
-      },
-    ],
-  })
 
 /** Creates the decisions that later tasks read, and the criteria by which the recovery is verified (`proof`). */
 const declareMultiBrokerDecisions = (

@@ -3,17 +3,21 @@
 
 import { compact } from '../../collections.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
-import {
-  getBrokerStatus,
-  hasQuorum,
-  isBrokerWithoutNode,
-  isHungWhileRegistered,
-  isIsrHidden,
-} from '../../judgement/brokers/status.ts'
+import { listReturnedBrokers, listStillGone, refuseRegisteredBrokers } from '../../judgement/brokers/gone-brokers.ts'
+import { getBrokerStatus, hasQuorum, isBrokerWithoutNode, isIsrHidden } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import { isLostLastLeader } from '../../judgement/plans/unclean-election.ts'
-import { advise, adviseDoctor, adviseOnUnknown, joinAdvice, kdr, type Message } from '../../model/advice.ts'
+import {
+  advise,
+  adviseDoctor,
+  adviseOnUnknown,
+  asNext,
+  joinAdvice,
+  kdr,
+  kdrWithout,
+  type Message,
+} from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import {
   explainUnread,
@@ -38,7 +42,7 @@ import {
 export interface BrokerOutage {
   readonly dead: readonly FailedBroker[]
   readonly survivors: readonly number[]
-  /** The brokers that the operator has declared gone for good. They are dead or have no node. */
+  /** The brokers that the operator has declared gone for good. When the run began, they were dead or had no node. */
   readonly gone: readonly number[]
   /** The brokers that still have replicas assigned, but no node that runs them. */
   readonly unrun: readonly number[]
@@ -49,6 +53,17 @@ export interface BrokerOutage {
  * run before the outage, so the recovery does not need to start them.
  */
 type BrokersByFate = Readonly<Record<'dead' | 'survivors' | 'unrun', readonly number[]>>
+
+/** Refuses if `--gone` names a broker that is up, and advises the command without it. */
+const refuseRunningBrokers = (now: Survey, gone: readonly number[]): StepResolution<never> | null => {
+  const [up, rest] = [listReturnedBrokers(now, gone), listStillGone(now, gone)]
+  if (up.length === 0) return null
+  const flags = rest.length === 0 ? ['--if-needed'] : ['--gone', rest.join()]
+  return {
+    blocked: `${nameBrokers(up, 'is', 'are')} not down: --gone is only for brokers that will not come back`,
+    hint: advise`leave ${nameBrokers(up)} out: ${asNext(kdrWithout('--gone', 'recover', 'multi-broker', ...flags))}`,
+  }
+}
 
 /** Groups the brokers by their state. It refuses if a state is not known, or if `gone` names a broker that is up. */
 const classifyBrokers = (now: SurveyWith<'members'>, gone: readonly number[]): StepResolution<BrokersByFate> => {
@@ -77,18 +92,8 @@ const classifyBrokers = (now: SurveyWith<'members'>, gone: readonly number[]): S
     )
 
   const dead = statuses.filter(({ status }) => status !== 'up').map(({ id }) => id)
-  const goneButUp = gone.filter((id) => !dead.includes(id) && !unrun.includes(id))
-  if (goneButUp.length > 0)
-    return {
-      blocked: `${nameBrokers(goneButUp, 'is', 'are')} not down: --gone is only for brokers that will not come back`,
-    }
-  // No replica can be moved away from a hung leader, and a running reassignment would then prevent its stop.
-  const goneButRegistered = gone.filter((id) => isHungWhileRegistered(now, id))
-  if (goneButRegistered.length > 0)
-    return {
-      blocked: `${nameBrokers(goneButRegistered, 'hangs, but is', 'hang, but are')} still registered: --gone is only for brokers that have stopped`,
-      hint: kdr('diagnose'),
-    }
+  const refusal = refuseRunningBrokers(now, gone) ?? refuseRegisteredBrokers(now, gone)
+  if (refusal !== null) return refusal
   return { target: { dead, unrun, survivors: statuses.flatMap(({ id }) => (dead.includes(id) ? [] : [id])) } }
 }
 

@@ -20,6 +20,7 @@ import {
   type StepProgress,
   type StepResolution,
 } from '../../engine/step.ts'
+import { resolveStillGone, stillGoneGuard } from '../../judgement/brokers/gone-brokers.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy, sortIds } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -107,8 +108,13 @@ const checkStillLost = (now: Survey, election: UncleanElection, gone: readonly n
   )
 }
 
+/** Lists the replicas whose logs kdr has not compared for this election. */
+const listUncomparedReplicas = ({ assigned, candidate, others }: UncleanElection): readonly number[] =>
+  assigned.filter((id) => ![candidate, ...others].some(({ broker }) => broker === id))
+
 const listUncleanElectionGuards = ({ outage }: LeaderlessInputs): readonly Guard<UncleanTarget>[] => [
   hasQuorumGuard(),
+  stillGoneGuard(outage.value, ({ elections }) => elections.flatMap(listUncomparedReplicas)),
   defineGuard<UncleanTarget, 'partitions' | 'brokers'>({
     name: BLANK_DISK_GUARD,
     needs: ['partitions', 'brokers'],
@@ -142,8 +148,12 @@ const resolveUncleanElections = async (
   const elections = verdicts.flatMap((each) =>
     each.can === 'unclean' ? { ...each.election, remoteLoss: describeRemoteLoss(now, each.election.topic) } : [],
   )
-  if (elections.length === 0)
+  if (elections.length === 0) {
+    // A broker of --gone that is starting again may lead these partitions in a moment.
+    const stillGone = resolveStillGone(now, inputs.outage.value())
+    if ('unknown' in stillGone) return stillGone
     return { blocked: joinTruncatedBy(stuck, ({ name, because }) => `${name}: ${because}`, 3), hint: kdr('diagnose') }
+  }
 
   const all = { elections, postponed: stuck.map(({ name }) => name) }
   const refusals = listUncleanElectionGuards(inputs).flatMap((guard) => guard.check(now, all))

@@ -12,10 +12,17 @@ import {
   type Guard,
   type Step,
   type StepProgress,
+  type StepResolution,
   type WriteStepSpec,
   waitFor,
 } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
+import {
+  type GoneBrokers,
+  listStillGone,
+  resolveStillGone,
+  stillGoneGuard,
+} from '../../judgement/brokers/gone-brokers.ts'
 import { findMissedFact, findUnknownStatus } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -65,37 +72,50 @@ const listMovingPartitions = (running: readonly OngoingReassignment[]): Readonly
 
 const toPlannedAssignment = ({ topic, partition, after }: ReplicaMove) => ({ topic, partition, replicas: after })
 
+export const surveyStillGone = async (world: ReadWorld, declared: GoneBrokers) =>
+  resolveStillGone(await world.survey(RUNNING_MOVE_ASPECTS), declared)
+
+/** Plans the moves off the brokers that are still gone. */
+export const resolveReplicaMoves = async (
+  world: ReadWorld,
+  declared: GoneBrokers,
+): Promise<StepResolution<ReplicaMovePlan>> => {
+  const now = await world.survey([...MOVE_ASPECTS, 'log-dirs'])
+  const needed = ['partitions', 'throttles', 'members', 'brokers', 'reassigning'] as const
+  if (!hasFacts(now, ...needed)) return explainUnread(now, ...needed)
+  const stillGone = resolveStillGone(now, declared)
+  if (!('target' in stillGone)) return stillGone
+  const gone = stillGone.target
+  // A live broker that the plan leaves out could cost a partition a replica.
+  const unread = findUnknownStatus(
+    now,
+    listAllBrokerIds(now).filter((id) => !gone.includes(id)),
+  )
+  if (unread !== null) return unread
+
+  const { moves, stuck, lost } = planReassignment(now, gone)
+  // Do not refuse in a dry run. It only guesses the future leaders, and an earlier step has already reported partitions
+  // that would have none.
+  if (stuck.length > 0 && !isProjected(now)) {
+    const reasons = joinTruncatedBy(stuck, ({ name, because }) => `${name}: ${because}`, 3)
+    return {
+      blocked: `${stuck.length} partitions cannot be moved: ${reasons}`,
+      hint: 'add a broker or bring one back, then resume',
+    }
+  }
+  return { target: { moves, throttled: planThrottles(now, unique(moves.map(({ topic }) => topic))), lost } }
+}
+
 export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<ReplicaMovePlan> =>
   decide<ReplicaMovePlan>({
     id: 'plan-moves',
     title: 'Plan where the replicas of lost brokers go',
     why: 'The plan shows each partition before and after. It respects racks and min.insync.replicas.',
     budget: { expected: seconds(3) },
-    resolve: async (world) => {
-      const { gone } = outage.value()
-      if (gone.length === 0) return { nothing: 'no broker is given up' }
-      const now = await world.survey([...MOVE_ASPECTS, 'log-dirs'])
-      const needed = ['partitions', 'throttles', 'members', 'brokers', 'reassigning'] as const
-      if (!hasFacts(now, ...needed)) return explainUnread(now, ...needed)
-      // A live broker that the plan leaves out could cost a partition a replica.
-      const unread = findUnknownStatus(
-        now,
-        listAllBrokerIds(now).filter((id) => !gone.includes(id)),
-      )
-      if (unread !== null) return unread
-
-      const { moves, stuck, lost } = planReassignment(now, gone)
-      // Do not refuse in a dry run. It only guesses the future leaders, and an earlier step has already reported
-      // partitions that would have none.
-      if (stuck.length > 0 && !isProjected(now)) {
-        const reasons = joinTruncatedBy(stuck, ({ name, because }) => `${name}: ${because}`, 3)
-        return {
-          blocked: `${stuck.length} partitions cannot be moved: ${reasons}`,
-          hint: 'add a broker or bring one back, then resume',
-        }
-      }
-      return { target: { moves, throttled: planThrottles(now, unique(moves.map(({ topic }) => topic))), lost } }
-    },
+    resolve: async (world) =>
+      outage.value().gone.length === 0
+        ? { nothing: 'no broker is given up' }
+        : resolveReplicaMoves(world, outage.value()),
     preview: ({ moves, lost }) => ({
       sentence: `move ${moves.length} partitions`,
       changes: [...moves.slice(0, 50).map(formatReplicaMove), ...describeUnmovable(lost)],
@@ -166,7 +186,13 @@ const createMoveStallReporter = (timeout: Millis) => {
   }
 }
 
-export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
+interface MoveOptions {
+  /** Resolves to the plan as it applies now, if the reason for some of its moves may be gone. */
+  readonly revise?: (world: ReadWorld) => Promise<StepResolution<ReplicaMovePlan>>
+  readonly guards?: readonly Guard<ReplicaMovePlan>[]
+}
+
+export const moveReplicas = (plan: Decision<ReplicaMovePlan>, { revise, guards = [] }: MoveOptions = {}): Step => {
   /** The partitions that the controller has refused to move in this process, with its errors. */
   let refused: ReadonlyMap<string, string> = new Map()
   const deadline = minutes(600)
@@ -179,13 +205,13 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
     effect: 'change',
     aspects: MOVE_WAIT_ASPECTS,
     budget: { expected: minutes(10), deadline },
-    guards: [hasQuorumGuard(), noReassignmentGuard(({ moves }) => moves.map(formatPartition))],
+    guards: [hasQuorumGuard(), noReassignmentGuard(({ moves }) => moves.map(formatPartition)), ...guards],
     resolve: async (world) => {
       const now = await world.survey(MOVE_ASPECTS)
       const progress = computeMoveProgress(now, plan.value())
       if (plan.value().moves.length === 0 || progress?.done === plan.value().moves.length)
         return { nothing: 'every replica is already on its new broker' }
-      return { target: plan.value() }
+      return revise?.(world) ?? { target: plan.value() }
     },
     preview: ({ moves }, commands) => ({
       sentence: `reassign ${moves.length} partitions`,
@@ -227,11 +253,11 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
 const describeRefusedMoves = (refused: ReadonlyMap<string, string>): string =>
   `${refused.size} partitions were refused: ${describeKafkaRefusals(refused)}`
 
-/** Returns a function that removes the brokers that were given up from a survey, so that only the rest is verified. */
+/** Returns a function that removes the brokers that are still gone from a survey, so that only the rest is verified. */
 export const excludeGoneBrokers =
   (outage: Decision<BrokerOutage>) =>
   (now: Survey): Survey => {
-    const gone = outage.valueOrNull()?.gone ?? []
+    const gone = listStillGone(now, outage.valueOrNull()?.gone ?? [])
     if (gone.length === 0) return now
     // Unread brokers stay unread in the result.
     const brokers = valueOrSafeChoice(now.brokers, [])
@@ -323,13 +349,16 @@ interface CancelTarget {
   readonly partitions: readonly TopicPartition[]
 }
 
-const buildCancelStep = (spec: Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' | 'why' | 'resolve'>): Step =>
+const buildCancelStep = (
+  spec: Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' | 'why' | 'resolve'>,
+  guards: readonly Guard<CancelTarget>[] = [],
+): Step =>
   act<CancelTarget>({
     ...spec,
     effect: 'change',
     aspects: ['partitions', 'reassigning'],
     budget: { expected: seconds(3) },
-    guards: [hasQuorumGuard()],
+    guards: [hasQuorumGuard(), ...guards],
     preview: ({ partitions }, commands) => {
       const cancellations = partitions.map((each) => ({ ...each, replicas: [] }))
       return {
@@ -361,26 +390,47 @@ const buildCancelStep = (spec: Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' 
     },
   })
 
-/** Builds the step that cancels the reassignments which wait for a broker in `lost`. */
-export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly number[] }>, 'value'>): Step =>
-  buildCancelStep({
-    id: 'cancel-moves',
-    title: 'Cancel reassignments that wait for a lost broker',
-    why: 'These reassignments can never end. kdr cancels them, then moves the partitions to live brokers.',
-    resolve: async (world) => {
-      const { gone } = lost.value()
-      if (gone.length === 0) return { nothing: 'no broker is given up' }
-      const now = await world.survey(RUNNING_MOVE_ASPECTS)
-      if (!now.reassigning.known && isProjected(now))
-        return { nothing: 'kdr reads the reassignments once a broker answers' }
-      if (!hasFacts(now, 'reassigning', 'partitions')) return explainUnread(now, 'reassigning', 'partitions')
+/**
+ * Lists the brokers on whose absence these cancellations rely. A reassignment that still waits for one lost broker does
+ * not rely on another that has returned.
+ */
+const listAwaitedByCancelled = (now: Survey, { partitions }: CancelTarget, gone: readonly number[]) => {
+  if (!hasFacts(now, 'partitions', 'reassigning')) return gone
+  const stillGone = listStillGone(now, gone)
+  const stuck = listMovingPartitions(listStuckReassignments(now, stillGone))
+  const names = new Set(partitions.map(formatPartition))
+  return now.reassigning.value
+    .filter((each) => names.has(formatPartition(each)))
+    .flatMap((each) => each.replicas.filter((id) => stillGone.includes(id) || !stuck.has(formatPartition(each))))
+}
 
-      const partitions = listStuckReassignments(now, gone).map(({ topic, partition }) => ({ topic, partition }))
-      return partitions.length === 0
-        ? { nothing: 'no reassignment waits for a lost broker' }
-        : { target: { partitions } }
+/** Builds the step that cancels the reassignments which wait for a broker that is still gone. */
+export const cancelStuckMoves = (lost: Pick<Decision<GoneBrokers>, 'value'>): Step =>
+  buildCancelStep(
+    {
+      id: 'cancel-moves',
+      title: 'Cancel reassignments that wait for a lost broker',
+      why: 'These reassignments can never end. kdr cancels them, then moves the partitions to live brokers.',
+      resolve: async (world) => {
+        if (lost.value().gone.length === 0) return { nothing: 'no broker is given up' }
+        const now = await world.survey(RUNNING_MOVE_ASPECTS)
+        if (!now.reassigning.known && isProjected(now))
+          return { nothing: 'kdr reads the reassignments once a broker answers' }
+        if (!hasFacts(now, 'reassigning', 'partitions')) return explainUnread(now, 'reassigning', 'partitions')
+        const gone = resolveStillGone(now, lost.value())
+        if (!('target' in gone)) return gone
+
+        const partitions = listStuckReassignments(now, gone.target).map(({ topic, partition }) => ({
+          topic,
+          partition,
+        }))
+        return partitions.length === 0
+          ? { nothing: 'no reassignment waits for a lost broker' }
+          : { target: { partitions } }
+      },
     },
-  })
+    [stillGoneGuard(lost.value, (target, now) => listAwaitedByCancelled(now, target, lost.value().gone))],
+  )
 
 interface PlannedLeader {
   readonly name: string

@@ -16,6 +16,7 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { composeTopicAbandon, killRebuild, openLoss } from '../abandon-topics-setup.ts'
 import { composeRebuild, openBackedUpCluster, openLostCluster } from '../complete-loss-setup.ts'
 import { numbered, Shop } from '../data-recovery-setup.ts'
+import { composeGoneRun, openWithGoneBrokers } from '../gone-brokers.ts'
 import { composeRun, openSimulation } from '../harness.ts'
 import { drawIncidentPlan, FOLDER_INCIDENTS, injectIncidents, LOSS_INCIDENTS, OUTAGE_INCIDENTS } from '../incidents.ts'
 import { diagnoseComposed } from '../operations.ts'
@@ -108,6 +109,11 @@ const verifyAfter = (fault: Fault): Disaster =>
     )
     return { ...deps, ...forbidUnaskedFacts(runbook, deps.observe), options }
   })
+
+const RETURNING_BROKER = fromRun('one of two brokers of --gone returns', async () => {
+  const simulation = await openWithGoneBrokers('kraft', [4, 5])
+  return composeGoneRun(simulation, [4, 5], { at: 'move-replicas', returns: 4 }).deps
+})
 
 const fromStore = (name: string, found: Partial<StoreEvidence>): Disaster => ({
   name,
@@ -220,6 +226,7 @@ export const DISASTERS: readonly Disaster[] = [
   ...listFaults('zookeeper'),
   ...listFaults('kraft'),
   ...INCIDENTS,
+  RETURNING_BROKER,
   ...VANISHING_CAUSES.map(({ name, open }) =>
     fromRun(`before ${name}`, () => open().then(({ compose, simulation }) => compose(simulation))),
   ),

@@ -28,6 +28,7 @@ import {
   makeTable,
   makeTopic,
   UNKNOWN_VALUE,
+  withDeadBroker,
 } from '../../../helpers/survey.ts'
 
 const RATES = { 'leader.replication.throttled.rate': '40000007', 'follower.replication.throttled.rate': '40000007' }
@@ -200,11 +201,11 @@ describe('a reassignment that the operator started', () => {
   /** orders-0 leaves broker 3 for broker 4; broker 3 is given up. */
   const one = { topic: 'orders', partition: 0, replicas: [1, 4, 3], adding: [4], removing: [3] }
   const at = (replicas: readonly number[], under: readonly (typeof one)[], change = {}): Survey => ({
-    ...makeHealthySurvey(),
+    ...withDeadBroker(makeHealthySurvey(), 3),
     partitions: makeTable([makeTopic('orders')], [makeRow('orders', 0, replicas, change)]),
     reassigning: asKnown(under),
   })
-  const lost = { value: () => ({ gone: [3] }) }
+  const lost = { value: () => ({ gone: [3], dead: [] }) }
   const resolve = (step: Step, now: Survey) => step.resolve({ survey: async () => now } as unknown as ReadWorld)
   const moves = [{ topic: 'orders', partition: 0, before: [1, 4, 3], after: [1, 4] }]
 

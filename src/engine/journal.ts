@@ -2,237 +2,19 @@
 // of the line before it. The intent to change something is on disk before the change, and a resume rebuilds the state
 // of the run from these lines. The hash chain makes edits visible, but does not prevent them.
 //
-// The file has three parts: the checks of the fields of each line, the redaction of secrets, and the reader and writer.
+// The file has two parts: the redaction of secrets, and the reader and writer. journal-schema.ts checks each line.
 import { createHash } from 'node:crypto'
-import { isPlainObject } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import { advise, kdr, type Message, spellCommands } from '../model/advice.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { JournalFile, RunFolder } from '../ports/run-store.ts'
-import { formatInstant, parseInstant } from '../units.ts'
+import { formatInstant } from '../units.ts'
 import type { EventSink, JournalEntry, RunEvent, StoredJournalEntry, TransientEntry, Unspelt } from './events.ts'
+import { isJournalLine } from './journal-schema.ts'
 import { mapStrings } from './journal-values.ts'
 import { withStepNumber } from './outline.ts'
 import { REDACTED, UNAMBIGUOUS_SECRET_CHARS } from './redact.ts'
-
-type FieldCheck = (value: unknown) => boolean
-type FieldChecks = Readonly<Record<string, FieldCheck>>
-
-const isString: FieldCheck = (value) => typeof value === 'string'
-const isNumber: FieldCheck = (value) => Number.isFinite(value)
-const isBoolean: FieldCheck = (value) => typeof value === 'boolean'
-const isAnything: FieldCheck = () => true
-const arrayOf =
-  (item: FieldCheck): FieldCheck =>
-  (value) =>
-    Array.isArray(value) && value.every(item)
-const nullable =
-  (check: FieldCheck): FieldCheck =>
-  (value) =>
-    value === null || check(value)
-/** Accepts a missing field, for fields that an older kdr does not write. */
-const optional =
-  (check: FieldCheck): FieldCheck =>
-  (value) =>
-    value === undefined || value === null || check(value)
-const objectWith =
-  (fields: FieldChecks): FieldCheck =>
-  (value) =>
-    isPlainObject(value) && Object.entries(fields).every(([name, check]) => check(value[name]))
-
-const isStringArray = arrayOf(isString)
-const isActor = objectWith({ user: isString, host: isString, pid: isNumber })
-const isPreview = objectWith({ sentence: isString, changes: isStringArray, commands: isStringArray })
-const isGate = objectWith({
-  effect: isString,
-  ask: isString,
-  challenge: isString,
-  text: isStringArray,
-  flags: isStringArray,
-})
-const areShortfalls = arrayOf(objectWith({ what: isString, records: nullable(isNumber), accepted: isBoolean }))
-const isCoverage = objectWith({ extent: isString, what: isString })
-const areLostRecords: FieldCheck = (value) => isPlainObject(value) && Object.values(value).every(isNumber)
-const isLossFinding = objectWith({ witness: isString, partitions: areLostRecords, doubts: isStringArray })
-const isVerdict = objectWith({
-  cause: nullable(isString),
-  detail: nullable(isString),
-  shortfalls: areShortfalls,
-  coverage: arrayOf(isCoverage),
-  loss: optional(objectWith({ kind: isString, records: nullable(isNumber), why: nullable(isString) })),
-  incident: optional(objectWith({ earlierRuns: isStringArray, over: isBoolean })),
-  incidentTime: optional(objectWith({ failedAt: nullable(isString), seconds: isNumber })),
-  left: optional(arrayOf(objectWith({ kind: isString, what: isString, undo: isString, commands: isStringArray }))),
-  missedTargets: isStringArray,
-  ownSteps: objectWith({ leftOut: isStringArray, notDone: isStringArray }),
-})
-const isCommand = objectWith({ words: isStringArray })
-const isAdvice = objectWith({
-  command: nullable(isCommand),
-  text: arrayOf((part) => isString(part) || isCommand(part)),
-})
-const isOutline = arrayOf(objectWith({ number: isNumber, title: isString }))
-const STEP_FIELDS = { step: isString, key: isString, number: optional(isNumber) }
-const PAGE_FIELDS = {
-  role: isString,
-  by: isString,
-  cause: isString,
-  alert: optional(isString),
-  resolves: optional(isStringArray),
-}
-
-const isLocation = (value: unknown): boolean =>
-  objectWith({ context: nullable(isString), server: isString })(value) ||
-  objectWith({ context: nullable(isString), engine: isString, project: isString })(value)
-
-const LOCATION_FIELDS: FieldChecks = {
-  location: optional(isLocation),
-  pairLocations: optional((value) => Object.values(value ?? {}).every(isLocation)),
-}
-
-const RUN_STARTED_FIELDS: FieldChecks = {
-  ...LOCATION_FIELDS,
-  run: isString,
-  scenario: isString,
-  title: isString,
-  cluster: isString,
-  platform: isString,
-  identity: isString,
-  options: isAnything,
-  mode: isString,
-  actor: isActor,
-  rtoTargetSeconds: isNumber,
-  rpoTargetRecords: nullable(isNumber),
-  rpoTargetSeconds: optional(isNumber),
-  pastRunsSeconds: arrayOf(isNumber),
-  fence: isNumber,
-  planDigest: isString,
-  config: optional(isString),
-  clusterFlags: optional(isStringArray),
-  command: optional(isStringArray),
-  earlierRuns: optional(isStringArray),
-  faultAt: optional(isString),
-  ownSteps: optional(arrayOf(objectWith({ id: isString, title: isString, effect: isString, anchor: isString }))),
-  sharedIn: optional(isString),
-  outline: optional(isOutline),
-}
-
-const RUN_FINISHED_FIELDS: FieldChecks = {
-  run: isString,
-  outcome: isString,
-  examined: optional(objectWith({ what: isString, count: isNumber })),
-  exitCode: isNumber,
-  verdict: optional(isVerdict),
-  rtoSeconds: nullable(isNumber),
-  rpoRecords: nullable(isNumber),
-  rpoSeconds: optional(isNumber),
-  lossAccepted: optional(isStringArray),
-  why: isString,
-  hint: nullable(isString),
-  advice: optional(isAdvice),
-  stoppedAt: optional(objectWith({ number: isNumber, of: isNumber, title: isString })),
-}
-
-const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
-  'run.started': RUN_STARTED_FIELDS,
-  'run.resumed': {
-    ...LOCATION_FIELDS,
-    mode: isString,
-    actor: isActor,
-    fence: isNumber,
-    reason: nullable(isString),
-    copy: optional(isString),
-    earlierRuns: optional(isStringArray),
-    sharedIn: optional(isString),
-    outline: optional(isOutline),
-  },
-  'phase.started': { phase: isString, title: isString },
-  'phase.finished': { phase: isString, seconds: isNumber },
-  'choice.made': {
-    choose: isString,
-    title: optional(isString),
-    branch: isString,
-    because: isString,
-    number: optional(isNumber),
-  },
-  'gate.asked': { ...STEP_FIELDS, gate: isGate },
-  'gate.answered': { ...STEP_FIELDS, approved: isBoolean, by: isString, answer: isString },
-  'guard.refused': { ...STEP_FIELDS, guard: isString, because: isString, protects: isStringArray, forced: isBoolean },
-  'step.intent': {
-    ...STEP_FIELDS,
-    effect: isString,
-    target: isAnything,
-    preview: isPreview,
-    optional: optional(isBoolean),
-  },
-  'step.acted': { ...STEP_FIELDS, process: optional(objectWith({ pid: isNumber, start: isString })) },
-  'step.settled': {
-    ...STEP_FIELDS,
-    title: optional(isString),
-    effect: isString,
-    target: isAnything,
-    detail: isString,
-    seconds: isNumber,
-    proves: nullable(isString),
-    lossSeconds: optional(isNumber),
-    loss: optional(isLossFinding),
-    shortfalls: optional(areShortfalls),
-    coverage: optional(isCoverage),
-  },
-  'step.nothing': { ...STEP_FIELDS, why: isString },
-  'step.failed': { ...STEP_FIELDS, title: optional(isString), why: isString, hint: nullable(isString), kind: isString },
-  'step.skipped': { ...STEP_FIELDS, reason: isString },
-  'failure.answered': { ...STEP_FIELDS, choice: isString, by: isString },
-  'loss.found': { loss: isLossFinding },
-  'baseline.kept': { target: isPlainObject },
-  'schema-ids.reserved': { highestId: isNumber, contexts: arrayOf(isString) },
-  'evidence.kept': { file: isString, sha256: isString },
-  note: { text: isString },
-  'cluster.sampled': {
-    partitions: optional(isNumber),
-    underReplicated: nullable(isNumber),
-    leaderless: nullable(isNumber),
-    consumerLag: nullable(isNumber),
-    untimed: optional(isStringArray),
-    down: optional(arrayOf(objectWith({ member: isString, hasProcess: isBoolean, since: nullable(isString) }))),
-  },
-  'rto.used': {
-    percent: isNumber,
-    elapsedSeconds: isNumber,
-    rtoTargetSeconds: isNumber,
-    rpoSeconds: nullable(isNumber),
-    rpoTargetSeconds: nullable(isNumber),
-  },
-  'page.begun': { ...PAGE_FIELDS, text: isString },
-  'page.ended': { ...PAGE_FIELDS, delivered: isBoolean, why: nullable(isString) },
-  'run.finished': RUN_FINISHED_FIELDS,
-  'drill.scored': { acknowledged: isNumber, lost: isNumber, problems: isStringArray },
-}
-
-const CHECK_BY_TYPE = new Map(Object.entries(FIELDS_BY_TYPE).map(([type, fields]) => [type, objectWith(fields)]))
-
-/** No real target is nested this deeply. Deeper values would exhaust the stack of code that walks through them. */
-const MAX_NESTING_DEPTH = 100
-
-const isShallow = (value: unknown, depthLeft = MAX_NESTING_DEPTH): boolean => {
-  if (typeof value !== 'object' || value === null) return true
-  return depthLeft > 0 && Object.values(value).every((item) => isShallow(item, depthLeft - 1))
-}
-
-/**
- * Checks that a journal line has the fields that its readers need. The hash chain shows a change only in the next line,
- * so the last line, and the line right before a break, must be checked directly. For types that only a newer kdr has,
- * checks just the fields that all lines have.
- */
-const isJournalLine = (value: unknown): boolean =>
-  isPlainObject(value) &&
-  typeof value['type'] === 'string' &&
-  typeof value['seq'] === 'number' &&
-  typeof value['at'] === 'string' &&
-  !Number.isNaN(parseInstant(value['at'])) &&
-  isShallow(value) &&
-  (CHECK_BY_TYPE.get(value['type'])?.(value) ?? true)
 
 export type JournalLine = StoredJournalEntry & {
   readonly v: 1
@@ -400,8 +182,8 @@ export class Journal {
   }
 
   /**
-   * Records why the run has ended, even after it has lost its lock. That is left out only if another process has resumed
-   * the run and continues this very file.
+   * Records why the run has ended, even after it has lost its lock. That is left out only if another process has
+   * resumed the run and continues this very file.
    */
   recordEnding(entry: Unspelt<JournalEntry>): void {
     if (this.#folder.read().lines.length !== this.#seq) this.#deps.check()

@@ -32,7 +32,7 @@ import { lockLostError, RENEWALS_PER_LEASE, toLockName } from './objects.ts'
 
 /** The first object of a lock gets the number one below this. */
 const START_NUMBER = 1e12
-const LEASE_REQUEST_TIMEOUT_MS: Millis = seconds(30)
+const STORE_LEASE_REQUEST_TIMEOUT_MS: Millis = seconds(30)
 /** A holder lists its series this often, to delete old objects and to notice an emptied bucket. */
 const LIST_INTERVAL_MS: Millis = minutes(1)
 const MAX_LISTED_OBJECTS = 100
@@ -113,7 +113,7 @@ class BucketLease {
 
   #deleteIfPermitted(objects: readonly LeaseObject[]): Promise<void> {
     const names = objects.map(({ name }) => name)
-    return removeAtOnce(this.#bucket, names, systemClock.deadline(LEASE_REQUEST_TIMEOUT_MS)).catch(() => {})
+    return removeAtOnce(this.#bucket, names, systemClock.deadline(STORE_LEASE_REQUEST_TIMEOUT_MS)).catch(() => {})
   }
 
   /** Throws `store-locked` unless the object that this kdr has just created is the one that counts. */
@@ -185,7 +185,7 @@ class BucketLease {
   }
 
   async #writeRenewal(): Promise<void> {
-    const [sinceSent, signal] = [startStopwatch(), systemClock.deadline(LEASE_REQUEST_TIMEOUT_MS)]
+    const [sinceSent, signal] = [startStopwatch(), systemClock.deadline(STORE_LEASE_REQUEST_TIMEOUT_MS)]
     try {
       await this.#writeNext(signal)
       await this.#legacy?.hold(signal)
@@ -222,7 +222,7 @@ class BucketLease {
     clearInterval(this.#timer)
     await this.#renewing?.catch(() => {})
     if (this.#lost !== null) return undefined
-    const signal = systemClock.deadline(LEASE_REQUEST_TIMEOUT_MS)
+    const signal = systemClock.deadline(STORE_LEASE_REQUEST_TIMEOUT_MS)
     if (this.#isCertain()) await this.#legacy?.release(signal).catch(() => {})
     this.#owner = { ...this.#owner, state: 'released' }
     return this.#writeNext(signal).then(

@@ -17,7 +17,7 @@ import { buildDiagnosisView, type DiagnosisView } from './view.ts'
  * The timeout for reading the cluster's lock. It is short, so that a platform that does not answer causes no further
  * delay.
  */
-const LOCK_READ_TIMEOUT_MS: Millis = seconds(1)
+const DIAGNOSE_LOCK_TIMEOUT_MS: Millis = seconds(1)
 /** kdr spends this time only if a run has left a change that the survey does not show. */
 const LEFT_CHANGES_TIMEOUT_MS: Millis = seconds(3)
 
@@ -55,7 +55,7 @@ export const diagnoseAndAdvise = async (
   const { clock } = world.ports
   const lock = await raceAbort(
     history.inspectLock(world.lock, survey.target),
-    clock.deadline(LOCK_READ_TIMEOUT_MS, signal),
+    clock.deadline(DIAGNOSE_LOCK_TIMEOUT_MS, signal),
   ).catch(() => 'unreadable' as const)
   signal.throwIfAborted()
 

@@ -67,93 +67,20 @@ export interface Candidate {
 /** Whether Kafka has deleted records at the start of a log. */
 export const isTrimmed = ({ extents }: Pick<Candidate, 'extents'>): boolean => extents.some(({ start }) => start > 0n)
 
-/** Lists the usable backups, and returns the search functions that the kinds of recovery share. */
-export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, signal: AbortSignal) => {
-  const { topic, live, now, toTime } = search
-  const { listing, backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
-  const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
-  /** The opened backups that have only the settings of the topic. They show that it still existed then. */
-  const excluding = new Set<BackupManifest>()
-  const lookup = createKeyLookup(opened.store, new Set([topic]), onDamage, signal, (one) => excluding.add(one))
+type UsableBackups = Awaited<ReturnType<typeof listUsableBackups>>
+
+/**
+ * Returns the functions that describe what the search has found. `unusable` and `excluding` grow while the search opens
+ * backups.
+ */
+const createPartDescriber = (
+  { topic, now, toTime }: TopicSearch,
+  backups: UsableBackups['backups'],
+  unusable: UsableBackups['unusable'],
+  excluding: ReadonlySet<BackupManifest>,
+) => {
   const findExcluding = (since: Instant, until = Infinity) =>
     [...excluding].find(({ date }) => parseInstant(date) > since && parseInstant(date) <= until)
-
-  const open = async ({ key, last }: StoredIncarnation): Promise<Candidate> => {
-    const stored = await openStoredTopic(opened, last.name, topic, signal)
-    const configs = (await stored.archive.metadata(signal)).topics.find(({ name }) => name === topic)?.configs ?? {}
-    const interrupted = hasLoadModeConfigs(new Map(Object.entries(configs)))
-    return {
-      key,
-      last,
-      at: parseInstant(last.date),
-      interrupted,
-      stored,
-      extents: listStoredExtents(stored, topic),
-      configs,
-      firsts: () => readFirstRecords(stored, signal),
-    }
-  }
-
-  const current: Candidate | null = live && {
-    key: live.id ?? NO_ID_PREFIX,
-    last: null,
-    at: now,
-    interrupted: live.interrupted,
-    stored: null,
-    extents: live.extents,
-    configs: live.configs,
-    firsts: async () => live.firsts,
-  }
-
-  const clusterIds = new Set([search.clusterId, ...backups.map(({ cluster_id }) => cluster_id)])
-  const loads = opened.loads.filter(({ clusterId }) => clusterIds.has(clusterId))
-  const findLoad = (key: string): NotedLoad | undefined => loads.find(({ id }) => id === key)
-  const unrepeated = new Set<NotedLoad>()
-
-  /** Opens the load of this incarnation like a backup of that time. Returns null if there is none that kdr can repeat. */
-  const openLoad = async (key: string): Promise<(Candidate & StoredIncarnation) | null> => {
-    const load = findLoad(key)
-    const stored = load && (await opened.tryOpenLoad(load.name, signal))
-    if (!stored) return null
-    const { backupManifest } = stored.archive
-    const chain = { ...backupManifest.chain, id: load.name }
-    const last = { ...backupManifest, name: load.name, date: formatInstant(load.at), chain }
-    return { ...(await open({ key, last })), last, isLoad: true }
-  }
-
-  /**
-   * Yields the incarnations, newest first, beginning with the live topic. Of those that no backup has, it yields the
-   * ones whose load `isWanted`.
-   */
-  async function* listCandidates(isWanted?: (load: NotedLoad) => boolean): AsyncGenerator<Candidate> {
-    let pending = loads.filter(({ id }) => id !== current?.key)
-    async function* listLoadsAfter(found?: StoredIncarnation): AsyncGenerator<Candidate> {
-      // A load comes after its sources, whatever the clocks of two machines say.
-      const isLater = ({ at, backups: sources }: NotedLoad) =>
-        found === undefined ||
-        at > parseInstant(found.last.date) ||
-        sources.some(({ name }) => name === found.last.name)
-      const others = pending.filter(({ id }) => id !== found?.key)
-      pending = others.filter((load) => !isLater(load))
-      for (const load of others.filter(isLater)) {
-        if (isWanted?.(load) !== true) continue
-        const candidate = await openLoad(load.id)
-        if (candidate === null) unrepeated.add(load)
-        else yield candidate
-      }
-    }
-
-    if (current !== null) yield current
-    for await (const found of listIncarnations(backups, topic, lookup)) {
-      if (found.key === current?.key) continue
-      yield* listLoadsAfter(found)
-      yield await open(found)
-    }
-    yield* listLoadsAfter()
-  }
-
-  /** Finds the newest load after this time that the search has wanted, but could not repeat. */
-  const findUnrepeatedLoad = (since: Instant) => [...unrepeated].find(({ at }) => at > since)
 
   /** Returns `TopicPart.deletedBy` for the incarnation whose last backup this is. */
   const findDeletionTime = (last: BackupManifest): Instant | null => {
@@ -202,23 +129,23 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
       .map(({ name, why }) => `kdr cannot use the backup ${name}, which may have more records of ${topic}: ${why}`),
   ]
 
-  /**
-   * Returns whether an earlier recovery saved a copy of this incarnation before it deleted it. That copy need not be
-   * the incarnation's last backup, because a scheduled backup may have run between the copy and the deletion.
-   */
-  const wasSaved = async ({ key, at }: Candidate): Promise<boolean> => {
-    for (const copy of backups.filter(isSavedCopy))
-      if (at - parseInstant(copy.date) <= INCIDENT_WINDOW_MS && (await lookup(copy, topic)) === key) return true
-    return false
-  }
+  return { toPart, listDamage }
+}
 
-  /** Yields the chains with this topic id, newest first. The load of the topic counts as the oldest. */
-  async function* listChains(id: string): AsyncGenerator<TopicChain> {
-    yield* listTopicChains(opened, backups, { topic, id }, signal, lookup)
-    const loaded = await openLoad(id)
-    if (loaded?.stored) yield { first: loaded.last, last: loaded.last, stored: loaded.stored }
-  }
+/** The live topic as the search was given it and as a candidate, and the way to its backups. */
+interface LiveIncarnation {
+  readonly live: TopicSearch['live']
+  readonly current: Candidate | null
+  readonly listChains: (id: string) => AsyncGenerator<TopicChain>
+}
 
+/** Returns the functions that tell by their records whether one incarnation comes from another. */
+const createRecordComparison = (
+  opened: StoreWithLoads,
+  backups: UsableBackups['backups'],
+  { live, current, listChains }: LiveIncarnation,
+  signal: AbortSignal,
+) => {
   /** Reads the first records of the live topic from its oldest backup, if Kafka has deleted them since. */
   const readPurgedFirsts = async (): Promise<readonly FirstRecord[]> => {
     let oldest: StoredTopic | undefined
@@ -237,6 +164,114 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
   /** Returns whether a finished restore has built `later` from `earlier`. */
   const isRestoredFrom = async (later: Candidate, earlier: Candidate): Promise<boolean> =>
     !later.interrupted && hasRecordOf(later, earlier)
+
+  return { hasRecordOf, isRestoredFrom }
+}
+
+/** Lists the usable backups, and returns the search functions that the kinds of recovery share. */
+export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, signal: AbortSignal) => {
+  const { topic, live, now, toTime } = search
+  const { listing, backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
+  const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
+  /** The opened backups that have only the settings of the topic. They show that it still existed then. */
+  const excluding = new Set<BackupManifest>()
+  const lookup = createKeyLookup(opened.store, new Set([topic]), onDamage, signal, (one) => excluding.add(one))
+
+  const open = async ({ key, last }: StoredIncarnation): Promise<Candidate> => {
+    const stored = await openStoredTopic(opened, last.name, topic, signal)
+    const configs = (await stored.archive.metadata(signal)).topics.find(({ name }) => name === topic)?.configs ?? {}
+    const interrupted = hasLoadModeConfigs(new Map(Object.entries(configs)))
+    return {
+      key,
+      last,
+      at: parseInstant(last.date),
+      interrupted,
+      stored,
+      extents: listStoredExtents(stored, topic),
+      configs,
+      firsts: () => readFirstRecords(stored, signal),
+    }
+  }
+
+  const current: Candidate | null = live && {
+    key: live.id ?? NO_ID_PREFIX,
+    last: null,
+    at: now,
+    interrupted: live.interrupted,
+    stored: null,
+    extents: live.extents,
+    configs: live.configs,
+    firsts: async () => live.firsts,
+  }
+
+  const clusterIds = new Set([search.clusterId, ...backups.map(({ cluster_id }) => cluster_id)])
+  const loads = opened.loads.filter(({ clusterId }) => clusterIds.has(clusterId))
+  const findLoad = (key: string): NotedLoad | undefined => loads.find(({ id }) => id === key)
+  const unrepeated = new Set<NotedLoad>()
+
+  /**
+   * Opens the load of this incarnation like a backup of that time. Returns null if there is none that kdr can repeat.
+   */
+  const openLoad = async (key: string): Promise<(Candidate & StoredIncarnation) | null> => {
+    const load = findLoad(key)
+    const stored = load && (await opened.tryOpenLoad(load.name, signal))
+    if (!stored) return null
+    const { backupManifest } = stored.archive
+    const chain = { ...backupManifest.chain, id: load.name }
+    const last = { ...backupManifest, name: load.name, date: formatInstant(load.at), chain }
+    return { ...(await open({ key, last })), last, isLoad: true }
+  }
+
+  /**
+   * Yields the incarnations, newest first, beginning with the live topic. Of those that no backup has, it yields the
+   * ones whose load `isWanted`.
+   */
+  async function* listCandidates(isWanted?: (load: NotedLoad) => boolean): AsyncGenerator<Candidate> {
+    let pending = loads.filter(({ id }) => id !== current?.key)
+    async function* listLoadsAfter(found?: StoredIncarnation): AsyncGenerator<Candidate> {
+      // A load comes after its sources, whatever the clocks of two machines say.
+      const isLater = ({ at, backups: sources }: NotedLoad) =>
+        found === undefined ||
+        at > parseInstant(found.last.date) ||
+        sources.some(({ name }) => name === found.last.name)
+      const others = pending.filter(({ id }) => id !== found?.key)
+      pending = others.filter((load) => !isLater(load))
+      for (const load of others.filter(isLater)) {
+        if (isWanted?.(load) !== true) continue
+        const candidate = await openLoad(load.id)
+        if (candidate === null) unrepeated.add(load)
+        else yield candidate
+      }
+    }
+
+    if (current !== null) yield current
+    for await (const found of listIncarnations(backups, topic, lookup)) {
+      if (found.key === current?.key) continue
+      yield* listLoadsAfter(found)
+      yield await open(found)
+    }
+    yield* listLoadsAfter()
+  }
+
+  /** Finds the newest load after this time that the search has wanted, but could not repeat. */
+  const findUnrepeatedLoad = (since: Instant) => [...unrepeated].find(({ at }) => at > since)
+
+  /**
+   * Returns whether an earlier recovery saved a copy of this incarnation before it deleted it. That copy need not be
+   * the incarnation's last backup, because a scheduled backup may have run between the copy and the deletion.
+   */
+  const wasSaved = async ({ key, at }: Candidate): Promise<boolean> => {
+    for (const copy of backups.filter(isSavedCopy))
+      if (at - parseInstant(copy.date) <= INCIDENT_WINDOW_MS && (await lookup(copy, topic)) === key) return true
+    return false
+  }
+
+  /** Yields the chains with this topic id, newest first. The load of the topic counts as the oldest. */
+  async function* listChains(id: string): AsyncGenerator<TopicChain> {
+    yield* listTopicChains(opened, backups, { topic, id }, signal, lookup)
+    const loaded = await openLoad(id)
+    if (loaded?.stored) yield { first: loaded.last, last: loaded.last, stored: loaded.stored }
+  }
 
   /**
    * Finds the last backup that has the topic and no records from after this time. It goes by the time at which the
@@ -272,12 +307,10 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
     findUnrepeatedLoad,
     listCandidates,
     listChains,
-    hasRecordOf,
-    isRestoredFrom,
+    ...createRecordComparison(opened, backups, { live, current, listChains }, signal),
     wasSaved,
     findLastBefore,
-    toPart,
-    listDamage,
+    ...createPartDescriber(search, backups, unusable, excluding),
     findTopicRemainder,
   }
 }

@@ -11,29 +11,22 @@ import { join, resolve } from 'node:path'
 import { openConnect } from '../../adapters/connect/open-connect.ts'
 import { openServiceProbe } from '../../adapters/http/client.ts'
 import { inferPrincipal } from '../../adapters/kafka/admin/security.ts'
-import type { LinkSettings } from '../../adapters/kafka/connection/link.ts'
-import { resolveSaslCredentials } from '../../adapters/kafka/connection/sasl.ts'
-import type { KafkaTlsSettings } from '../../adapters/kafka/connection/socket.ts'
-import { openKafka } from '../../adapters/kafka/open-kafka.ts'
 import { createListenerChoice, type ListenerChoice } from '../../adapters/nodes/listeners.ts'
 import { openSchemaRegistry } from '../../adapters/schema-registry/open-registry.ts'
 import { getLocalActor, readProcessStart } from '../../adapters/system/actor.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { createFileLock } from '../../adapters/system/file-lock.ts'
 import { createFileReader } from '../../adapters/system/file-reader.ts'
-import type { TlsSettingNames } from '../../adapters/system/tls.ts'
 import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, type RestServiceSettings, resolveStateDir } from '../../config/load.ts'
 import { viewLatest } from '../../config/renewed-files.ts'
-import type { KdrError } from '../../errors.ts'
 import { isSharedPrincipal } from '../../model/acl-advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { buildPrintCommand, findLoginOption, formatToolInput } from '../../model/kafka-tools.ts'
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
 import { isNodeOfService } from '../../model/pair/pair.ts'
-import { KDR_CLIENT_ID } from '../../model/quotas.ts'
 import type { ChosenCluster, World } from '../../operations/world.ts'
-import type { DeclaredListener, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
 import { createSurveyTaker, type SurveyTaker } from '../../survey/observe.ts'
@@ -51,6 +44,7 @@ import {
   servesMetadata,
   shareNodeLists,
 } from './cluster-addresses.ts'
+import { createKafkaOpener } from './kafka-opener.ts'
 import { locatePlatform } from './location.ts'
 import {
   pickBackupReader,
@@ -112,45 +106,6 @@ export const withCommandConfig = (commands: PlatformCommands, settings: ClusterL
       : commands.kafka(tool, [option, commandConfig, ...args], input, node)
   }
   return { ...commands, kafka, hasKafkaLogin: () => hasOwnLogin() || !usesOtherPort(commands.kafka('kafka-acls', [])) }
-}
-
-/** Names Kafka's TLS settings for error messages, as they are spelt where the operator has written them. */
-const nameKafkaTlsSettings = ({ kind, settings }: ChosenCluster): TlsSettingNames => {
-  const { commandConfig: file, clientInputs, sasl, kafkaUser } = settings
-  if (kafkaUser !== undefined) {
-    const [enable, disable] = ['Name a listener of the Kafka resource', 'leave out the address']
-    return { enable, disable, ca: 'kafka.tls.ca', cert: `the Secret of user ${kafkaUser}` }
-  }
-
-  const setProtocol = (protocol: string) => `security.protocol=${sasl === null ? '' : 'SASL_'}${protocol} in ${file}`
-  if (file !== undefined)
-    return {
-      enable: `Set ${setProtocol('SSL')}`,
-      disable: `set ${setProtocol('PLAINTEXT')}`,
-      ca: `${clientInputs?.librdkafka ? 'ssl.ca.location' : 'ssl.truststore.location'} of ${file}`,
-      cert: `${clientInputs?.librdkafka ? 'ssl.certificate.location' : 'ssl.keystore.location'} of ${file}`,
-    }
-  if (kind === 'config')
-    return {
-      enable: "Set kafka.tls in the configuration; tls: {} trusts the system's authorities",
-      disable: 'remove kafka.tls from the configuration',
-      ca: 'kafka.tls.ca or truststore',
-      cert: 'kafka.tls.cert and key, or keystore',
-    }
-
-  return {
-    enable: 'Write SSL:// before the address in --bootstrap, or add --command-config client.properties',
-    disable: 'remove SSL:// from --bootstrap',
-    ca: 'ssl.truststore.location of a client.properties, and add --command-config',
-    cert: 'ssl.keystore.location in a client.properties, and add --command-config',
-  }
-}
-
-/** Merges the TLS settings. The configured values win over those that the platform declares. */
-const mergeTls = (configured: ClusterSettings['tls'], declared: DeclaredListener['tls']): KafkaTlsSettings | null => {
-  if (configured === null && declared === null) return null
-  const { cert = null, key = null } = (configured?.cert ? configured : declared) ?? {}
-  return { ...configured, ca: configured?.ca ?? declared?.ca ?? null, cert, key, rejectUnauthorized: true }
 }
 
 /** The longest line that a terminal accepts. */
@@ -251,6 +206,39 @@ const SLOW_LOOKUP_TIMEOUT_MS = seconds(30)
 /** While no broker answers, kdr asks the platform for new addresses at most this often. */
 const NODE_LIST_MAX_AGE_MS = seconds(5)
 
+/** Opens the platform and the lock of a cluster, and builds the views through which kdr reads the platform. */
+const openPlatformViews = async (chosen: ChosenCluster, invocation: Invocation, retriesLookup: boolean) => {
+  const { env, terminal, options } = invocation
+  const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
+  const requestTimeout = computeRequestTimeout(chosen.settings.platform.kind, invocation.globals.timeout)
+  const listeners = createListenerChoice(chosen.settings)
+  const sources = {
+    deployment,
+    readSavedWorkloads: openSavedWorkloads(invocation, chosen.settings, requestTimeout),
+    openLocalRuns: async () =>
+      (await import('../../adapters/system/run-store.ts')).createFileRunStore(resolveStateDir(env)),
+  }
+  const location = await locatePlatform(chosen.settings.platform, env)
+  const [platformAdapter, lock] = await Promise.all([
+    openPlatform(chosen.settings, listeners, invocation, { ...sources, requestTimeout }),
+    openClusterLock(chosen.settings, env),
+  ])
+  const { settings } = chosen
+  const reader = pickPlatformReader(platformAdapter, chosen.name, terminal.redact)
+  // These three views of the platform share its list of nodes, which is slow to read. Without `retriesLookup`, that
+  // list never counts as too old.
+  const nodeLists = shareNodeLists(
+    {
+      ...reader,
+      members: withSighting(reader.members, chosen, location, invocation),
+      identity: async (signal) => ({ ...(await reader.identity(signal)), ...omitUndefined({ location }) }),
+      commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
+    },
+    retriesLookup ? NODE_LIST_MAX_AGE_MS : Number.POSITIVE_INFINITY,
+  )
+  return { requestTimeout, listeners, sources, location, platformAdapter, lock, reader, nodeLists }
+}
+
 /**
  * Opens the world of a cluster: its ports, its surveys and its lock.
  *
@@ -268,39 +256,12 @@ export const composeWorld = async (
   { getSurveyTimeout = (usual: Millis) => usual, waitsForPlatform = false, retriesLookup = true } = {},
 ): Promise<World> => {
   if (invocation.composeWorld !== undefined) return invocation.composeWorld(chosen, access)
-  const { env, interruption, terminal, options } = invocation
-  const timeoutFlag = invocation.globals.timeout
-  const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
-  const requestTimeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
-  const listeners = createListenerChoice(chosen.settings)
-  const sources = {
-    deployment,
-    readSavedWorkloads: openSavedWorkloads(invocation, chosen.settings, requestTimeout),
-    openLocalRuns: async () =>
-      (await import('../../adapters/system/run-store.ts')).createFileRunStore(resolveStateDir(env)),
-  }
-  const location = await locatePlatform(chosen.settings.platform, env)
-  const [platformAdapter, lock] = await Promise.all([
-    openPlatform(chosen.settings, listeners, invocation, { ...sources, requestTimeout }),
-    openClusterLock(chosen.settings, env),
-  ])
+  const { interruption, terminal } = invocation
   const { settings } = chosen
-  const reader = pickPlatformReader(platformAdapter, chosen.name, terminal.redact)
-  // These three views of the platform share its list of nodes, which is slow to read. Without `retriesLookup`, that
-  // list never counts as too old.
-  const {
-    first: firstListing,
-    platform,
-    recent: recentListing,
-  } = shareNodeLists(
-    {
-      ...reader,
-      members: withSighting(reader.members, chosen, location, invocation),
-      identity: async (signal) => ({ ...(await reader.identity(signal)), ...omitUndefined({ location }) }),
-      commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
-    },
-    retriesLookup ? NODE_LIST_MAX_AGE_MS : Number.POSITIVE_INFINITY,
-  )
+  const timeoutFlag = invocation.globals.timeout
+  const { requestTimeout, listeners, sources, location, platformAdapter, lock, reader, nodeLists } =
+    await openPlatformViews(chosen, invocation, retriesLookup)
+  const { first: firstListing, platform, recent: recentListing } = nodeLists
 
   const clock = systemClock
   const [openedAt, surveyTimeout] = [
@@ -337,40 +298,13 @@ export const composeWorld = async (
   // Many requests listen to this signal at once. Lift the limit, or Node would warn of a leak.
   setMaxListeners(0, closed.signal)
 
-  let loginFailure: KdrError | null = null
-  const sasl = resolveSaslCredentials(settings.sasl, {
-    env,
+  const { openWithTimeout, getTls, getSasl, getLoginFailure } = createKafkaOpener(chosen, invocation, {
     endpoints: firstGuess.endpoints,
-    onSecrets: terminal.registerSecrets,
-    onLoginFailure: (failure) => {
-      loginFailure = failure
-    },
-    signal: closed.signal,
+    listener,
+    dial: dialAdvertised,
+    checkClusterId,
+    closed: closed.signal,
   })
-
-  // With a platform, the operator runs these brokers, so they are no managed service.
-  const capabilities = { selfRun: settings.platform.kind !== 'none' }
-  const getTls = () => mergeTls(settings.tls, listener?.current()?.tls ?? null)
-  const getSasl = () => sasl ?? listener?.current()?.sasl ?? null
-
-  const openWithTimeout = (bootstrap: readonly string[], requestTimeout: Millis, more: Partial<LinkSettings> = {}) =>
-    openKafka({
-      bootstrap,
-      capabilities,
-      clientId: KDR_CLIENT_ID,
-      listener,
-      get tls() {
-        return getTls()
-      },
-      tlsNames: nameKafkaTlsSettings(chosen),
-      get sasl() {
-        return getSasl()
-      },
-      dial: dialAdvertised,
-      ...(settings.bootstrap.length === 0 && { checkClusterId }),
-      requestTimeout,
-      ...more,
-    })
 
   const probeDeadline = clock.deadline(Math.max(0, surveyBeganAt + lookupTime - clock.monotonic()), interruption.signal)
   const hasOtherListener =
@@ -426,7 +360,7 @@ export const composeWorld = async (
     connect: settings.connect?.urls.length === 0 ? null : connect,
     registry: pickRegistryReader(registry),
     files: createFileReader(),
-    findLoginFailure: () => loginFailure ?? listener?.current()?.problem ?? null,
+    findLoginFailure: () => getLoginFailure() ?? listener?.current()?.problem ?? null,
   }
 
   const close = async (): Promise<void> => {

@@ -150,21 +150,48 @@ const restoreGroupsOfStage = (stage: WatchedStage): readonly Step[] => [
   commitGroupOffsets(stage.groups, stage),
 ]
 
-/**
- * Builds the tasks that rebuild the cluster and restore a backup into it. `open` has the key of encrypted archives, and
- * `passwordOf` the passwords of SCRAM users. They are not among the options, because the options are written to the
- * journal.
- */
-const wireRebuildAndRestore = (
-  { gone, rebuild, thresholds, stability }: RecoveryOptions,
-  { passwordOf, openStore, sharing }: ScenarioSources,
+/** Returns the functions that build the tasks of one stage: load its topics, and open them to clients. */
+const wireStages = (
+  stages: ReturnType<typeof planWatchedStages>,
+  schemaIds: SchemaIdSkip,
+  fenceInputs: Parameters<typeof liftFence>[2],
+) => {
+  const openStage = (stage: WatchedStage) => [
+    stage.verified.step,
+    liftFence(stage, stages, fenceInputs),
+    openTopics(stage, stages.next),
+  ]
+  const loadAndOpen = (stage: WatchedStage) => [
+    ...loadStage(stage, schemaIds),
+    ...restoreGroupsOfStage(stage),
+    ...openStage(stage),
+  ]
+  // A topic that a client has written to too early is saved, recreated and loaded again.
+  const restoreWrittenTopics = (stage: WatchedStage): RunbookPart =>
+    stages.forEachAttempt(stage, (attempt) => ({
+      choose: [attempt.silent.step],
+      recreate: [
+        saveWrittenTopics(attempt),
+        attempt.replacement.step,
+        unmanageTopics(attempt.combined, { closes: 'itself' }),
+        replaceWrittenTopics(attempt),
+        attempt.recreated.step,
+      ],
+      load: loadAndOpen(attempt.stage),
+    }))
+
+  return { openStage, loadAndOpen, restoreWrittenTopics }
+}
+
+/** Builds the decision that the cluster is lost, and the check that repeats it before each destructive task. */
+const wireLossCheck = (
+  { gone, rebuild }: RecoveryOptions,
+  openStore: ScenarioSources['openStore'],
   options: RestoreOptions,
   open: RestoreContext['open'],
 ) => {
   // The operator has declared these brokers and nodes lost for good.
   const declaredLosses = { gone, goneNodes: rebuild?.goneNodes ?? [] }
-  const applicationOrder = rebuild?.applications ?? []
-  const health = new Map(applicationOrder.map((each) => [each.name, each.health]))
   const oldDisks =
     rebuild?.compareDisks === undefined ? null : { declared: declaredLosses, openStore, backup: options.name }
 
@@ -178,6 +205,24 @@ const wireRebuildAndRestore = (
     rebuild?.stopEvidence,
   )
   const checkStillLost = createStillLostCheck(lossCheck, declaredLosses)
+  return { declaredLosses, oldDisks, lossCheck, checkStillLost }
+}
+
+/**
+ * Builds the tasks that rebuild the cluster and restore a backup into it. `open` has the key of encrypted archives, and
+ * `passwordOf` the passwords of SCRAM users. They are not among the options, because the options are written to the
+ * journal.
+ */
+const wireRebuildAndRestore = (
+  recovery: RecoveryOptions,
+  { passwordOf, openStore, sharing }: ScenarioSources,
+  options: RestoreOptions,
+  open: RestoreContext['open'],
+) => {
+  const { rebuild, thresholds, stability } = recovery
+  const { declaredLosses, oldDisks, lossCheck, checkStillLost } = wireLossCheck(recovery, openStore, options, open)
+  const applicationOrder = rebuild?.applications ?? []
+  const health = new Map(applicationOrder.map((each) => [each.name, each.health]))
 
   // The decisions about the backup, the applications and the new cluster.
   const chosenBackup = chooseBackupChain(options, open)
@@ -217,29 +262,7 @@ const wireRebuildAndRestore = (
   const comparison = createRestoreComparison(result, stages.groups, { isRebuild: true })
   const restoreNote = noteFinishedRestore(result, comparison, openStore)
 
-  const openStage = (stage: WatchedStage) => [
-    stage.verified.step,
-    liftFence(stage, stages, fenceInputs),
-    openTopics(stage, stages.next),
-  ]
-  const loadAndOpen = (stage: WatchedStage) => [
-    ...loadStage(stage, schemaIds),
-    ...restoreGroupsOfStage(stage),
-    ...openStage(stage),
-  ]
-  // A topic that a client has written to too early is saved, recreated and loaded again.
-  const restoreWrittenTopics = (stage: WatchedStage): RunbookPart =>
-    stages.forEachAttempt(stage, (attempt) => ({
-      choose: [attempt.silent.step],
-      recreate: [
-        saveWrittenTopics(attempt),
-        attempt.replacement.step,
-        unmanageTopics(attempt.combined, { closes: 'itself' }),
-        replaceWrittenTopics(attempt),
-        attempt.recreated.step,
-      ],
-      load: loadAndOpen(attempt.stage),
-    }))
+  const { openStage, loadAndOpen, restoreWrittenTopics } = wireStages(stages, schemaIds, fenceInputs)
 
   // The applications of the first topics need their schemas, so the registry may start after the very first stage.
   const startRegistryEarly = startApplications('schema-registry', applications, health, {

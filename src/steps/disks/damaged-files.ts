@@ -85,7 +85,8 @@ import {
   withNodeStopped,
   withVolumesChanged,
 } from '../nodes.ts'
-import { type ReplicaDisks, SILENT_LISTING_TIMEOUT_MS } from '../partitions/replica-disks.ts'
+import { SILENT_LISTING_TIMEOUT_MS } from '../partitions/disk-listings.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { surveyUntil } from '../polling.ts'
 import { checkNodeStopped, listCrashLoopGuards, stopCurrentIncarnation } from './delete-leftovers.ts'
 import { checkRoomForRefetch, findTrimmedReplicas } from './trimmed-replicas.ts'

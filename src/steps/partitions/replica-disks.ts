@@ -12,12 +12,9 @@
 import { compact, pushToGroup, unique } from '../../collections.ts'
 import type { FailedReads } from '../../engine/step/fields.ts'
 import { type Decision, decide } from '../../engine/step.ts'
-import { errorMessage } from '../../errors.ts'
 import {
-  isHungWhileRegistered,
   isIsrHidden,
   isOutOfService,
-  isSilentWithoutProof,
   listHostedPartitions,
   servesOldConnections,
 } from '../../judgement/brokers/status.ts'
@@ -30,11 +27,9 @@ import {
   type RecordLossBaseline,
 } from '../../judgement/loss/baseline.ts'
 import {
-  buildDiskListing,
   buildRunningIsrLookup,
   compareOfflinePartitions,
   compareReplicas,
-  type DiskListing,
   describeIncompleteReplica,
   type FailedReplicaCopy,
   getLastRecordEpoch,
@@ -45,7 +40,6 @@ import {
 } from '../../judgement/loss/compare-replicas.ts'
 import { findDiskLoss } from '../../judgement/loss/disk-loss.ts'
 import { listContestedCopies } from '../../judgement/loss/folder-identity.ts'
-import { applyFoundCorruption, applyLogRecovery, projectCopiedReplicas } from '../../judgement/loss/listing-changes.ts'
 import {
   type EarlierBaseline,
   type LeaderEpochEnd,
@@ -56,7 +50,6 @@ import {
 import type { RecordsOnNoDisk } from '../../judgement/loss/missing-records.ts'
 import { listLedEpochs, listOlderDisks } from '../../judgement/loss/older-disks.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
-import { describeUnreadReplicas } from '../../judgement/loss/unread-replicas.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
 import { groupByReason } from '../../judgement/shared-reasons.ts'
 import { findUnreadQuorum } from '../../judgement/unread-facts.ts'
@@ -66,33 +59,26 @@ import {
   isKnownFalse,
   isKnownTrue,
   type Known,
-  known,
   listKnownValues,
   unknown,
   valueOrSafeChoice,
 } from '../../model/known.ts'
 import { hasMissedAnswer } from '../../model/missed-answers.ts'
-import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
-import { callWithin, mapConcurrently, raceAbort } from '../../ports/async.ts'
+import { callWithin } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
-import { type Millis, minutes, plural, seconds } from '../../units.ts'
+import { minutes, plural, seconds } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
 import { isCanaryTopic } from '../checks/canary.ts'
 import { getNodeState } from '../nodes.ts'
+import { createDiskListings, explainUnreadListing } from './disk-listings.ts'
 import { createLeaderStarts, type LeaderStarts } from './log-starts.ts'
 import { listUncleanElectionTopics } from './unclean-election.ts'
 
-/** The timeout for listing one disk. It grows by `LISTING_MS_PER_PARTITION` for each partition of the cluster. */
-const REPLICA_LISTING_TIMEOUT_MS = minutes(5)
-/** The timeout for the disk of a silent broker, which may have stalled. kdr tries again once the broker has stopped. */
-export const SILENT_LISTING_TIMEOUT_MS = seconds(30)
-const LISTING_MS_PER_PARTITION: Millis = 10
-const PARALLEL_REPLICA_LISTINGS = 8
 const EPOCH_TIMEOUT_MS = seconds(30)
 const MAX_DISK_EPOCH_ATTEMPTS = 3
 /** The most partitions that the summary names. */
@@ -255,43 +241,6 @@ const distrustEmptyMetadata = (now: SurveyWith<'brokers'>): SurveyWith<'brokers'
   return lossProof === null ? now : { ...now, partitions: unknown(lossProof, now.partitions.by) }
 }
 
-/** Returns a key that changes whenever the node starts. */
-const getIncarnationKey = ({ uid, restarts }: ClusterNode): string =>
-  `${uid.known ? uid.value : '?'}/${restarts.known ? restarts.value : '?'}`
-
-const isEmptyDisk = ({ volumes }: ClusterNode): boolean =>
-  volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'intact')
-
-/** Reads the replicas on one node's disks. The result is unknown if the read fails or proves nothing. */
-const listDisk = async (
-  { platform, clock }: ReadWorld,
-  now: Survey,
-  node: ClusterNode | undefined,
-  mayBeStalled: boolean,
-): Promise<Known<DiskListing>> => {
-  if (node === undefined) return unknown('kdr cannot see which node runs the broker', 'survey')
-  const by = `the disks of ${node.name}`
-  if (isEmptyDisk(node)) return known(buildDiskListing([]), by)
-
-  const timeout = clock.deadline(
-    (mayBeStalled ? SILENT_LISTING_TIMEOUT_MS : REPLICA_LISTING_TIMEOUT_MS) +
-      LISTING_MS_PER_PARTITION * (now.partitions.known ? now.partitions.value.size : 0),
-  )
-  try {
-    const found = await raceAbort(platform.replicas(node.name, timeout), timeout)
-    // An empty listing proves nothing if the folder may be the mount point of a disk that is not mounted.
-    return found.length === 0 && !getDiskFitness(node).fit
-      ? unknown(`${node.name} shows no data, and its disk may not be mounted`, by)
-      : known(buildDiskListing(found.map((each) => applyLogRecovery(each, getNodeState(node) === 'stopped'))), by)
-  } catch (error) {
-    return unknown(timeout.aborted ? 'no answer in time' : errorMessage(error), by)
-  }
-}
-
-/** Says what kdr could not read of this disk, be it all or single replicas. Returns null if it has read everything. */
-const explainUnreadListing = (listing: Known<DiskListing>): string | null =>
-  listing.known ? describeUnreadReplicas(listing.value.replicas.values()) : listing.why
-
 const describeUnreadDisks = (now: Survey, disks: ReplicaFacts['disks']): readonly string[] => {
   const unread = [...disks].flatMap(([broker, listing]) => {
     const why = explainUnreadListing(listing)
@@ -359,29 +308,115 @@ const orderLateNodes = (now: Survey, compared: readonly ReplicaComparison[]): re
     .flatMap((broker) => findBrokerNode(now, broker)?.name ?? [])
 }
 
+/** The parts of the tracker that a baseline is made from. */
+interface TrackerState extends Pick<ReplicaDisks, 'facts' | 'leaderStarts'> {
+  readonly failed: () => readonly Pick<FailedBroker, 'broker' | 'uid'>[]
+  readonly recorded: () => readonly RecordedBaseline[]
+  readonly laterBaselines: readonly RecordLossBaseline[]
+  readonly olderDisks: number[]
+  readonly listDisks: ReturnType<typeof createDiskListings>['listDisks']
+}
+
+/**
+ * Looks for brokers whose disk has been replaced by an older copy, such as a restored snapshot. Returns true if it
+ * finds one that was not known yet. The comparisons in `offline` relied on that disk, so the caller must repeat them.
+ */
+const findOlderDisks = async (
+  { facts, olderDisks }: TrackerState,
+  world: ReadWorld,
+  now: Survey,
+  offline: readonly ReplicaComparison[],
+) => {
+  if (offline.length === 0 || isProjected(now) || !hasFacts(now, 'brokers', 'partitions')) return false
+  // kdr asks the current leaders about the epochs that the stopped brokers have led, and compares with their disks.
+  const ledEpochs = listLedEpochs(now, facts(), offline)
+  const older = listOlderDisks(offline, ledEpochs, await readLeaderEpochEndOffsets(world, ledEpochs, 1))
+  const newlyFound = older.filter((broker) => !olderDisks.includes(broker))
+  olderDisks.push(...newlyFound)
+  return newlyFound.length > 0
+}
+
+/** Lists the disks that matter now, compares the replicas on them, and returns the result as a baseline. */
+const takeBaseline = async (
+  tracker: TrackerState,
+  world: ReadWorld,
+  now: SurveyWith<'brokers'>,
+  id: keyof typeof STEP_TITLES,
+): Promise<RecordedBaseline> => {
+  const { failed, facts, recorded, laterBaselines, leaderStarts, olderDisks, listDisks } = tracker
+  const restarting = failed().map(({ broker }) => broker)
+  await leaderStarts.refresh(world, now)
+
+  // Find the failed brokers that have already restarted. Such a broker may have led and made others delete records,
+  // so its disk no longer shows the state at the failure.
+  const restarted = failed().flatMap(({ broker, uid }) => {
+    const current = findBrokerNode(now, broker)?.uid
+    return current?.known === true && current.value !== null && current.value !== uid && !isOutOfService(now, broker)
+      ? [broker]
+      : []
+  })
+
+  // In `compare-stopped-replicas`, kdr lists all disks if it cannot read the partitions, and repeats every listing
+  // that has failed.
+  const selected = selectDisksToList(now, restarting, id === 'compare-stopped-replicas')
+  await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
+
+  // The baseline stores null for partitions that were not read, and the loss is then measured by the disks alone.
+  const table = valueOrSafeChoice(now.partitions, null)
+  const uncleanTopics = listUncleanElectionTopics(now)
+  const currentFacts = () => ({ ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) })
+  const notYetStarted = restarting.filter((broker) => !restarted.includes(broker))
+  const compare = () => (selected.length === 0 ? [] : compareOfflinePartitions(now, currentFacts(), notYetStarted))
+  const offline = compare()
+  // The discovery of an older disk changes the facts, so the comparison is repeated.
+  const compared = (await findOlderDisks(tracker, world, now, offline)) ? compare() : offline
+  const comparedFacts = currentFacts()
+  // Brokers that still serve are restarted one by one. Their logs measure the loss, but need no repair.
+  const dead = notYetStarted.filter((broker) => !servesOldConnections(now, broker))
+  const unserved = dead.length === notYetStarted.length ? compared : compareOfflinePartitions(now, comparedFacts, dead)
+
+  const inSync = buildRunningIsrLookup(now, restarting)
+  const singleReplica = [...(table?.rows() ?? [])]
+    .filter((row) => reliesOnSingleReplica(row, inSync(row), restarting))
+    .map((row) => compareReplicas(now, comparedFacts, row))
+
+  const isOnIntactDisk = ({ copy }: ReplicaComparison['behind'][number]) =>
+    getDiskFitness(findBrokerNode(now, copy.broker)).fit
+  // Only the first baseline that can read the partitions stores the ISRs.
+  const hasIsrBaseline = recorded().some((earlier) => earlier.inSync !== null)
+  const baseline: RecordedBaseline = {
+    takenAt: now.takenAt,
+    processes: listRunningProcesses(now, restarted),
+    inSync: table === null || hasIsrBaseline ? null : buildIsrBaseline(table, buildRunningIsrLookup(now, restarted)),
+    ends: Object.fromEntries([
+      ...singleReplica.map((one) => [one.name, buildCommittedBaseline(one, restarting)]),
+      ...compared.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)]),
+    ]),
+    endangered: unserved
+      .filter(({ behind, eligible }) => eligible !== null && behind.some(isOnIntactDisk))
+      .map(({ topic, partition, replicas }) => ({ topic, partition, assigned: replicas })),
+    lateNodes: table === null ? orderLateNodes(now, compared) : [],
+    isUneven: unserved.some(({ behind }) => behind.some(isOnIntactDisk)),
+    uncleanTopics,
+    ...summarizeComparison(now, compared, unserved, comparedFacts, table?.size ?? null),
+  }
+  if (compared.length > 0 && !isProjected(now))
+    journalDiskLoss(world, [...recorded(), ...laterBaselines, baseline], true)
+  return baseline
+}
+
 /**
  * Creates the tracker for one run. `failed` returns the brokers that the run has decided to start or restart, with the
  * incarnations that failed. `gone` lists the brokers that the operator has given up.
  */
-export const createReplicaDisks = (
-  failed: () => readonly Pick<FailedBroker, 'broker' | 'uid'>[],
-  gone: readonly number[] = [],
-): ReplicaDisks => {
-  const disks = new Map<number, Known<DiskListing>>()
-  /** By broker id, the incarnation in which its disk was listed. The entry is removed when the broker starts. */
-  const listedIncarnations = new Map<number, string>()
-  /** The brokers that were silent at their last listing. A dry run only predicts that they have stopped since. */
-  const silentBrokers = new Set<number>()
-  /** In a dry run: the replica copies that earlier steps would have made. They are applied to the listings. */
-  let projectedCopies: Survey['projectedCopies']
-  /** In a dry run: the losses that the operator would have accepted at earlier starts. */
-  let projectedLosses: NonNullable<Survey['projectedLosses']> = []
-  // The next six values are explained at the fields of the same name in `ReplicaFacts`.
+export const createReplicaDisks = (failed: TrackerState['failed'], gone: readonly number[] = []): ReplicaDisks => {
+  const listings = createDiskListings()
+  const { listDisks, listUnreadBrokers } = listings
+  // The next five values are explained at the fields of the same name in `ReplicaFacts`.
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
   const copyFailures = new Map<string, FailedReplicaCopy[]>()
   const accepted = new Map<string, number>()
   const olderDisks: number[] = []
-  const growingDisks = new Set<number>()
   const unrepaired = new Map<number, UnrepairedReplicas>()
   const leaderStarts = createLeaderStarts()
   const decisions: Decision<RecordedBaseline>[] = []
@@ -391,67 +426,23 @@ export const createReplicaDisks = (
   const recorded = (): readonly RecordedBaseline[] => decisions.flatMap((decision) => decision.valueOrNull() ?? [])
 
   const facts = (): ReplicaFacts => ({
-    disks: projectCopiedReplicas(disks, projectedCopies),
+    disks: listings.getDisks(),
     leaderEnds,
     gone,
     starting: failed().map(({ broker }) => broker),
     olderDisks,
-    growingDisks,
+    growingDisks: listings.growingDisks,
     copyFailures,
     unrepaired,
     trimmedLeaders: leaderStarts.trimmed,
-    accepted: new Map([...accepted, ...projectedLosses.map(({ name, records }) => [name, records] as const)]),
+    accepted: new Map([
+      ...accepted,
+      ...listings.getProjectedLosses().map(({ name, records }) => [name, records] as const),
+    ]),
     uncleanTopics: new Set(recorded().flatMap(({ uncleanTopics }) => uncleanTopics)),
   })
 
-  const listUnreadBrokers = (): readonly number[] =>
-    [...disks].flatMap(([broker, listing]) => (explainUnreadListing(listing) === null ? [] : [broker]))
-
-  /**
-   * Lists the disks of these brokers unless a valid listing is cached, and returns how many it has listed. A log
-   * without a leader does not change, so a listing stays valid while its broker runs. Once the broker has stopped
-   * again, its disk is listed again. For `retryBrokers`, a listing that failed is also repeated.
-   */
-  const listDisks = async (
-    world: ReadWorld,
-    now: Survey,
-    brokers: readonly number[],
-    retryBrokers: readonly number[],
-  ): Promise<number> => {
-    projectedCopies = now.projectedCopies
-    projectedLosses = now.projectedLosses ?? []
-    const unread = listUnreadBrokers()
-    const isStale = (broker: number): boolean => {
-      const node = findBrokerNode(now, broker)
-      if (!disks.has(broker) || (retryBrokers.includes(broker) && unread.includes(broker))) return true
-      return (
-        node !== undefined &&
-        getNodeState(node) === 'stopped' &&
-        !isProjected(now) &&
-        listedIncarnations.get(broker) !== getIncarnationKey(node)
-      )
-    }
-
-    // A broker that may be serving changes its disk, so its listing is outdated once it stops again.
-    for (const broker of listedIncarnations.keys())
-      if (!isOutOfService(now, broker) && !isProjected(now)) listedIncarnations.delete(broker)
-    const selected = brokers.filter(isStale)
-    let done = 0
-    await mapConcurrently(selected, PARALLEL_REPLICA_LISTINGS, async (broker) => {
-      const node = findBrokerNode(now, broker)
-      world.reportProgress({
-        detail: `reading the replicas of broker ${broker}`,
-        measure: { done, total: selected.length, unit: 'disks' },
-      })
-      if (servesOldConnections(now, broker)) growingDisks.add(broker)
-      if (isHungWhileRegistered(now, broker) || isSilentWithoutProof(now, broker)) silentBrokers.add(broker)
-      else if (!isProjected(now)) silentBrokers.delete(broker)
-      disks.set(broker, await listDisk(world, now, node, silentBrokers.has(broker)))
-      if (node !== undefined) listedIncarnations.set(broker, getIncarnationKey(node))
-      done += 1
-    })
-    return done
-  }
+  const tracker = { failed, facts, recorded, laterBaselines, leaderStarts, olderDisks, listDisks }
 
   /**
    * Asks the current leaders where the last epochs on this broker's disk end, to see whether it has records they lack.
@@ -486,88 +477,6 @@ export const createReplicaDisks = (
     await listDisks(world, now, unique(silentLeaders), [])
   }
 
-  /**
-   * Looks for brokers whose disk has been replaced by an older copy, such as a restored snapshot. Returns true if it
-   * finds one that was not known yet. The comparisons in `offline` relied on that disk, so the caller must repeat them.
-   */
-  const findOlderDisks = async (world: ReadWorld, now: Survey, offline: readonly ReplicaComparison[]) => {
-    if (offline.length === 0 || isProjected(now) || !hasFacts(now, 'brokers', 'partitions')) return false
-    // kdr asks the current leaders about the epochs that the stopped brokers have led, and compares with their disks.
-    const ledEpochs = listLedEpochs(now, facts(), offline)
-    const older = listOlderDisks(offline, ledEpochs, await readLeaderEpochEndOffsets(world, ledEpochs, 1))
-    const newlyFound = older.filter((broker) => !olderDisks.includes(broker))
-    olderDisks.push(...newlyFound)
-    return newlyFound.length > 0
-  }
-
-  /** Lists the disks that matter now, compares the replicas on them, and returns the result as a baseline. */
-  const takeBaseline = async (
-    world: ReadWorld,
-    now: SurveyWith<'brokers'>,
-    id: keyof typeof STEP_TITLES,
-  ): Promise<RecordedBaseline> => {
-    const restarting = failed().map(({ broker }) => broker)
-    await leaderStarts.refresh(world, now)
-
-    // Find the failed brokers that have already restarted. Such a broker may have led and made others delete records,
-    // so its disk no longer shows the state at the failure.
-    const restarted = failed().flatMap(({ broker, uid }) => {
-      const current = findBrokerNode(now, broker)?.uid
-      return current?.known === true && current.value !== null && current.value !== uid && !isOutOfService(now, broker)
-        ? [broker]
-        : []
-    })
-
-    // In `compare-stopped-replicas`, kdr lists all disks if it cannot read the partitions, and repeats every listing
-    // that has failed.
-    const selected = selectDisksToList(now, restarting, id === 'compare-stopped-replicas')
-    await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
-
-    // The baseline stores null for partitions that were not read, and the loss is then measured by the disks alone.
-    const table = valueOrSafeChoice(now.partitions, null)
-    const uncleanTopics = listUncleanElectionTopics(now)
-    const currentFacts = () => ({ ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) })
-    const notYetStarted = restarting.filter((broker) => !restarted.includes(broker))
-    const compare = () => (selected.length === 0 ? [] : compareOfflinePartitions(now, currentFacts(), notYetStarted))
-    const offline = compare()
-    // The discovery of an older disk changes the facts, so the comparison is repeated.
-    const compared = (await findOlderDisks(world, now, offline)) ? compare() : offline
-    const comparedFacts = currentFacts()
-    // Brokers that still serve are restarted one by one. Their logs measure the loss, but need no repair.
-    const dead = notYetStarted.filter((broker) => !servesOldConnections(now, broker))
-    const unserved =
-      dead.length === notYetStarted.length ? compared : compareOfflinePartitions(now, comparedFacts, dead)
-
-    const inSync = buildRunningIsrLookup(now, restarting)
-    const singleReplica = [...(table?.rows() ?? [])]
-      .filter((row) => reliesOnSingleReplica(row, inSync(row), restarting))
-      .map((row) => compareReplicas(now, comparedFacts, row))
-
-    const isOnIntactDisk = ({ copy }: ReplicaComparison['behind'][number]) =>
-      getDiskFitness(findBrokerNode(now, copy.broker)).fit
-    // Only the first baseline that can read the partitions stores the ISRs.
-    const hasIsrBaseline = recorded().some((earlier) => earlier.inSync !== null)
-    const baseline: RecordedBaseline = {
-      takenAt: now.takenAt,
-      processes: listRunningProcesses(now, restarted),
-      inSync: table === null || hasIsrBaseline ? null : buildIsrBaseline(table, buildRunningIsrLookup(now, restarted)),
-      ends: Object.fromEntries([
-        ...singleReplica.map((one) => [one.name, buildCommittedBaseline(one, restarting)]),
-        ...compared.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)]),
-      ]),
-      endangered: unserved
-        .filter(({ behind, eligible }) => eligible !== null && behind.some(isOnIntactDisk))
-        .map(({ topic, partition, replicas }) => ({ topic, partition, assigned: replicas })),
-      lateNodes: table === null ? orderLateNodes(now, compared) : [],
-      isUneven: unserved.some(({ behind }) => behind.some(isOnIntactDisk)),
-      uncleanTopics,
-      ...summarizeComparison(now, compared, unserved, comparedFacts, table?.size ?? null),
-    }
-    if (compared.length > 0 && !isProjected(now))
-      journalDiskLoss(world, [...recorded(), ...laterBaselines, baseline], true)
-    return baseline
-  }
-
   const refresh = async (world: ReadWorld, now: Survey, brokers: readonly number[], unread: readonly number[] = []) => {
     // If some partition had no replica in sync, its new leader may lack records that a broker which starts later has.
     // So list the disks of the starting brokers too.
@@ -586,7 +495,7 @@ export const createReplicaDisks = (
 
     // Look again for older disks. Only a new leader can reveal one, and right after the crash there may have been
     // none.
-    const hasFoundOlder = await findOlderDisks(world, now, offline)
+    const hasFoundOlder = await findOlderDisks(tracker, world, now, offline)
 
     // Add a baseline only if kdr has learnt something: it has listed a disk, or has found an older one.
     const newlyListed = listedCount > 0 ? offline : []
@@ -611,16 +520,13 @@ export const createReplicaDisks = (
   return {
     facts,
     baselines: () => [...recorded(), ...laterBaselines],
-    expire: (brokers) => {
-      for (const broker of brokers) listedIncarnations.delete(broker)
-    },
+    expire: listings.expire,
     endangered: () => recorded().flatMap(({ endangered }) => endangered),
     lateNodes: () => recorded()[0]?.lateNodes ?? [],
     isUneven: () => recorded().some((each) => ('isUneven' in each ? each.isUneven : true)),
     recordCopyFailures: (failures) => {
       for (const failure of failures) {
-        const source = disks.get(failure.from)
-        if (source?.known) disks.set(failure.from, known(applyFoundCorruption(source.value, failure), source.by))
+        listings.noteCorruption(failure)
         pushToGroup(copyFailures, failure.name, failure)
       }
     },
@@ -648,7 +554,7 @@ export const createReplicaDisks = (
           const unread =
             id === 'compare-replicas' && !isProjected(now) && hasMissedAnswer(now) ? findUnreadQuorum(now) : null
           if (unread !== null) return unread
-          return { target: await takeBaseline(world, distrustEmptyMetadata(now), id) }
+          return { target: await takeBaseline(tracker, world, distrustEmptyMetadata(now), id) }
         },
         failedReads,
         isRoutine: ({ hasFindings }) => !hasFindings,

@@ -6,14 +6,7 @@ import { corruptArchiveError } from '../../backup/format/errors.ts'
 import { type BackupMetadata, getBackupStatus } from '../../backup/format/manifest.ts'
 import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
-import { sumOverSegment } from '../../backup/read/segment-parts.ts'
 import { readBatchShapes } from '../../backup/restore/batch-shapes.ts'
-import {
-  isSameRecordContent,
-  readBackupRecord,
-  readRestoreCheckpoint,
-  readTargetRecord,
-} from '../../backup/restore/checkpoint.ts'
 import { listReportedSpace, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
@@ -24,11 +17,7 @@ import {
   type RestorePlan,
 } from '../../backup/restore/plan.ts'
 import { describeDeletedRecords } from '../../backup/restore/retained.ts'
-import {
-  computePreservedBaseOffset,
-  findRestartsInChain,
-  type StoredPartition,
-} from '../../backup/restore/stored-partitions.ts'
+import { findRestartsInChain } from '../../backup/restore/stored-partitions.ts'
 import {
   getBackupScope,
   restoresNoTopic,
@@ -42,25 +31,19 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { listTopicOperatorWarnings } from '../../judgement/kubernetes.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { advise, asNext, joinAdvice, kdr, type Message } from '../../model/advice.ts'
-import { walkBatches } from '../../model/batches/batch.ts'
-import { decodeRecords } from '../../model/batches/records.ts'
-import { countRecordsUpTo } from '../../model/batches/time-limit.ts'
-import { type ClusterContents, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
+import { type ClusterContents, hasLoadModeConfigs } from '../../model/contents.ts'
 import { hasFacts, listAllPartitions, listVisibleTopics } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { listReporterTopics } from '../../model/tool-topics.ts'
-import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatBytes, hours, minutes, plural, seconds } from '../../units.ts'
 import { judgeRestoreConsistency, listMissingRecords } from './consistency.ts'
 import {
   type ChosenBackup,
-  computeCompareConcurrency,
   findDeclaredTopic,
-  getStoredPartition,
   indexStoredPartitions,
   type RestoreContext,
   restoresData,
@@ -74,6 +57,7 @@ import {
   listEarlierLoadShortfalls,
 } from './earlier-restores.ts'
 import { describeTargetLimits, fitSizeLimits, fitToTarget } from './fit-target.ts'
+import { findTopicsWrittenSince, inspectChosenPartitions } from './inspect-target.ts'
 import { refuseMissingLibrary } from './libraries.ts'
 import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
@@ -173,162 +157,6 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
       ]).join('; '),
   })
 
-// The functions below find out how much of a backed-up partition a restore keeps, and how much the cluster has.
-
-/**
- * Counts the records of a partition whose timestamps are at most `toTime`. In the result, `tail` is true if all records
- * that are left out come after them, so that the restored offsets have no gaps.
- */
-const computeTimeCut = async (
-  stored: StoredPartition,
-  toTime: number,
-  signal: AbortSignal,
-): Promise<{ readonly records: number; readonly tail: boolean }> => {
-  let records = 0
-  let hasLeftOut = false
-  let tail = true
-  for (const { archive, partition, segment } of stored.segments) {
-    const isAllKept = segment.maxTimestamp <= toTime
-    let kept = segment.records
-    if (!isAllKept) {
-      const { bytes, release } = await archive.segment(partition, segment, signal)
-      try {
-        kept = await sumOverSegment(bytes, (batches) => countRecordsUpTo(batches, toTime))
-        // Records left out in the middle of a segment leave gaps, unless all kept records come first in the segment.
-        if (kept > 0 && kept < segment.records) tail &&= isKeptPrefix(bytes, toTime, kept)
-      } finally {
-        release()
-      }
-    }
-    if (hasLeftOut && kept > 0) tail = false
-    if (kept < segment.records) hasLeftOut = true
-    records += kept
-  }
-  return { records, tail }
-}
-
-/** Whether the `kept` records are the first ones of the segment, with no younger record between them. */
-const isKeptPrefix = (bytes: Buffer, toTime: number, kept: number): boolean => {
-  let count = 0
-  for (const batch of walkBatches(bytes)) {
-    if (batch.maxTimestamp <= toTime) {
-      count += batch.count
-      continue
-    }
-    const records = decodeRecords(batch)
-    const firstYounger = records.findIndex(({ timestamp }) => timestamp > toTime)
-    return count + (firstYounger < 0 ? records.length : firstYounger) === kept
-  }
-  return count === kept
-}
-
-/** What kdr needs to compare the cluster with the backup. */
-interface TargetInspection {
-  readonly world: ReadWorld
-  readonly options: RestoreOptions
-  readonly contents: ClusterContents
-  readonly signal: AbortSignal
-}
-
-/**
- * Returns how many `records` a partition gets, the offset of its first one if they can keep their offsets (`preserve`),
- * and how far an earlier restore has loaded it (`checkpoint`). `stored` is the partition in the backup.
- */
-const inspectTargetPartition = async (
-  { world, options, contents, signal }: TargetInspection,
-  { name, source }: TopicToRestore,
-  stored: StoredPartition,
-) => {
-  const toTime = restoresData({ options }) ? options.toTime : null
-  const timeCut = toTime !== null && stored.maxTimestamp > toTime ? await computeTimeCut(stored, toTime, signal) : null
-  const records = timeCut?.records ?? stored.records
-  const preserve =
-    options.offsets === 'auto' && timeCut?.tail !== false ? computePreservedBaseOffset(stored, records) : null
-  const existing = contents.topics.get(name)
-  const extent = existing?.partitions[stored.partition]
-  const expected = { stored, records, preserve }
-  if (!restoresData({ options }) || existing?.partitions.length !== source.partitions || extent?.known !== true)
-    return { ...expected, checkpoint: null }
-
-  const isLoading = existing.overrides.known && hasLoadModeConfigs(existing.overrides.value)
-  const targetPartition = { topic: name, partition: stored.partition }
-  return {
-    ...expected,
-    checkpoint: await readRestoreCheckpoint(
-      world.backup,
-      targetPartition,
-      extent.value,
-      { ...expected, toTime },
-      isLoading,
-      signal,
-    ),
-  }
-}
-
-// The next two functions find the topics that are restored and that applications have written to since, where no
-// journal says so. The backup's records come before the new ones there, so the restore leaves these topics as they are.
-
-/**
- * Compares a partition in the cluster with the backup. Returns `whole` if it has exactly the backup's records, `past`
- * if it has them and later ones, and `other` if it has different ones. The test is whether the backup's last record is
- * at its planned offset. If that record has expired and cannot be compared, the result is `past`.
- */
-const classifyRestoredPartition = async (
-  { world, options, signal }: TargetInspection,
-  topic: string,
-  { start, end }: OffsetExtent,
-  { stored, records, preserve, checkpoint }: PartitionRestoreFacts,
-) => {
-  if (checkpoint?.state === 'whole') return 'whole'
-  // `purged` means that the partition ends at the planned offset, and that Kafka has deleted all its records.
-  if (checkpoint?.state === 'purged') return 'past'
-  if (records === 0) return end > (preserve ?? 0n) ? 'past' : 'whole'
-
-  const expected = await readBackupRecord(stored, records - 1, options.toTime, signal)
-  // The earlier restore may have kept the old offsets, or have begun at offset 0.
-  for (const base of new Set([preserve ?? 0n, 0n])) {
-    const last = base + BigInt(records) - 1n
-    if (end <= last) continue
-    if (last < start) return 'past'
-    const found = await readTargetRecord(world.backup, { topic, partition: stored.partition }, last, signal)
-    if (expected !== null && found !== null && isSameRecordContent(expected, found)) return 'past'
-  }
-  return 'other'
-}
-
-/** Returns the target names of the topics that are already restored and have newer records. */
-const findTopicsWrittenSince = async (
-  inspection: TargetInspection,
-  selected: readonly TopicToRestore[],
-  partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>,
-): Promise<ReadonlySet<string>> => {
-  const writtenSince = new Set<string>()
-  for (const { name, source } of selected) {
-    const existing = inspection.contents.topics.get(name)
-    const facts = partitions.get(source.name) ?? []
-    if (
-      existing === undefined ||
-      existing.partitions.length !== facts.length ||
-      !existing.overrides.known ||
-      hasLoadModeConfigs(existing.overrides.value)
-    )
-      continue
-
-    // Without records to compare, only the settings tell a restored topic from one that a client has created.
-    const lacksSettings = existing.overrides.value.size === 0 && Object.keys(source.configs ?? {}).length > 0
-    if (lacksSettings && facts.every(({ records }) => records === 0)) continue
-
-    const classes = await Promise.all(
-      facts.map((one) => {
-        const extent = existing.partitions[one.stored.partition]
-        return extent?.known === true ? classifyRestoredPartition(inspection, name, extent.value, one) : 'other'
-      }),
-    )
-    if (classes.includes('past') && !classes.includes('other')) writtenSince.add(name)
-  }
-  return writtenSince
-}
-
 /** Whether some broker has reported its log directories. */
 const hasAnsweringDisks = ({ brokers }: Survey): boolean =>
   brokers.known && brokers.value.some(({ reachable, logDirs }) => !isKnownAs(reachable, false) && logDirs.known)
@@ -389,6 +217,65 @@ const predictBrokerDefaults = ({ defaults }: ClusterContents, restored: BackupMe
 const isCutToNothing = (partitions: readonly PartitionRestoreFacts[]): boolean =>
   partitions.every(({ records }) => records === 0) && partitions.some(({ stored }) => stored.records > 0)
 
+/** Says why the operator's choice of topics leaves nothing to restore, or returns null. */
+const refuseTopicSelection = (
+  options: RestoreOptions,
+  chain: Awaited<ReturnType<RestoreContext['open']>>,
+  metadata: BackupMetadata,
+  { topics: chosen, deferred, unmatchedGlobs }: ReturnType<typeof selectTopicsToRestore>,
+): StepResolution<never> | null => {
+  if (unmatchedGlobs.length > 0)
+    return {
+      blocked: compact([
+        `the backup has no topic ${unmatchedGlobs.join(' or ')}${chain.moment === undefined ? '' : ' at --to-time'}`,
+        metadata.excludedTopics &&
+          `it leaves out the records of ${joinTruncated(metadata.excludedTopics.map(({ name }) => name))} on purpose`,
+      ]).join('; '),
+      hint: advise`${asNext(formatShowCommand(options))}; for a deleted topic: ${kdr('recover', 'topic', 'NAME')}`,
+    }
+  if (restoresNoTopic(options) && metadata.acls.length + metadata.quotas.length === 0)
+    return { blocked: `--exclude-topic leaves no topic to restore, and ${options.name} has no ACLs or quotas` }
+  if (deferred.length > 0 && chosen.length === 0) return { blocked: '--exclude-topic leaves no topic to restore' }
+  if (options.topics.length > 0 && chosen.length === 0)
+    return { blocked: `only internal topics match ${options.topics.join(', ')}, and kdr does not restore them` }
+  return null
+}
+
+interface SchemasTopicFacts {
+  readonly options: RestoreOptions
+  readonly metadata: BackupMetadata
+  readonly contents: ClusterContents
+  readonly chosen: readonly TopicToRestore[]
+  readonly partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>
+  readonly isRebuild: boolean
+  readonly emptySchemaTopics: ReadonlySet<string>
+}
+
+/**
+ * Decides whether the Schema Registry's topic is merged instead of loaded. Refuses if that topic is the only chosen one
+ * and a registry uses it.
+ */
+const planSchemasTopic = (
+  now: Survey,
+  { options, metadata, contents, chosen, partitions, isRebuild, emptySchemaTopics }: SchemasTopicFacts,
+): { readonly mergedTopic: string | null } | StepResolution<never> => {
+  const schemasTopic = getBackupSchemasTopic(metadata)
+  const overrides = contents.topics.get(schemasTopic)?.overrides
+  const hasSchemasTopic =
+    restoresData({ options }) &&
+    restoresSchemas({ options }, metadata) &&
+    overrides?.known &&
+    !hasLoadModeConfigs(overrides.value)
+  const registryRefusal = hasSchemasTopic && !isRebuild ? refuseRegistryTopic(now, schemasTopic, options.name) : null
+  if (registryRefusal !== null && chosen.length === 1) return registryRefusal
+
+  const hasOtherSchemas =
+    partitions.get(schemasTopic)?.[0]?.checkpoint?.state === 'foreign' && !emptySchemaTopics.has(schemasTopic)
+  // If a registry has used its topic, do not load it: `restoreSchemas` adds the missing schemas instead.
+  const isMerged = registryRefusal !== null || (hasSchemasTopic && hasOtherSchemas && chosen.length > 1)
+  return { mergedTopic: isMerged ? schemasTopic : null }
+}
+
 /**
  * Makes the plan of a restore, or says why the cluster cannot take it:
  * 1. Open the backup and select its topics.
@@ -428,22 +315,10 @@ export const resolveRestorePlan = async (
   const reporterTopics = listReporterTopics(now.members)
   const selection = selectTopicsToRestore(metadata.topics, options, reporterTopics)
   // `deferred` has the topics that --exclude-topic leaves for a later restore.
-  const { topics: chosen, deferred, notRestored, unmatchedGlobs } = selection
+  const { topics: chosen, deferred, notRestored } = selection
   const excluded = listExcludedRecords(metadata, options, contents)
-  if (unmatchedGlobs.length > 0)
-    return {
-      blocked: compact([
-        `the backup has no topic ${unmatchedGlobs.join(' or ')}${chain.moment === undefined ? '' : ' at --to-time'}`,
-        metadata.excludedTopics &&
-          `it leaves out the records of ${joinTruncated(metadata.excludedTopics.map(({ name }) => name))} on purpose`,
-      ]).join('; '),
-      hint: advise`${asNext(formatShowCommand(options))}; for a deleted topic: ${kdr('recover', 'topic', 'NAME')}`,
-    }
-  if (restoresNoTopic(options) && metadata.acls.length + metadata.quotas.length === 0)
-    return { blocked: `--exclude-topic leaves no topic to restore, and ${options.name} has no ACLs or quotas` }
-  if (deferred.length > 0 && chosen.length === 0) return { blocked: '--exclude-topic leaves no topic to restore' }
-  if (options.topics.length > 0 && chosen.length === 0)
-    return { blocked: `only internal topics match ${options.topics.join(', ')}, and kdr does not restore them` }
+  const selectionRefusal = refuseTopicSelection(options, chain, metadata, selection)
+  if (selectionRefusal !== null) return selectionRefusal
 
   const unreadable = describeUnreadableTopic(contents, chosen, restoresData({ options }))
   if (unreadable !== null) return { unknown: unreadable, hint: kdr('diagnose') }
@@ -451,19 +326,7 @@ export const resolveRestorePlan = async (
   const listSources = (topics: readonly TopicToRestore[]) => topics.map(({ source }) => source.name)
   const backupPartitions = indexStoredPartitions(chain, listSources(chosen))
   const inspection = { world, options, contents, signal }
-  const chosenPartitions = chosen.flatMap((topic) =>
-    Array.from({ length: topic.source.partitions }, (_, partition) => ({ topic, partition })),
-  )
-  const inspected = await mapConcurrently(
-    chosenPartitions,
-    computeCompareConcurrency(backupPartitions.values()),
-    ({ topic, partition }) =>
-      inspectTargetPartition(
-        inspection,
-        topic,
-        getStoredPartition(backupPartitions, { topic: topic.source.name, partition }),
-      ),
-  )
+  const inspected = await inspectChosenPartitions(inspection, chosen, backupPartitions)
   if (restoresData({ options }) && isCutToNothing(inspected))
     return {
       blocked: 'every record of these topics is younger than --to-time: there is nothing to restore',
@@ -491,24 +354,17 @@ export const resolveRestorePlan = async (
   const writtenSince = new Set([...loads.inUse, ...grown].filter((name) => !uncut.includes(name)))
   const emptySchemaTopics = getRebuiltContents === null ? new Set<string>() : findEmptySchemaTopics(now)
 
-  const schemasTopic = getBackupSchemasTopic(metadata)
-  const overrides = contents.topics.get(schemasTopic)?.overrides
-  const hasSchemasTopic =
-    restoresData({ options }) &&
-    restoresSchemas({ options }, metadata) &&
-    overrides?.known &&
-    !hasLoadModeConfigs(overrides.value)
-  const registryRefusal =
-    hasSchemasTopic && getRebuiltContents === null ? refuseRegistryTopic(now, schemasTopic, options.name) : null
-  if (registryRefusal !== null && chosen.length === 1) return registryRefusal
-
-  const hasOtherSchemas =
-    partitions.get(schemasTopic)?.[0]?.checkpoint?.state === 'foreign' && !emptySchemaTopics.has(schemasTopic)
-  // If a registry has used its topic, do not load it: `restoreSchemas` adds the missing schemas instead.
-  const isMerged = registryRefusal !== null || (hasSchemasTopic && hasOtherSchemas && chosen.length > 1)
-  const selected = chosen.filter(
-    ({ name }) => !opened.has(name) && !grown.has(name) && !(isMerged && name === schemasTopic),
-  )
+  const schemas = planSchemasTopic(now, {
+    options,
+    metadata,
+    contents,
+    chosen,
+    partitions,
+    isRebuild,
+    emptySchemaTopics,
+  })
+  if (!('mergedTopic' in schemas)) return schemas
+  const selected = chosen.filter(({ name }) => !opened.has(name) && !grown.has(name) && name !== schemas.mergedTopic)
 
   const ids = new Map(listVisibleTopics(now).flatMap(({ name, id }) => (id === null ? [] : [[name, id]])))
   // A topic has "inherited" the old brokers' defaults. Where the new brokers differ, it gets those values as its own.

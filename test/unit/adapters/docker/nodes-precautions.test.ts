@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import type { DockerContainer } from '../../../../src/adapters/docker/containers.ts'
 import { listDockerPrecautions } from '../../../../src/adapters/docker/nodes.ts'
-import { createDockerFormatter } from '../../../../src/adapters/docker/open-docker.ts'
+import { createDockerFormatter } from '../../../../src/adapters/docker/project.ts'
 import type { NodeRole } from '../../../../src/model/node.ts'
 
 const container = (

@@ -1,44 +1,151 @@
-// The limits of a broker that can refuse a client which has the default settings of Java or librdkafka.
+// The settings of brokers and topics that can refuse clients while every broker is up. A "default client" has the
+// default settings of Java or librdkafka.
+import type { Instant } from '../units.ts'
 
 export interface ClientLimit {
   readonly key: string
-  /** What such a client needs: a value of at least `min`, or at most `max`, which may be the number of brokers. */
+  /** What a default client needs: a value of at least `min` and at most `max`, which may be the number of brokers. */
   readonly min?: number
   readonly max?: number | 'brokers'
   /** What fails otherwise. */
   readonly effect: string
+  /**
+   * What shows that the clients of a cluster are set up for such a value: working `groups` or `transactions`. With
+   * `nothing`, no ordinary client can be. With `assumed`, many clusters work with such a value.
+   */
+  readonly excuse: 'groups' | 'transactions' | 'nothing' | 'assumed'
+  /** Set if the value can keep kdr itself from reading the broker's settings. */
+  readonly locksOut?: true
 }
 
 /** The default of batch.size in Java. */
-const BATCH_BYTES = 16_384
+export const BATCH_BYTES = 16_384
 /** The default of max.request.size in Java, and about that of message.max.bytes in librdkafka. */
 const REQUEST_BYTES = 1_000_000
-const CONSUMER_SESSION_TIMEOUT_MS = 45_000
-const CLIENT_TRANSACTION_TIMEOUT_MS = 60_000
+const SESSION_TIMEOUT_MS = 45_000
+const TRANSACTION_TIMEOUT_MS = 60_000
 /** A consumer in a group opens three connections, and a few clients may share a machine. */
-const MIN_CONNECTIONS = 10
+export const MIN_CONNECTIONS = 10
+/** A request between two servers may well take this long. */
+const ROUND_TRIP_MS = 100
+
+export const PER_ADDRESS_LIMIT_KEY = 'max.connections.per.ip'
+export const PER_ADDRESS_OVERRIDES_KEY = 'max.connections.per.ip.overrides'
 
 const REFUSED_JOIN = 'consumers with the default session.timeout.ms cannot join a group'
+const REFUSED_TRANSACTION = 'producers with the default transaction.timeout.ms cannot begin a transaction'
 const REFUSED_CONNECTION = 'further connections are refused'
+const ENDED_CONNECTION = 'a larger request ends its connection'
+const REFUSED_TOPIC = 'no topic can be created with the default'
 
+/** Of several rows with one key, the first that a value violates counts. */
+// biome-ignore format: a table
 export const CLIENT_LIMITS: readonly ClientLimit[] = [
-  { key: 'socket.request.max.bytes', min: REQUEST_BYTES, effect: 'a larger request ends its connection' },
-  {
-    key: 'transaction.max.timeout.ms',
-    min: CLIENT_TRANSACTION_TIMEOUT_MS,
-    effect: 'producers with the default transaction.timeout.ms cannot begin a transaction',
-  },
-  { key: 'group.max.session.timeout.ms', min: CONSUMER_SESSION_TIMEOUT_MS, effect: REFUSED_JOIN },
-  { key: 'group.min.session.timeout.ms', max: CONSUMER_SESSION_TIMEOUT_MS, effect: REFUSED_JOIN },
-  { key: 'group.max.size', min: 2, effect: 'no group can have a second member' },
-  { key: 'default.replication.factor', max: 'brokers', effect: 'no topic can be created with the default replicas' },
-  { key: 'max.connections', min: MIN_CONNECTIONS, effect: REFUSED_CONNECTION },
-  { key: 'max.connections.per.ip', min: MIN_CONNECTIONS, effect: REFUSED_CONNECTION },
+  { key: 'socket.request.max.bytes', min: BATCH_BYTES, excuse: 'nothing', locksOut: true, effect: ENDED_CONNECTION },
+  { key: 'socket.request.max.bytes', min: REQUEST_BYTES, excuse: 'assumed', effect: ENDED_CONNECTION },
+  { key: 'max.connections', min: MIN_CONNECTIONS, excuse: 'groups', locksOut: true, effect: REFUSED_CONNECTION },
+  { key: PER_ADDRESS_LIMIT_KEY, min: MIN_CONNECTIONS, excuse: 'groups', locksOut: true, effect: REFUSED_CONNECTION },
+  { key: 'max.connection.creation.rate', min: 3, excuse: 'groups', locksOut: true, effect: 'new connections wait for seconds' },
+  { key: 'connections.max.idle.ms', min: 1000, excuse: 'groups', locksOut: true, effect: 'a connection is closed between two requests' },
+  { key: 'request.timeout.ms', min: ROUND_TRIP_MS, excuse: 'nothing', locksOut: true, effect: 'its requests to other servers time out' },
+  { key: 'controller.socket.timeout.ms', min: ROUND_TRIP_MS, excuse: 'nothing', locksOut: true, effect: 'requests between the controller and brokers time out' },
+  { key: 'group.max.session.timeout.ms', min: SESSION_TIMEOUT_MS, excuse: 'groups', effect: REFUSED_JOIN },
+  { key: 'group.min.session.timeout.ms', max: SESSION_TIMEOUT_MS, excuse: 'groups', effect: REFUSED_JOIN },
+  { key: 'group.initial.rebalance.delay.ms', max: SESSION_TIMEOUT_MS, excuse: 'groups', effect: 'the first member of a group waits that long for partitions' },
+  { key: 'group.coordinator.append.linger.ms', max: 1000, excuse: 'groups', effect: 'joins and commits wait that long, and may time out' },
+  { key: 'offsets.commit.timeout.ms', min: ROUND_TRIP_MS, excuse: 'groups', effect: 'joins and commits time out' },
+  { key: 'offset.metadata.max.bytes', min: 0, excuse: 'nothing', effect: 'every commit is refused' },
+  { key: 'group.max.size', min: 2, excuse: 'assumed', effect: 'no group can have a second member' },
+  { key: 'group.consumer.max.size', min: 2, excuse: 'assumed', effect: 'no group of the consumer protocol can have a second member' },
+  { key: 'transaction.max.timeout.ms', min: TRANSACTION_TIMEOUT_MS, excuse: 'transactions', effect: REFUSED_TRANSACTION },
+  { key: 'transactional.id.expiration.ms', min: TRANSACTION_TIMEOUT_MS, excuse: 'assumed', effect: 'a producer that pauses loses its transactional id' },
+  { key: 'default.replication.factor', min: 1, max: 'brokers', excuse: 'nothing', effect: `${REFUSED_TOPIC} replicas` },
+  // KRaft writes at most 10,000 records for one request.
+  { key: 'num.partitions', max: 10_000, excuse: 'nothing', effect: `${REFUSED_TOPIC} partitions` },
 ]
 
-/** A topic has the broker's message.max.bytes under this key, unless it has a value of its own. */
-export const TOPIC_BATCH_LIMIT = {
-  key: 'max.message.bytes',
-  min: BATCH_BYTES,
-  effect: 'a larger batch of records is refused',
-} as const satisfies ClientLimit
+/** A listener can have its own value of these, as in listener.name.client.max.connections. */
+const LISTENER_LIMIT_KEYS = ['max.connections', 'max.connection.creation.rate']
+
+/** Lists the keys that can lock kdr out of a broker with this listener.security.protocol.map. */
+export const listLockOutKeys = (protocolMap = 'PLAINTEXT,SSL,SASL_PLAINTEXT,SASL_SSL'): readonly string[] => [
+  ...CLIENT_LIMITS.flatMap(({ key, locksOut }) => (locksOut ? [key] : [])),
+  PER_ADDRESS_OVERRIDES_KEY,
+  ...protocolMap
+    .split(',')
+    .map((entry) => entry.replace(/:.*/, '').trim().toLowerCase())
+    .flatMap((listener) => LISTENER_LIMIT_KEYS.map((key) => `listener.name.${listener}.${key}`)),
+]
+
+export const stripListenerPrefix = (key: string): string => key.replace(/^listener\.name\.[^.]+\./, '')
+
+/** A limit that refuses a larger batch of records. `field` has its value in a `TopicInfo`. */
+export const TOPIC_BATCH_LIMITS = [
+  { key: 'max.message.bytes', field: 'maxMessageBytes' },
+  { key: 'segment.bytes', field: 'segmentBytes' },
+] as const
+
+export const collectBatchLimits = (settings: ReadonlyMap<string, string | null>) => {
+  const fields: Partial<Record<(typeof TOPIC_BATCH_LIMITS)[number]['field'], number>> = {}
+  for (const { key, field } of TOPIC_BATCH_LIMITS)
+    if (settings.get(key) != null) fields[field] = Number(settings.get(key))
+  return fields
+}
+
+/** The settings of a broker from which a topic takes a setting that it lacks. */
+export const BROKER_DEFAULT_KEYS: Readonly<Record<string, string>> = {
+  'max.message.bytes': 'message.max.bytes',
+  'segment.bytes': 'log.segment.bytes',
+  'segment.index.bytes': 'log.index.size.max.bytes',
+  'cleanup.policy': 'log.cleanup.policy',
+  'message.timestamp.before.max.ms': 'log.message.timestamp.before.max.ms',
+  'message.timestamp.after.max.ms': 'log.message.timestamp.after.max.ms',
+  'message.timestamp.difference.max.ms': 'log.message.timestamp.difference.max.ms',
+}
+
+/** Why a broker has refused records, and the settings of the topic that can have caused it. */
+export const WRITE_REFUSALS = {
+  'no-key': { keys: ['cleanup.policy'], what: 'records without a key' },
+  timestamp: {
+    keys: ['message.timestamp.before.max.ms', 'message.timestamp.after.max.ms', 'message.timestamp.difference.max.ms'],
+    what: 'records for their timestamps',
+  },
+  index: { keys: ['segment.index.bytes'], what: 'records that need a new index' },
+} as const
+
+/** A refusal that a serving broker keeps logging. `since` is the time of the first one that kdr has read. */
+export type LoggedRefusal = { readonly since: Instant } & (
+  | { readonly kind: keyof typeof WRITE_REFUSALS; readonly topic: string }
+  | { readonly kind: 'connection'; readonly address: string; readonly limit: number }
+)
+
+export interface BrokerSetting {
+  readonly broker: number
+  readonly key: string
+  readonly value: string
+}
+
+/** Returns the row that this setting violates, with a number as its `max`. */
+export const findViolatedLimit = (
+  { key, value }: Pick<BrokerSetting, 'key' | 'value'>,
+  brokerCount = Number.POSITIVE_INFINITY,
+) => {
+  // Kafka takes -1 for "never".
+  if (!/^-?\d+$/.test(value) || (key === 'connections.max.idle.ms' && Number(value) < 0)) return undefined
+  return CLIENT_LIMITS.filter((limit) => limit.key === stripListenerPrefix(key))
+    .map(({ min = Number.NEGATIVE_INFINITY, max = Number.POSITIVE_INFINITY, ...rest }) => ({
+      ...rest,
+      min,
+      max: max === 'brokers' ? brokerCount : max,
+    }))
+    .find(({ min, max }) => Number(value) < min || Number(value) > max)
+}
+
+/** Below these values, a quota holds a client back for longer than its requests wait. */
+export const MIN_QUOTAS: Readonly<Record<string, number>> = {
+  producer_byte_rate: 2048,
+  consumer_byte_rate: 2048,
+  request_percentage: 0.5,
+  controller_mutation_rate: 0.1,
+  connection_creation_rate: 3,
+}

@@ -1,7 +1,8 @@
 // Defines what `kdr diagnose` reads about clients: the consumer groups and the brokers' response times. Recoveries
 // never read this, so it cannot delay or fail them.
 import type { Instant, Millis } from '../units.ts'
-import { OFFSETS_TOPIC } from './contents.ts'
+import type { BrokerSetting } from './client-limits.ts'
+import { type ClientQuota, OFFSETS_TOPIC } from './contents.ts'
 import type { ProgressSample, WatchedPosition } from './group-progress.ts'
 import type { Known } from './known.ts'
 
@@ -48,6 +49,29 @@ export interface SlowBroker {
   readonly unanswered: number
 }
 
+/** The topic in which records show that the clients work under a limit with this excuse. */
+export const COORDINATOR_TOPIC_BY_EXCUSE = { groups: OFFSETS_TOPIC, transactions: '__transaction_state' } as const
+
+/** The settings that can refuse clients, and the signs that clients work under them, as far as kdr could read them. */
+export interface LimitView {
+  readonly brokerSettings: readonly BrokerSetting[]
+  /** The settings of the topics whose records a broker keeps refusing. */
+  readonly topicSettings: readonly { readonly name: string; readonly key: string; readonly value: string }[]
+  readonly quotas: readonly ClientQuota[]
+  /** The size of the newest batch in each topic with a small limit for batches. */
+  readonly newestBatchBytes: ReadonlyMap<string, number>
+  /** The suspect topics that have a record from after the first refusal, or after the start of the limit's brokers. */
+  readonly writtenTopics: readonly string[]
+}
+
+export const UNREAD_LIMITS: LimitView = {
+  brokerSettings: [],
+  topicSettings: [],
+  quotas: [],
+  newestBatchBytes: new Map(),
+  writtenTopics: [],
+}
+
 export interface ClientView {
   readonly groups: Known<GroupSample>
   /**
@@ -60,6 +84,5 @@ export interface ClientView {
   readonly slowBrokers: readonly SlowBroker[]
   /** The replication factor that Kafka would give each missing coordinator topic, as far as kdr could read it. */
   readonly plannedReplicas: ReadonlyMap<string, number>
-  /** The values of `CLIENT_LIMITS`, as far as kdr could read them. */
-  readonly brokerLimits: readonly { readonly broker: number; readonly key: string; readonly value: number }[]
+  readonly limits: LimitView
 }

@@ -7,6 +7,7 @@
 import { omitUndefined } from '../collections.ts'
 import type { Instant, Millis } from '../units.ts'
 import type { Message } from './advice.ts'
+import { type LoggedRefusal, listLockOutKeys } from './client-limits.ts'
 import type { FailureCause } from './failure-causes.ts'
 import { isKnownAs, type Known, known, unknown } from './known.ts'
 import type { PlatformLocation } from './location.ts'
@@ -439,6 +440,10 @@ export interface ClusterNode {
   readonly isUnready?: true | undefined
   /** Set if its pod is ready, but must stay so for this long before the next pod is created (minReadySeconds). */
   readonly minReadyLeft?: Millis | undefined
+  /** The records and connections that a serving broker keeps refusing because of a setting. */
+  readonly refusals?: readonly LoggedRefusal[]
+  /** The limits that were set on a running broker at run time, as far as its log shows them. */
+  readonly dynamicSettings?: NodeSettings
   /** What a serving broker has logged as ERROR: the errors that it repeats now, and the last of all. */
   readonly servingErrors?: {
     readonly repeated: readonly string[]
@@ -580,8 +585,12 @@ const listEnvNames = (key: string, roles: readonly NodeRole[]): readonly string[
 export const collectNodeSettings = (
   roles: readonly NodeRole[],
   get: (key: string) => string | undefined,
-): NodeSettings =>
-  omitUndefined(Object.fromEntries(listSettingKeys(roles).map((key) => [key, get(key)]))) as NodeSettings
+): NodeSettings => {
+  const limits = roles.includes('broker') ? listLockOutKeys(get('listener.security.protocol.map')) : []
+  return omitUndefined(
+    Object.fromEntries([...listSettingKeys(roles), ...limits].map((key) => [key, get(key)])),
+  ) as NodeSettings
+}
 
 export const collectVariableSettings = (roles: readonly NodeRole[], variable: (name: string) => string | undefined) =>
   collectNodeSettings(roles, (key) => listEnvNames(key, roles).map(variable).find(Boolean))

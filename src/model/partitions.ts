@@ -71,6 +71,8 @@ export interface TopicInfo {
   readonly isTiered?: boolean
   /** max.message.bytes. Omitted if it is not known. */
   readonly maxMessageBytes?: number
+  /** segment.bytes. Omitted if it is not known. */
+  readonly segmentBytes?: number
   /** The topic has the marker that a restore sets while it loads the records. */
   readonly isLoading?: true
 }

@@ -7,7 +7,13 @@
 //
 // A "position" is the committed offset of one group in one partition. kdr watches a position from one sample to the
 // next if it ought to move, because it is behind or outside its log (src/model/group-progress.ts).
-import { type ClientView, COORDINATOR_TOPICS, type GroupSample, SHARE_STATE_TOPIC } from '../model/client-view.ts'
+import {
+  type ClientView,
+  COORDINATOR_TOPICS,
+  type GroupSample,
+  SHARE_STATE_TOPIC,
+  UNREAD_LIMITS,
+} from '../model/client-view.ts'
 import { OFFSETS_TOPIC } from '../model/contents.ts'
 import {
   isOutsideLog,
@@ -25,7 +31,7 @@ import type { ReadPorts } from '../ports/world.ts'
 import type { Millis } from '../units.ts'
 import { findAbortedTails } from './aborted-tails.ts'
 import { findSlowBrokers } from './broker-latency.ts'
-import { readBrokerLimits } from './client-limits.ts'
+import { readClientLimits } from './client-limits.ts'
 import { type GroupSampleScope, readGroupSample } from './group-sample.ts'
 import { readKnown, unknownNotAsked } from './requests.ts'
 
@@ -186,7 +192,7 @@ export const readClientView = async (
       findSlowBrokers(scope, options.timeout, surveyEnded.signal),
     ]),
   )
-  const limits = suppressUnhandledRejection(surveyed.then((survey) => readBrokerLimits(scope, survey)))
+  const limits = suppressUnhandledRejection(surveyed.then((survey) => readClientLimits(scope, survey)))
   const earlierWatchedSince = options.previous?.watchedSince ?? null
 
   try {
@@ -200,13 +206,13 @@ export const readClientView = async (
         watchedSince: earlierWatchedSince,
         slowBrokers: [],
         plannedReplicas,
-        brokerLimits: [],
+        limits: UNREAD_LIMITS,
       }
     }
 
     const [{ groups, watched }, slowBrokers] = await reading
     const watchedSince = earlierWatchedSince ?? (groups.known ? groups.value.at : null)
-    return { groups, watched, watchedSince, slowBrokers, plannedReplicas, brokerLimits: await limits }
+    return { groups, watched, watchedSince, slowBrokers, plannedReplicas, limits: await limits }
   } finally {
     readingEnded.abort()
   }

@@ -12,6 +12,7 @@ import { type ClusterNode, getFullLine, isNodeDown, type LogSignal } from '../mo
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { type Instant, type Millis, minutes, parseInstant, seconds } from '../units.ts'
+import { findDynamicSettings } from './dynamic-settings.ts'
 import { listErrorSubjects } from './error-subjects.ts'
 import {
   CAUSE_PATTERN,
@@ -22,6 +23,7 @@ import {
   findServingErrors,
   RETRY_WINDOW_MS,
 } from './logged-errors.ts'
+import { findLoggedRefusals } from './logged-refusals.ts'
 import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
 import { mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
 
@@ -264,6 +266,13 @@ const readServingErrors = (all: readonly string[], node: ClusterNode, nodes: rea
   )
 }
 
+/** Finds what the log of a running broker shows about the settings that refuse clients. */
+const findLoggedLimits = (lines: readonly string[], node: ClusterNode, now: Instant) => {
+  const zone = findLogZone(lines, now)
+  const refusals = findLoggedRefusals(listRecentLines(lines, node, now), (line) => parseLogTime(line, zone))
+  return { ...(refusals.length > 0 && { refusals }), ...omitUndefined({ dynamicSettings: findDynamicSettings(lines) }) }
+}
+
 const QUORUM_UNREACHED_PATTERN =
   /Unable to send a heartbeat|Client session timed out|\[(?:RaftManager|(?:Node|Broker)ToController).{0,300}(?:could not be established|due to .{0,30}timeout)/
 
@@ -347,6 +356,8 @@ const withoutLoggedErrors = (node: ClusterNode): ClusterNode => {
     logsLoadedAt: _f,
     startErrors: _g,
     errorSubjects: _h,
+    refusals: _i,
+    dynamicSettings: _j,
     ...rest
   } = node
   return rest
@@ -412,7 +423,8 @@ export const readLogSignals = async (
       const readAt = context.clock.now()
       const lines = await readLastStart(context, node)
       const errors = lines.known && findLoggedErrors(lines.value, node, readAt, context.clock.now())
-      return { ...withoutLoggedErrors(node), signals: mapKnown(lines, parseLogSignals), ...errors }
+      const limits = lines.known && (await readDynamicSettings(context, node, lines.value))
+      return { ...withoutLoggedErrors(node), signals: mapKnown(lines, parseLogSignals), ...errors, ...limits }
     }
 
     const withoutOldErrors = withoutLoggedErrors(withKeptSignals)
@@ -438,7 +450,8 @@ export const readLogSignals = async (
     )
     const errors = (await isStalled(broker.id)) ? findRecentErrors(currentLines, node, readAt) : earlierErrors
     const servingErrors = readServingErrors(currentLines, node, nodes.value, context.clock.now())
-    return { ...withoutOldErrors, signals, replicaEvents, ...errors, ...omitUndefined({ servingErrors }) }
+    const limits = findLoggedLimits(currentLines, node, context.clock.now())
+    return { ...withoutOldErrors, signals, replicaEvents, ...errors, ...limits, ...omitUndefined({ servingErrors }) }
   }
 
   const queues = [...groupBy(nodes.value, (node) => findServing(node) === undefined).values()]
@@ -457,6 +470,15 @@ const readServingLogs = (context: SurveyContext, { name }: ClusterNode) => {
       context.wants('all-signals') ? ((await platform.cleanerLog?.(name, tail, signal)) ?? []) : [],
     ),
   ])
+}
+
+/** Looks further back than `end` for a diagnosis, because Kafka logs all its settings after a change of one. */
+const readDynamicSettings = async (context: SurveyContext, node: ClusterNode, end: readonly string[]) => {
+  if (!isKnownAs(node.state, 'running') || !context.wants('all-signals')) return {}
+  const more = end.length < RUNNING_TAIL_LINES ? null : await readNodeLog(context, node, SERVING_TAIL_LINES)
+  const lines = more?.known ? more.value : end
+  const start = lines.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
+  return omitUndefined({ dynamicSettings: findDynamicSettings(lines.slice(start + 1)) })
 }
 
 /** Reads the end of a node's log, and further back if that shows a failed start without its beginning. */

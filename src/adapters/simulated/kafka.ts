@@ -8,7 +8,7 @@ import { compact, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
-import { TOPIC_BATCH_LIMIT } from '../../model/client-limits.ts'
+import { collectBatchLimits } from '../../model/client-limits.ts'
 import {
   ALLOW_EVERYONE_KEY,
   computeCoordinatorPartition,
@@ -98,9 +98,7 @@ const toSimTopicInfo = (cluster: SimCluster, topic: SimTopic, answering: SimNode
   leftToNodes: findSharedUnclean(cluster, topic) === undefined ? [UNCLEAN_ELECTION_KEY] : [],
   cleanupPolicy: known(topic.configs.get('cleanup.policy') ?? 'delete', by),
   isTiered: topic.configs.get('remote.storage.enable') === 'true',
-  ...(topic.configs.has(TOPIC_BATCH_LIMIT.key) && {
-    maxMessageBytes: Number(topic.configs.get(TOPIC_BATCH_LIMIT.key)),
-  }),
+  ...collectBatchLimits(topic.configs),
   // A restore marks a topic with a special setting while it is still loading the topic's records.
   ...(showsLoadMarker(topic.configs) && { isLoading: true }),
 })

@@ -13,6 +13,7 @@ import { classifyFailure, describeFullDisk } from '../brokers/classify-failure.t
 import { listCutOffBrokers } from '../brokers/cut-off.ts'
 import { findExitCause, hasOnlyMissedQuorum, NO_QUORUM_PATTERN } from '../brokers/exit-cause.ts'
 import type { BrokerFailure, BrokerFailureKind } from '../brokers/failure-rules.ts'
+import { explainLockOut } from '../brokers/node-limits.ts'
 import { describeRepeatedError, hasQuorum, isBrokerUp, isQuorumLost } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
 import { findLoggedCure } from '../starts/cures.ts'
@@ -26,7 +27,7 @@ interface NodeCause {
   readonly node: string
   /** The broker's id. Null if the node is not a broker, or its id is not known. */
   readonly broker: number | null
-  readonly kind: BrokerFailureKind | 'repeated-error' | 'crash-loop' | 'cut-off' | 'quorum-setting'
+  readonly kind: BrokerFailureKind | 'repeated-error' | 'crash-loop' | 'cut-off' | 'quorum-setting' | 'tight-limit'
   readonly because: string
   /** What to repair before the node starts, or null if kdr knows of nothing. */
   readonly advice: Message | null
@@ -121,11 +122,13 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
   // An empty disk does not make a broker exit, so its log may show a second cause.
   const logged = classified === null || classified.kind === 'blank-disk' ? findCauseInLog(now, node) : null
   const repeated = areVotersMissing(now) ? null : describeRepeatedError(node)
+  const lockOut = broker !== null && isKnownAs(node.state, 'running') && explainLockOut(now, broker)
   const causes = compact<Cause>([
     findCutOff(now, broker),
     findCrashLoop(node, findExitCause(node) !== undefined),
     logged?.because !== classified?.because && logged,
     classified ?? findQuorumDifference(now, node, broker),
+    lockOut && { kind: 'tight-limit', ...lockOut },
     repeated !== null && {
       kind: 'repeated-error',
       because: repeated,
@@ -161,6 +164,7 @@ const KINDS_WITH_SHORT_ADVICE: readonly NodeCause['kind'][] = [
   'exited',
   'cut-off',
   'quorum-setting',
+  'tight-limit',
   'repeated-error',
 ]
 

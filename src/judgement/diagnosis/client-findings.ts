@@ -1,9 +1,8 @@
 // Finds the problems that keep clients from working although the brokers may look healthy. They concern internal
 // topics, consumer groups, open transactions, slow brokers and the errors that brokers log.
 //
-// `kdr diagnose` first judges the servers, and then adds these findings. No recovery depends on them. They change the
-// verdict in only one case: a consumer group has members, but its committed offset stays outside the log, which means
-// before the log start offset or after the log end offset.
+// `kdr diagnose` first judges the servers, and then adds these findings. No recovery depends on them. Only the kinds in
+// `VERDICT_SOURCES` change the verdict.
 import { compact, groupBy, unique } from '../../collections.ts'
 import { advise, joinAdvice, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -35,11 +34,12 @@ import { listHangingTransactions } from './hanging-transactions.ts'
 import { refusesWrites } from './rules.ts'
 import { describeServingErrors } from './serving-errors.ts'
 import { describeStuckDeletions } from './stuck-deletions.ts'
-import { describeTightLimits } from './tight-limits.ts'
+import { judgeLimits } from './tight-limits.ts'
 import { NO_USELESS_RESTART } from './warnings.ts'
 
 type ClientFindingKind =
   | 'internal-topic-offline'
+  | 'refusing-setting'
   | 'group-outside-log'
   | 'unresponsive-broker'
   | 'slow-broker'
@@ -129,7 +129,8 @@ const findUncreatableTopics = (
     const minIsr = topic !== OFFSETS_TOPIC && brokerCount === 1 ? ' and transaction.state.log.min.isr=1' : ''
     return [
       {
-        kind: 'internal-topic-not-creatable',
+        // Many small clusters never need transactions.
+        kind: topic === OFFSETS_TOPIC ? 'refusing-setting' : 'internal-topic-not-creatable',
         names: [topic],
         text: `Kafka cannot create ${topic}, so ${effect}: ${cause}`,
         advice: `${condition} brokers, or set ${replicationKey}=${brokerCount}${minIsr} and restart each broker.`,
@@ -459,8 +460,11 @@ export const judgeClients = (
 
   const sample = view.groups.known && view.groups.value
   const outside = sample && splitOutsidePositions(sample, view)
+  const limits = judgeLimits({ ...view, survey, commands })
   const findings = compact([
     ...offline,
+    ...limits.filter(({ kind }) => kind === 'refusing-setting'),
+    ...uncreatable.filter(({ kind }) => kind === 'refusing-setting'),
     outside && findStuckGroups(outside.stuck, commands),
     findSlowBroker(survey, diagnosis, view, hasPlatform),
     sample && findLoadingCoordinators(sample),
@@ -470,11 +474,17 @@ export const judgeClients = (
     view.watched.known && findStalledGroups(view.watched.value, view, commands),
     outside && findResettingGroups(outside.resetting, commands),
     outside && findIdleGroups(outside.idle, commands),
-    ...uncreatable,
+    ...uncreatable.filter(({ kind }) => kind !== 'refusing-setting'),
     findStuckDeletions(survey),
-    ...describeTightLimits(survey, view).map((limit): ClientFinding => ({ kind: 'tight-limit', ...limit })),
+    ...limits.filter(({ kind }) => kind !== 'refusing-setting'),
   ])
   return { findings, notSeen: diagnosis.verdict === 'unknown' ? [] : listUnseenGroups(survey, view) }
+}
+
+/** The kinds of finding that fail a cluster whose servers are healthy, each with the source of its evidence. */
+const VERDICT_SOURCES: Partial<Record<ClientFindingKind, string>> = {
+  'refusing-setting': 'DescribeConfigs, log of the broker',
+  'group-outside-log': 'OffsetFetch, ListOffsets',
 }
 
 /**
@@ -482,11 +492,11 @@ export const judgeClients = (
  * the cluster, or end by themselves.
  */
 export const needsRepair = ({ kind }: ClientFinding): boolean =>
-  kind === 'group-outside-log' || kind === 'unresponsive-broker'
+  kind in VERDICT_SOURCES || kind === 'unresponsive-broker'
 
 /** Returns the finding that changes the verdict of the servers, or undefined if their verdict stays. */
 export const findVerdictFinding = ({ verdict }: Diagnosis, { findings }: ClientReport): ClientFinding | undefined =>
-  verdict === 'healthy' ? findings.find(({ kind }) => kind === 'group-outside-log') : undefined
+  verdict === 'healthy' ? findings.find(({ kind }) => kind in VERDICT_SOURCES) : undefined
 
 /** Merges the findings about clients into the diagnosis of the servers. Only the verdict `healthy` can change. */
 export const addClientReport = (ofServers: Diagnosis, report: ClientReport): Diagnosis => {
@@ -502,7 +512,7 @@ export const addClientReport = (ofServers: Diagnosis, report: ClientReport): Dia
   return {
     ...diagnosis,
     ...problem,
-    evidence: [evidenceFor(problem.verdict, stuck.text, 'OffsetFetch, ListOffsets'), ...diagnosis.evidence],
+    evidence: [evidenceFor(problem.verdict, stuck.text, VERDICT_SOURCES[stuck.kind] ?? ''), ...diagnosis.evidence],
     compound: [problem.verdict],
     mainLayer: 'applications',
     incidents: [{ ...problem, layer: 'applications', brokers: [], ...NO_RECOVERY, consequenceOf: null }],

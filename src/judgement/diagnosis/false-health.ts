@@ -2,7 +2,7 @@
 // fetchers keep failing, they disagree with other servers, or a test write has failed.
 
 import { joinTruncated, unique } from '../../collections.ts'
-import { advise, kdr, type Message } from '../../model/advice.ts'
+import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { type Disagreement, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isExpiredCertificate } from '../starts/last-change.ts'
@@ -65,7 +65,7 @@ const checkTestWrite = ({ writeTest }: Survey): RuleResult | null =>
   writeTest?.kafka?.result === 'failed'
     ? {
         ...ruleMatches(AT_RISK, writeTest.kafka.detail, 'write test'),
-        advice: advise`read the logs of the brokers, and repair the cause. Then test again: ${kdr('recover')}`,
+        advice: advise`repair the cause, which a line Clients or the logs of the brokers may name. Then test again: ${kdrNext('recover')}`,
       }
     : null
 

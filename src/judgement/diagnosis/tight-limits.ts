@@ -1,55 +1,247 @@
-// Describes the settings that refuse a client with default settings. The clients may be set up for them, so this changes
-// no verdict.
-import { compact, joinTruncated, omitUndefined } from '../../collections.ts'
-import { kdr } from '../../model/advice.ts'
+// Judges the settings and quotas that can refuse clients (src/model/client-limits.ts). Each becomes one of two findings:
+//
+// - `refusing-setting` fails the cluster. The value refuses default clients, or a broker keeps logging refusals, and
+//   nothing shows that the clients of this cluster work all the same.
+// - `tight-limit` is a note, because the clients may be set up for the value.
+//
+// A usual choice, such as a compacted topic, is no finding until a broker logs refusals.
+import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
+import { kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { CLIENT_LIMITS, type ClientLimit, TOPIC_BATCH_LIMIT } from '../../model/client-limits.ts'
-import type { ClientView } from '../../model/client-view.ts'
+import {
+  BATCH_BYTES,
+  BROKER_DEFAULT_KEYS,
+  type BrokerSetting,
+  type ClientLimit,
+  findViolatedLimit,
+  type LoggedRefusal,
+  MIN_CONNECTIONS,
+  MIN_QUOTAS,
+  PER_ADDRESS_LIMIT_KEY,
+  PER_ADDRESS_OVERRIDES_KEY,
+  TOPIC_BATCH_LIMITS,
+  WRITE_REFUSALS,
+} from '../../model/client-limits.ts'
+import { type ClientView, COORDINATOR_TOPIC_BY_EXCUSE, COORDINATOR_TOPICS } from '../../model/client-view.ts'
 import { valueForDisplay } from '../../model/known.ts'
-import type { Survey } from '../../model/survey.ts'
+import type { TopicInfo } from '../../model/partitions.ts'
+import { buildQuotaArgs, describeQuota, splitQuotas } from '../../model/quotas.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
+import { KIB, minutes } from '../../units.ts'
+import { adviseOnLimit, listNodeLimits } from '../brokers/node-limits.ts'
 
-type NumericLimit = ClientLimit & { readonly max?: number }
+interface LimitFinding {
+  readonly kind: 'refusing-setting' | 'tight-limit'
+  readonly names: readonly string[]
+  readonly text: string
+  readonly advice: Message
+  readonly command: Message | null
+}
 
-const isTight = ({ min = 0, max = Number.POSITIVE_INFINITY }: NumericLimit, value: number): boolean =>
-  value < min || value > max
+interface LimitFacts extends Pick<ClientView, 'groups' | 'limits'> {
+  readonly survey: Survey
+  readonly commands: Pick<PlatformCommands, 'kafka'>
+}
 
-const adviseOnLimit = ({ key, min, max }: NumericLimit): string =>
-  `Unless that is intended, set ${key} to ${min === undefined ? `at most ${max}` : `at least ${min}`}`
+/** Few batches are smaller, and not those of Kafka's own coordinators. */
+const SMALL_BATCH_BYTES = KIB
+/** After a broker's start, the members from before stay in their groups until their sessions expire. */
+const OLD_SESSIONS_MS = minutes(1)
+/** Kafka's value for "no limit" of a timestamp is the largest 64-bit number. */
+const NO_TIME_LIMIT_MS = Number.MAX_SAFE_INTEGER
 
-const describeBrokerLimit = (limit: NumericLimit, { brokerLimits }: ClientView) => {
-  const tight = brokerLimits.filter(({ key, value }) => key === limit.key && isTight(limit, value))
-  const brokers = tight.map(({ broker }) => broker)
+const RESTART_NOTE = 'A change in the file of a broker needs its restart:'
+
+const toKind = (isRefusing: boolean): LimitFinding['kind'] => (isRefusing ? 'refusing-setting' : 'tight-limit')
+
+const adviseRestartOf = (broker: number): Message => kdr('recover', 'single-broker', '--broker', broker)
+
+const listBrokerIds = ({ brokers }: Survey): readonly number[] => valueForDisplay(brokers, []).map(({ id }) => id)
+
+/** Whether a group has members that have joined or committed since these brokers started. */
+const doGroupsWork = ({ survey, groups, limits }: LimitFacts, brokers: readonly number[]): boolean => {
+  const hasRunLong = (broker: number): boolean => {
+    const startedAt = findBrokerNode(survey, broker)?.startedAt
+    return survey.takenAt - ((startedAt && valueForDisplay(startedAt, 0)) ?? 0) > OLD_SESSIONS_MS
+  }
+  const hasStableGroup = groups.known && groups.value.groups.some(({ state }) => state === 'Stable')
   return (
-    tight[0] && {
-      names: brokers.map(String),
-      text: `${limit.key} is ${tight[0].value} on ${nameBrokers(brokers)}, so ${limit.effect}`,
-      advice: `${adviseOnLimit(limit)}. A change in the file of a broker needs its restart:`,
-      command: kdr('recover', 'single-broker', '--broker', tight[0].broker),
-    }
+    hasStableGroup && (brokers.some(hasRunLong) || limits.writtenTopics.includes(COORDINATOR_TOPIC_BY_EXCUSE.groups))
   )
 }
 
-const describeTopicLimit = ({ partitions }: Survey) => {
-  const limit = TOPIC_BATCH_LIMIT
-  const tight = (valueForDisplay(partitions, null)?.topics ?? []).filter(
-    ({ maxMessageBytes }) => maxMessageBytes !== undefined && isTight(limit, maxMessageBytes),
-  )
-  const names = tight.map(({ name }) => name)
-  return (
-    tight[0] && {
-      names,
-      text: `${limit.key} is ${tight[0].maxMessageBytes} for ${joinTruncated(names)}, so ${limit.effect}`,
-      advice: `${adviseOnLimit(limit)}. A topic without that setting has message.max.bytes of the brokers.`,
-      command: null,
-    }
-  )
+const isExcused = (facts: LimitFacts, { excuse, locksOut }: ClientLimit, brokers: readonly number[]): boolean => {
+  if (excuse === 'assumed' || excuse === 'nothing') return excuse === 'assumed'
+  const { partitions } = facts.survey
+  const topic = COORDINATOR_TOPIC_BY_EXCUSE[excuse]
+  // Kafka creates the topic at the first attempt of a client, even if it then refuses that client.
+  if (!locksOut && partitions.known && !partitions.value.topic(topic)) return true
+  return excuse === 'groups' ? doGroupsWork(facts, brokers) : facts.limits.writtenTopics.includes(topic)
 }
 
-export const describeTightLimits = (survey: Survey, view: ClientView) => {
-  const brokerCount = valueForDisplay(survey.brokers, null)?.length ?? Number.POSITIVE_INFINITY
-  const limits = CLIENT_LIMITS.map(({ max, ...rest }) => ({
-    ...rest,
-    ...omitUndefined({ max: max === 'brokers' ? brokerCount : max }),
-  }))
-  return compact([...limits.map((limit) => describeBrokerLimit(limit, view)), describeTopicLimit(survey)])
+/** Adds to what the brokers have answered the limits of their listeners, and those of a broker that has not answered. */
+const listBrokerSettings = ({ survey, limits: { brokerSettings } }: LimitFacts): readonly BrokerSetting[] => {
+  const isNew = ({ broker, key }: BrokerSetting) => !brokerSettings.some((it) => it.broker === broker && it.key === key)
+  return [...brokerSettings, ...listBrokerIds(survey).flatMap((id) => listNodeLimits(survey, id).filter(isNew))]
+}
+
+const judgeBrokerLimits = (facts: LimitFacts): readonly LimitFinding[] => {
+  const settings = listBrokerSettings(facts)
+  const brokerCount = valueForDisplay(facts.survey.brokers, null)?.length
+  // With overrides, a low limit for all other addresses is an allow list.
+  const hasAllowList = settings.some(({ key, value }) => key === PER_ADDRESS_OVERRIDES_KEY && value !== '')
+  const violations = settings.flatMap((setting) => {
+    const limit = findViolatedLimit(setting, brokerCount)
+    return limit === undefined || (hasAllowList && limit.key === PER_ADDRESS_LIMIT_KEY) ? [] : [{ ...setting, limit }]
+  })
+  return [...groupBy(violations, ({ key, value }) => `${key}=${value}`).values()].flatMap((same) => {
+    const brokers = same.map(({ broker }) => broker)
+    return same.slice(0, 1).map(({ broker, key, value, limit }) => {
+      const isRefusing = !isExcused(facts, limit, brokers)
+      return {
+        kind: toKind(isRefusing),
+        names: brokers.map(String),
+        text: `${key} is ${value} on ${nameBrokers(brokers)}, so ${limit.effect}`,
+        advice: `${isRefusing ? 'Set' : 'Unless that is intended, set'} ${adviseOnLimit(key, value, limit)}. ${RESTART_NOTE}`,
+        command: adviseRestartOf(broker),
+      }
+    })
+  })
+}
+
+/**
+ * Names a setting of topics where it was made, and advises on it. A topic that has the same value as a broker is taken
+ * to have it from there.
+ */
+const traceTopicSetting = ({ limits, commands }: LimitFacts, topics: readonly string[], key: string, value: string) => {
+  const origins = limits.brokerSettings.filter((each) => each.key === BROKER_DEFAULT_KEYS[key] && each.value === value)
+  const [origin] = origins
+  if (origin !== undefined)
+    return {
+      setting: `${origin.key} is ${value} on ${nameBrokers(origins.map(({ broker }) => broker))}`,
+      advice: `correct ${origin.key} of the brokers. ${RESTART_NOTE}`,
+      command: adviseRestartOf(origin.broker),
+    }
+  const entity = ['--entity-type', 'topics', '--entity-name', topics[0] ?? '']
+  return {
+    setting: `${key} is ${value} for ${joinTruncated(topics)}`,
+    advice: `correct ${key} of the topic. This gives it the value of the brokers:`,
+    command: commands.kafka('kafka-configs', ['--alter', ...entity, '--delete-config', key]),
+  }
+}
+
+const isCoordinatorTopic = (name: string): boolean => COORDINATOR_TOPICS.some(({ topic }) => topic === name)
+
+const refusesOwnBatches = ({ limits }: LimitFacts, { name }: TopicInfo, bytes: number): boolean => {
+  if (isCoordinatorTopic(name) && bytes <= SMALL_BATCH_BYTES) return true
+  // A limit of 0 is a deliberate write block, such as that of a failover.
+  if (bytes === 0) return false
+  const newest = limits.newestBatchBytes.get(name)
+  return newest === undefined ? bytes < SMALL_BATCH_BYTES : newest > bytes
+}
+
+const judgeBatchLimits = (facts: LimitFacts): readonly LimitFinding[] =>
+  TOPIC_BATCH_LIMITS.flatMap(({ key, field }) => {
+    const tight = (valueForDisplay(facts.survey.partitions, null)?.topics ?? []).flatMap((topic) => {
+      const bytes = topic[field] ?? BATCH_BYTES
+      return bytes < BATCH_BYTES
+        ? [{ name: topic.name, bytes, isRefusing: refusesOwnBatches(facts, topic, bytes) }]
+        : []
+    })
+    const first = tight.find(({ isRefusing }) => isRefusing) ?? tight[0]
+    if (first === undefined) return []
+
+    const same = tight.filter(({ bytes }) => bytes === first.bytes).map(({ name }) => name)
+    const names = unique([first.name, ...same])
+    const { setting, advice, command } = traceTopicSetting(facts, names, key, String(first.bytes))
+    const text = `${setting}, so a larger batch of records is refused`
+    const condition = first.isRefusing
+      ? `A default producer needs ${BATCH_BYTES} bytes, so`
+      : 'Unless that is intended,'
+    return [{ kind: toKind(first.isRefusing), names, text, advice: `${condition} ${advice}`, command }]
+  })
+
+/** Whether the setting has a value that can refuse a record. */
+const canRefuseRecords = (key: string, value: string): boolean => {
+  if (key === 'cleanup.policy') return value.includes('compact')
+  return Number(value) < (key === 'segment.index.bytes' ? KIB : NO_TIME_LIMIT_MS)
+}
+
+type BrokerRefusal = LoggedRefusal & { readonly broker: number }
+
+const judgeRefusedRecords = (facts: LimitFacts, refusal: Exclude<BrokerRefusal, { kind: 'connection' }>) => {
+  const { broker, topic } = refusal
+  const { keys, what } = WRITE_REFUSALS[refusal.kind]
+  // The tightest limit is the likely one. There is none if the setting has been corrected since.
+  const [cause] = keys
+    .flatMap((key) => facts.limits.topicSettings.filter((each) => each.name === topic && each.key === key))
+    .filter(({ key, value }) => canRefuseRecords(key, value))
+    .sort((a, b) => Number(a.value) - Number(b.value))
+  if (cause === undefined) return null
+
+  const { setting, advice, command } = traceTopicSetting(facts, [topic], cause.key, cause.value)
+  const isRefusing = !facts.limits.writtenTopics.includes(topic)
+  const outcome = isRefusing ? 'kdr sees no newer record there' : 'Other records still arrive'
+  const text = `broker ${broker} keeps refusing ${what} in ${topic}: ${setting}. ${outcome}`
+  return { kind: toKind(isRefusing), names: [topic], text, advice: `Correct the producers, or ${advice}`, command }
+}
+
+const judgeRefusedConnections = (facts: LimitFacts, refusal: Extract<BrokerRefusal, { kind: 'connection' }>) => {
+  const { broker, address, limit } = refusal
+  const own = facts.limits.brokerSettings.filter((each) => each.broker === broker)
+  const getValue = (key: string) => own.find((each) => each.key === key)?.value
+  const key = getValue(PER_ADDRESS_OVERRIDES_KEY) ? PER_ADDRESS_OVERRIDES_KEY : PER_ADDRESS_LIMIT_KEY
+  if (key === PER_ADDRESS_LIMIT_KEY && Number(getValue(key) ?? limit) > limit) return null
+
+  // A limit of the usual size is there to stop a client that leaks connections, and one of 0 to ban an address.
+  const isRefusing = limit < MIN_CONNECTIONS && (limit > 0 || key === PER_ADDRESS_LIMIT_KEY)
+  return {
+    kind: toKind(isRefusing),
+    names: [String(broker)],
+    text: `broker ${broker} keeps refusing connections from ${address}: ${key} allows ${limit}`,
+    advice: `Unless a client there leaks connections, raise ${key}. ${RESTART_NOTE}`,
+    command: adviseRestartOf(broker),
+  }
+}
+
+/** Reports one finding for each kind of refusal, and prefers one that fails the cluster. */
+const judgeLoggedRefusals = (facts: LimitFacts): readonly LimitFinding[] => {
+  const refusals = listBrokerIds(facts.survey).flatMap((broker) =>
+    (findBrokerNode(facts.survey, broker)?.refusals ?? []).map((refusal): BrokerRefusal => ({ ...refusal, broker })),
+  )
+  return [...groupBy(refusals, ({ kind }) => kind).values()].flatMap((same) => {
+    const findings = compact<LimitFinding>(
+      same.map((it) =>
+        it.kind === 'connection' ? judgeRefusedConnections(facts, it) : judgeRefusedRecords(facts, it),
+      ),
+    )
+    return findings.find(({ kind }) => kind === 'refusing-setting') ?? findings.slice(0, 1)
+  })
+}
+
+/** A tiny quota for one client is there to stop it. So is a tiny default, if other clients have their own quotas. */
+const judgeQuotas = ({ limits, commands }: LimitFacts): readonly LimitFinding[] => {
+  const quotas = splitQuotas(limits.quotas)
+  return Object.entries(MIN_QUOTAS).flatMap(([key, min]) => {
+    const same = quotas.filter(({ values }) => key in values)
+    const isTiny = ({ values }: (typeof quotas)[number]) => (values[key] ?? min) < min
+    const quota = same.find((each) => isTiny(each) && each.entity.every(({ name }) => name === null))
+    if (quota === undefined) return []
+    return {
+      kind: toKind(same.every(isTiny)),
+      names: [],
+      text: `the quota ${describeQuota(quota)} is ${quota.values[key]}, so clients without a quota of their own stall`,
+      advice: 'Unless that is intended, raise the quota or remove it:',
+      command: commands.kafka('kafka-configs', buildQuotaArgs(quota, 'remove')),
+    }
+  })
+}
+
+export const judgeLimits = (facts: LimitFacts): readonly LimitFinding[] => {
+  const logged = judgeLoggedRefusals(facts)
+  const isLogged = ({ text }: LimitFinding) =>
+    text.startsWith(`${PER_ADDRESS_LIMIT_KEY} `) && logged.some((each) => each.text.includes(PER_ADDRESS_LIMIT_KEY))
+  const ofBrokers = judgeBrokerLimits(facts).filter((finding) => !isLogged(finding))
+  return [...logged, ...judgeBatchLimits(facts), ...ofBrokers, ...judgeQuotas(facts)]
 }

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto'
 import { inChunks, unique } from '../../../collections.ts'
 import { errorMessage, onCode, unlessAborted } from '../../../errors.ts'
 import { toMissingSetting } from '../../../model/capabilities.ts'
-import { TOPIC_BATCH_LIMIT } from '../../../model/client-limits.ts'
+import { collectBatchLimits, TOPIC_BATCH_LIMITS } from '../../../model/client-limits.ts'
 import { LOAD_MARKER_KEYS, showsLoadMarker } from '../../../model/contents.ts'
 import { type Known, known, unknown, unknownBecause } from '../../../model/known.ts'
 import {
@@ -204,7 +204,7 @@ const POLICY_KEYS = unique([
   UNCLEAN_ELECTION_KEY,
   CLEANUP_POLICY_CONFIG,
   TIERING_CONFIG,
-  TOPIC_BATCH_LIMIT.key,
+  ...TOPIC_BATCH_LIMITS.map(({ key }) => key),
   ...LOAD_MARKER_KEYS,
 ])
 const TOPICS_PER_METADATA_REQUEST = 1000
@@ -232,12 +232,11 @@ const parsePolicies = (answer: TopicPoliciesResult, source: string, minIsrCapped
   const unclean = answer.values.get(UNCLEAN_ELECTION_KEY)
   const cleanup = answer.values.get(CLEANUP_POLICY_CONFIG)
   const tiering = answer.values.get(TIERING_CONFIG)
-  const maxBytes = answer.values.get(TOPIC_BATCH_LIMIT.key)
   return {
     minIsrCapped,
     leftToNodes: NODE_DEFAULT_KEYS.filter((key) => !answer.shared.includes(key)),
     ...(tiering != null && { isTiered: tiering === 'true' }),
-    ...(maxBytes != null && { maxMessageBytes: Number(maxBytes) }),
+    ...collectBatchLimits(answer.values),
     // A restore marks a topic in its settings for as long as it loads records into it.
     ...(showsLoadMarker(answer.values) && { isLoading: true }),
     minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : toMissingSetting(MIN_ISR_KEY, source),

@@ -13,7 +13,7 @@ interface FindingsLayout {
   readonly rows: number
   /** The number of terminal rows that a line takes beside its label. */
   readonly countRows: (line: string) => number
-  /** The kind of the finding that the screen already shows as the verdict. Only its advice is added here. */
+  /** The first finding of this kind is already on the screen as the verdict. Only its advice is added here. */
   readonly verdictFinding: ClientFinding['kind'] | null
 }
 
@@ -28,13 +28,12 @@ export const layOutClientFindings = (
   { width, rows, countRows, verdictFinding }: FindingsLayout,
   style: TextStyle,
 ): readonly LabelledLines[] => {
+  const asVerdict = findings.find(({ kind }) => kind === verdictFinding)
   const formatAdvice = ({ advice, command }: Spelt<ClientFinding>): readonly string[] =>
     advice === null ? [] : compact([...wrapText(advice, width), command])
   const formatFinding = (finding: Spelt<ClientFinding>, withAdvice: boolean): LabelledLines => {
     const advice = withAdvice ? formatAdvice(finding) : []
-    return finding.kind === verdictFinding
-      ? ['By hand:', advice]
-      : ['Clients:', [...wrapText(finding.text, width), ...advice]]
+    return finding === asVerdict ? ['By hand:', advice] : ['Clients:', [...wrapText(finding.text, width), ...advice]]
   }
 
   // Begin with advice for all findings, and drop that of the last one until the rest fits.
@@ -47,7 +46,7 @@ export const layOutClientFindings = (
   }
   if (findings.length === 0) return []
 
-  const texts = findings.flatMap(({ kind, text }) => (kind === verdictFinding ? [] : [text]))
+  const texts = findings.flatMap((finding) => (finding === asVerdict ? [] : [finding.text]))
   const clippedBlocks = fitTexts(texts, rows - 1, width, style.busy).map((lines): LabelledLines => ['Clients:', lines])
   return [...clippedBlocks, ['', [MORE_ADVICE]]]
 }

@@ -1,0 +1,42 @@
+// Finds the limits of a broker that can lock kdr out as well. They come from its file and its log, because such a broker
+// may not answer a request for its settings.
+import { advise, kdr } from '../../model/advice.ts'
+import {
+  type BrokerSetting,
+  findViolatedLimit,
+  PER_ADDRESS_LIMIT_KEY,
+  PER_ADDRESS_OVERRIDES_KEY,
+} from '../../model/client-limits.ts'
+import { valueForDisplay } from '../../model/known.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
+
+/** Lists the values that lock clients out. A dynamic setting takes precedence over the file. */
+export const listNodeLimits = (survey: Survey, broker: number): readonly BrokerSetting[] => {
+  const { configured, dynamicSettings } = findBrokerNode(survey, broker) ?? {}
+  const settings = { ...(configured && valueForDisplay(configured, {})), ...dynamicSettings }
+  // With overrides, a low limit for all other addresses is an allow list.
+  return Object.entries(settings)
+    .filter(([key]) => key !== PER_ADDRESS_LIMIT_KEY || !settings[PER_ADDRESS_OVERRIDES_KEY])
+    .map(([key, value]) => ({ broker, key, value }))
+    .filter((setting) => findViolatedLimit(setting)?.locksOut)
+}
+
+/** Words the value that a default client needs, as in "max.connections to at least 10". */
+export const adviseOnLimit = (key: string, value: string, { min, max }: { min: number; max: number }): string =>
+  `${key} to ${Number(value) < min ? `at least ${min}` : `at most ${max}`}`
+
+/** Names the limit that may be why a running broker does not serve, with its cure. Returns null if it has none. */
+export const explainLockOut = (survey: Survey, broker: number) => {
+  const [setting] = listNodeLimits(survey, broker)
+  const limit = setting && findViolatedLimit(setting)
+  if (setting === undefined || limit === undefined) return null
+  const { key, value } = setting
+  const correction = `set ${adviseOnLimit(key, value, limit)}`
+  return {
+    because: `${key} is ${value}, so ${limit.effect}`,
+    advice:
+      findBrokerNode(survey, broker)?.dynamicSettings?.[key] === undefined
+        ? advise`${correction} in its file, and restart it: ${kdr('recover', 'single-broker', '--broker', broker)}`
+        : `${correction} with kafka-configs, through a listener that still answers`,
+  }
+}

@@ -22,8 +22,8 @@ export interface ClientLimit {
 export const BATCH_BYTES = 16_384
 /** The default of max.request.size in Java, and about that of message.max.bytes in librdkafka. */
 const REQUEST_BYTES = 1_000_000
-const SESSION_TIMEOUT_MS = 45_000
-const TRANSACTION_TIMEOUT_MS = 60_000
+const CONSUMER_SESSION_TIMEOUT_MS = 45_000
+const CLIENT_TRANSACTION_TIMEOUT_MS = 60_000
 /** A consumer in a group opens three connections, and a few clients may share a machine. */
 export const MIN_CONNECTIONS = 10
 /** A request between two servers may well take this long. */
@@ -49,16 +49,16 @@ export const CLIENT_LIMITS: readonly ClientLimit[] = [
   { key: 'connections.max.idle.ms', min: 1000, excuse: 'groups', locksOut: true, effect: 'a connection is closed between two requests' },
   { key: 'request.timeout.ms', min: ROUND_TRIP_MS, excuse: 'nothing', locksOut: true, effect: 'its requests to other servers time out' },
   { key: 'controller.socket.timeout.ms', min: ROUND_TRIP_MS, excuse: 'nothing', locksOut: true, effect: 'requests between the controller and brokers time out' },
-  { key: 'group.max.session.timeout.ms', min: SESSION_TIMEOUT_MS, excuse: 'groups', effect: REFUSED_JOIN },
-  { key: 'group.min.session.timeout.ms', max: SESSION_TIMEOUT_MS, excuse: 'groups', effect: REFUSED_JOIN },
-  { key: 'group.initial.rebalance.delay.ms', max: SESSION_TIMEOUT_MS, excuse: 'groups', effect: 'the first member of a group waits that long for partitions' },
+  { key: 'group.max.session.timeout.ms', min: CONSUMER_SESSION_TIMEOUT_MS, excuse: 'groups', effect: REFUSED_JOIN },
+  { key: 'group.min.session.timeout.ms', max: CONSUMER_SESSION_TIMEOUT_MS, excuse: 'groups', effect: REFUSED_JOIN },
+  { key: 'group.initial.rebalance.delay.ms', max: CONSUMER_SESSION_TIMEOUT_MS, excuse: 'groups', effect: 'the first member of a group waits that long for partitions' },
   { key: 'group.coordinator.append.linger.ms', max: 1000, excuse: 'groups', effect: 'joins and commits wait that long, and may time out' },
   { key: 'offsets.commit.timeout.ms', min: ROUND_TRIP_MS, excuse: 'groups', effect: 'joins and commits time out' },
   { key: 'offset.metadata.max.bytes', min: 0, excuse: 'nothing', effect: 'every commit is refused' },
   { key: 'group.max.size', min: 2, excuse: 'assumed', effect: 'no group can have a second member' },
   { key: 'group.consumer.max.size', min: 2, excuse: 'assumed', effect: 'no group of the consumer protocol can have a second member' },
-  { key: 'transaction.max.timeout.ms', min: TRANSACTION_TIMEOUT_MS, excuse: 'transactions', effect: REFUSED_TRANSACTION },
-  { key: 'transactional.id.expiration.ms', min: TRANSACTION_TIMEOUT_MS, excuse: 'assumed', effect: 'a producer that pauses loses its transactional id' },
+  { key: 'transaction.max.timeout.ms', min: CLIENT_TRANSACTION_TIMEOUT_MS, excuse: 'transactions', effect: REFUSED_TRANSACTION },
+  { key: 'transactional.id.expiration.ms', min: CLIENT_TRANSACTION_TIMEOUT_MS, excuse: 'assumed', effect: 'a producer that pauses loses its transactional id' },
   { key: 'default.replication.factor', min: 1, max: 'brokers', excuse: 'nothing', effect: `${REFUSED_TOPIC} replicas` },
   // KRaft writes at most 10,000 records for one request.
   { key: 'num.partitions', max: 10_000, excuse: 'nothing', effect: `${REFUSED_TOPIC} partitions` },

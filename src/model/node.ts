@@ -409,6 +409,8 @@ export interface ClusterNode {
   readonly foreignVolumes?: readonly string[]
   /** The settings in its file or environment that judgement needs; omitted if none could be read. */
   readonly configured?: Known<NodeSettings>
+  /** The keys of all settings in the file or environment of a broker or controller. It has no values. */
+  readonly settingKeys?: readonly string[]
   /** The topic that a Kubernetes operator tells this broker's metrics reporter to write, if it is not the default. */
   readonly reporterTopic?: string
   /** zookeeper.connect of a broker, from its file, environment or ConfigMap; omitted if none could be read. */
@@ -594,6 +596,16 @@ export const collectNodeSettings = (
 
 export const collectVariableSettings = (roles: readonly NodeRole[], variable: (name: string) => string | undefined) =>
   collectNodeSettings(roles, (key) => listEnvNames(key, roles).map(variable).find(Boolean))
+
+/** Returns `settingKeys` from the keys of a file, or from the names of variables such as KAFKA_CFG_LOG_DIRS. */
+export const collectSettingKeys = (
+  roles: readonly NodeRole[],
+  names: Iterable<string>,
+): Pick<ClusterNode, 'settingKeys'> => {
+  const toKey = (name: string) => /^KAFKA_(?:CFG_)?(.+)/.exec(name)?.[1]?.toLowerCase().replaceAll('_', '.') ?? name
+  const settingKeys = Array.from(names, toKey).filter((key) => /^[a-z][a-z\d.-]*$/.test(key))
+  return settingKeys.length > 0 && (roles.includes('broker') || roles.includes('controller')) ? { settingKeys } : {}
+}
 
 /** Sources, in addition to its variables, from which the program in a container may read its configuration. */
 interface ContainerConfigSources {

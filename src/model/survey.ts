@@ -62,7 +62,7 @@ export interface SurveyedBroker {
   readonly droppedBy?: readonly number[]
   /** The broker's release of Kafka, as in `BrokerServerInfo`. Omitted if it has not answered. */
   readonly release?: string | null
-  /** The end date of the certificate that it shows, if that is in the past. */
+  /** The end date of the certificate that it shows, if that is in the past, or its start date in the future. */
   readonly certificateExpiredAt?: Instant | undefined
   /** Set if the broker keeps leaving the cluster and coming back: its process `crashes`, or its `session` ends. */
   readonly flaps?: { readonly kind: 'crashes' | 'session'; readonly because: string }

@@ -60,7 +60,7 @@ export interface BrokerPing {
   readonly uninformed?: true
   /** The broker's release of Kafka, as in `BrokerServerInfo`. It is omitted if the broker has not answered. */
   readonly release?: string | null
-  /** kdr refused the broker's certificate, which ended at this time. */
+  /** kdr refused the broker's certificate, which ended at this time. A time in the future is its start date. */
   readonly certificateExpiredAt?: Instant
   readonly detail: string
 }

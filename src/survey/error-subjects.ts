@@ -1,11 +1,14 @@
 // Finds what the error of an exit is about: a port, a file or a setting. The innermost exception, which kdr quotes,
 // often has only the words of the system, such as "Address already in use". The exceptions around it name the thing. If
 // they name nothing, the stack trace shows which part of Kafka has failed, and so which settings to look at.
-import { unique } from '../collections.ts'
+// Kafka's defaults work, so the suspects are the settings that the node has itself.
+import { joinTruncated, unique } from '../collections.ts'
+import { stripListenerPrefix } from '../model/client-limits.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
 import { HEADER_PATTERN } from './stalls.ts'
 
 const MAX_SUBJECTS = 3
+const MAX_OWN_SETTINGS = 6
 const MAX_SUBJECT_TRACE_LINES = 500
 
 const PORT_PATTERN = /\bport\b[^\d/]{0,25}(\d{2,5})\b|\bbind\w* .{0,80}?:(\d{2,5})\b/gi
@@ -42,8 +45,51 @@ const listSubjectsOfLine = (line: string): readonly string[] => [
   ...[...line.matchAll(SETTING_PATTERN)].flatMap(([, key]) => key ?? []),
 ]
 
-/** Lists the subjects of the error that has the line at `index`, from its log entry to the end of its stack trace. */
-export const listErrorSubjects = (lines: readonly string[], index: number): readonly string[] => {
+/** A shorter word, such as "logdirs" or "nodeid", occurs in errors that have other causes. */
+const MIN_STEM_CHARS = 9
+/** A shorter value may be in an error by chance. */
+const MIN_VALUE_CHARS = 8
+
+const toLetters = (text: string): string => text.toLowerCase().replaceAll(/[^a-z]/g, '')
+
+/** Finds the keys whose first two words the text has, as "SSL key store" has those of ssl.keystore.type. */
+const matchKeysByName = (keys: readonly string[], text: string): readonly string[] => {
+  const letters = toLetters(text)
+  return keys.filter((key) => {
+    const stem = toLetters(stripListenerPrefix(key).split('.', 2).join(''))
+    return stem.length >= MIN_STEM_CHARS && letters.includes(stem)
+  })
+}
+
+/** Finds the keys whose value the text has, such as a class or a host. Kafka logs the values at its start. */
+const matchKeysByValue = (keys: readonly string[], text: string, lines: readonly string[]): readonly string[] =>
+  keys.filter((key) => {
+    const value = lines.findLast((line) => line.startsWith(`\t${key} = `))?.slice(key.length + 4) ?? ''
+    const items = value.replace(/^\[|\]$/g, '').split(/, ?/)
+    // A folder is in the path of every file of the node.
+    return items.some((item) => item.length >= MIN_VALUE_CHARS && !item.startsWith('/') && text.includes(item))
+  })
+
+/** Finds the keys that fit a list of `SETTINGS_BY_CLASS`. */
+const matchKeysOfPart = (keys: readonly string[], settings: string): readonly string[] => {
+  const prefixes = settings.split(' or ').map((name) => name.replace('*', ''))
+  return keys.filter((key) => prefixes.some((prefix) => stripListenerPrefix(key).startsWith(prefix)))
+}
+
+const nameOwnSettings = (keys: readonly string[]): readonly string[] =>
+  keys.length === 0
+    ? []
+    : [`its ${keys.length === 1 ? 'setting' : 'settings'} ${joinTruncated(unique(keys), MAX_OWN_SETTINGS)}`]
+
+/**
+ * Lists the subjects of the error that has the line at `index`, from its log entry to the end of its stack trace.
+ * `ownKeys` are the settings that the node has.
+ */
+export const listErrorSubjects = (
+  lines: readonly string[],
+  index: number,
+  ownKeys: readonly string[],
+): readonly string[] => {
   const above = lines.slice(Math.max(0, index - MAX_SUBJECT_TRACE_LINES), index + 1)
   const below = lines.slice(index + 1, index + MAX_SUBJECT_TRACE_LINES)
   const isEntry = (line: string) => HEADER_PATTERN.test(line)
@@ -53,9 +99,18 @@ export const listErrorSubjects = (lines: readonly string[], index: number): read
   const error = [...above.slice(isOwnEntry ? start : start + 1), ...below.slice(0, end < 0 ? undefined : end)]
   const messages = error.filter((line) => !isStackFrame(line) && /Exception|Error|ERROR|FATAL/.test(line))
   const named = unique(messages.flatMap((line) => listSubjectsOfLine(shortenLogLine(line)))).slice(0, MAX_SUBJECTS)
+  const text = messages.map((line) => shortenLogLine(line)).join('\n')
+  const mentioned = [...matchKeysByValue(ownKeys, text, lines), ...matchKeysByName(ownKeys, text)]
+  // An error that names a setting needs no guess.
+  const suspects = ownKeys.some((key) => key.includes('.') && text.includes(key)) ? [] : mentioned
   // A property of the JVM says nothing about the setting of Kafka that has made it necessary.
-  if (named.some((subject) => !subject.startsWith('java.')) || messages.some((line) => EXPLAINED_PATTERN.test(line)))
-    return named
-  const settings = findPartSettings(error.filter(isStackFrame))
-  return settings === undefined ? named : [`the settings ${settings}`]
+  if (named.some((subject) => !subject.startsWith('java.')) || EXPLAINED_PATTERN.test(text))
+    return [...named, ...nameOwnSettings(suspects)]
+
+  const frames = error.filter(isStackFrame)
+  const part = findPartSettings(frames)
+  const ofFrames = part === undefined ? matchKeysByName(ownKeys, frames.join()) : matchKeysOfPart(ownKeys, part)
+  const own = nameOwnSettings([...suspects, ...ofFrames])
+  if (own.length > 0) return own
+  return part === undefined ? named : [`the settings ${part}`]
 }

@@ -318,14 +318,17 @@ export const findStartErrors = (all: readonly string[]): ClusterNode['startError
 /**
  * Finds the error at the end of a stopped node's log, and the subjects of the first fatal error or else of that one.
  */
-export const findExitErrors = (lines: readonly string[]): Pick<ClusterNode, 'finalError' | 'errorSubjects'> => {
+export const findExitErrors = (
+  lines: readonly string[],
+  settingKeys: readonly string[] = [],
+): Pick<ClusterNode, 'finalError' | 'errorSubjects'> => {
   const finalError = findFinalError(lines)
   const since = lines.findLastIndex((line) => PROCESS_START_PATTERN.test(line) || STARTED_PATTERN.test(line))
   const isFatal = (line: string) => classifyEvent(shortenLogLine(line, MAX_MATCHED_CHARS)) === 'fatal'
   const fatal = lines.flatMap((line, at) => (at > since && isFatal(line) ? [at] : []))
   const final = finalError === undefined ? [] : [lines.findLastIndex((line) => line.includes(finalError.slice(0, 40)))]
   const errorSubjects = (fatal.length > 0 ? fatal : final)
-    .map((at) => listErrorSubjects(lines, at))
+    .map((at) => listErrorSubjects(lines, at, settingKeys))
     .find(({ length }) => length > 0)
   return omitUndefined({ finalError, errorSubjects })
 }
@@ -337,7 +340,7 @@ const findLoggedErrors = (
   readAt: Instant,
   now: Instant,
 ): Partial<ClusterNode> => ({
-  ...(isNodeDown(node) ? findExitErrors(lines) : findRecentErrors(lines, node, readAt)),
+  ...(isNodeDown(node) ? findExitErrors(lines, node.settingKeys) : findRecentErrors(lines, node, readAt)),
   // A node in a crash loop may run again, while the lines are those of its failed start.
   ...((isNodeDown(node) || hasLine(lines, FAILED_START_PATTERN)) &&
     omitUndefined({ startErrors: findStartErrors(lines) })),

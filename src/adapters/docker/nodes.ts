@@ -5,6 +5,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import {
   type ClusterNode,
+  collectSettingKeys,
   collectVariableSettings,
   JAVA_DNS_TTL_MS,
   type ManagingTool,
@@ -307,6 +308,7 @@ const readContainerNode = async (
     volumes,
     image: container.inspected.Config.Image,
     configured: getConfiguredSettings(container),
+    ...collectSettingKeys(container.roles, container.env.keys()),
     ...(connect === null ? {} : { zookeeperConnect: connect }),
     ...(staleDns === 0 ? {} : { addressTaken: staleDns }),
     ...(hasFixedAddress(container) ? {} : { maySwapAddress: true }),

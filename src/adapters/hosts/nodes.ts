@@ -4,7 +4,15 @@
 import { sumBy } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import type { ClusterNode, NodeExitStatus, NodePrecautions, NodeRole, NodeState, NodeVolume } from '../../model/node.ts'
+import {
+  type ClusterNode,
+  collectSettingKeys,
+  type NodeExitStatus,
+  type NodePrecautions,
+  type NodeRole,
+  type NodeState,
+  type NodeVolume,
+} from '../../model/node.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { IS_STALLED_FUNCTION, STALLED_DISK_REASON, SURVEY_PROBE_SECONDS } from '../log-dir/stalled-disk.ts'
 import {
@@ -289,6 +297,7 @@ const readUnitNode = async (
     addresses: listNodeAddresses(env, node.roles, hostname),
     volumes: toNodeVolumes(node, volumes),
     configured: getUnitSettings(unit, node.roles, properties),
+    ...collectSettingKeys(node.roles, properties.keys()),
     ...(connect === null ? {} : { zookeeperConnect: connect }),
   }
   return { ...node, host: unit.host, unit, uid, view }

@@ -6,7 +6,7 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { unique } from '../../collections.ts'
 import { known, unknown } from '../../model/known.ts'
-import type { ClusterNode, WaitingReason } from '../../model/node.ts'
+import { type ClusterNode, collectSettingKeys, type WaitingReason } from '../../model/node.ts'
 import { poll } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
 import { STALLED_DISK_REASON } from '../log-dir/stalled-disk.ts'
@@ -169,6 +169,7 @@ const readProcessNode = async (
     addresses: node.listeners,
     volumes,
     configured: await readProcessSettings(node),
+    ...collectSettingKeys(node.roles, properties.keys()),
     ...(zookeeperConnect ? { zookeeperConnect } : {}),
     owner: known(null, 'local processes have no other manager'),
     signals: unknown('logs were not read', PROCESS_TABLE_SOURCE),

@@ -244,7 +244,8 @@ export const findConnectionFailure = (survey: Survey, id: number): ConnectionFai
   if (broker.certificateExpiredAt !== undefined) {
     // A wrong clock on this machine looks the same.
     const [expiry, localTime] = [formatInstant(broker.certificateExpiredAt), formatInstant(survey.takenAt)]
-    const because = `${name}: its certificate has expired, at ${expiry}. The clock of this machine says ${localTime}`
+    const fault = broker.certificateExpiredAt > survey.takenAt ? 'is not valid before' : 'has expired, at'
+    const because = `${name}: its certificate ${fault} ${expiry}. The clock of this machine says ${localTime}`
     return { cause: 'certificate', because }
   }
   const isOutOfFiles = node?.isOutOfFiles === true && isKnownAs(node.state, 'running') && !isKnownTrue(broker.reachable)

@@ -516,6 +516,7 @@ export const addClientReport = (ofServers: Diagnosis, report: ClientReport): Dia
     compound: [problem.verdict],
     mainLayer: 'applications',
     incidents: [{ ...problem, layer: 'applications', brokers: [], ...NO_RECOVERY, consequenceOf: null }],
-    doNot: [NO_USELESS_RESTART.text],
+    // The cure of a setting may include a restart.
+    doNot: stuck.kind === 'refusing-setting' ? [] : [NO_USELESS_RESTART.text],
   }
 }

@@ -8,7 +8,11 @@ import { findLoggedCause } from '../brokers/exit-cause.ts'
 /** Quotes an error that a serving broker repeats, unless it is in `quoted`, and names the other brokers with one. */
 export const describeServingErrors = (survey: SurveyWith<'brokers'>, quoted: string) => {
   const logging = survey.brokers.value.flatMap(({ id }) => {
-    const repeated = findBrokerNode(survey, id)?.servingErrors?.repeated ?? []
+    const { servingErrors, refusals = [] } = findBrokerNode(survey, id) ?? {}
+    // tight-limits.ts reports refused records, with their setting.
+    const isRefusal = (text: string) =>
+      text.includes('append operation') && refusals.some((each) => 'topic' in each && text.includes(`${each.topic}-`))
+    const repeated = (servingErrors?.repeated ?? []).filter((text) => !isRefusal(text))
     const [error, ...more] = repeated.filter((text) => !quoted.includes(text))
     return error === undefined ? [] : [{ id, error, hasMore: more.length > 0 }]
   })

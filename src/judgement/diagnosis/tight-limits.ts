@@ -30,6 +30,7 @@ import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { KIB, minutes } from '../../units.ts'
 import { adviseOnLimit, listNodeLimits } from '../brokers/node-limits.ts'
+import { isBrokerUp } from '../brokers/status.ts'
 
 interface LimitFinding {
   readonly kind: 'refusing-setting' | 'tight-limit'
@@ -83,7 +84,9 @@ const isExcused = (facts: LimitFacts, { excuse, locksOut }: ClientLimit, brokers
 /** Adds to what the brokers have answered the limits of their listeners, and those of a broker that has not answered. */
 const listBrokerSettings = ({ survey, limits: { brokerSettings } }: LimitFacts): readonly BrokerSetting[] => {
   const isNew = ({ broker, key }: BrokerSetting) => !brokerSettings.some((it) => it.broker === broker && it.key === key)
-  return [...brokerSettings, ...listBrokerIds(survey).flatMap((id) => listNodeLimits(survey, id).filter(isNew))]
+  // The diagnosis of the servers names the limits of a broker that is not up.
+  const serving = listBrokerIds(survey).filter((id) => isBrokerUp(survey, id))
+  return [...brokerSettings, ...serving.flatMap((id) => listNodeLimits(survey, id).filter(isNew))]
 }
 
 const judgeBrokerLimits = (facts: LimitFacts): readonly LimitFinding[] => {

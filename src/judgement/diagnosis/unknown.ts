@@ -15,6 +15,7 @@ import {
 import { isDenied, isKnownTrue, isUnknownBecause, type Known, valueForDisplay } from '../../model/known.ts'
 import { NO_RECOVERY } from '../../model/recovery.ts'
 import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
+import { addListenerSuspects } from '../brokers/listener-suspects.ts'
 import { findSilentBrokerAdvice } from '../brokers/silent-broker.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { findUnknownRoles, formatRolesHint } from '../unknown-roles.ts'
@@ -159,7 +160,8 @@ const findAccessHint = (survey: Survey): Message => {
 
   const hint = readings.flatMap((each) => (each.known ? [] : [each.hint])).find((each) => each !== undefined)
   const needsTime = mayBeElecting(survey) || readings.some((each) => isUnknownBecause(each, 'timeout'))
-  if (hint !== undefined || needsTime) return hint ?? adviseLongerTimeout()
+  if (hint !== undefined) return addListenerSuspects(hint, survey)
+  if (needsTime) return adviseLongerTimeout()
   const all = [...readings, ...listFurtherReadings(survey)]
   if (all.some(isDenied)) return adviseOnDenial(survey)
   return all.some(isFailedRead) || hasUnreachedBroker(survey) ? adviseDoctor() : adviseSecondLook()

@@ -5,7 +5,6 @@ import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { needsRepair } from '../../../src/judgement/diagnosis/client-findings.ts'
-import { known } from '../../../src/model/known.ts'
 import type { ZNode } from '../../../src/ports/services.ts'
 import { formatInstant, minutes, seconds } from '../../../src/units.ts'
 import { quorumRunbook } from '../../helpers/runbooks.ts'
@@ -65,32 +64,6 @@ it.each([
   const znodes = { '/migration': { kraft_controller_id: 3000 }, ...controller }
   const { diagnosis } = await readDiagnosisView(addZnodes(openSimulation({ mode: 'zookeeper' }), znodes))
   expect(diagnosis).toMatchObject({ verdict, instead: expect.stringMatching(instead) })
-})
-
-it.each([
-  [{ 'transaction.max.timeout.ms': '900000', 'group.min.session.timeout.ms': '6000' }, '1048588', []],
-  [{ 'default.replication.factor': '3' }, '1048588', []],
-  [{ 'default.replication.factor': '4' }, '1048588', [/no topic can be created/]],
-  [{ 'transaction.max.timeout.ms': '900' }, '1048588', [/^transaction.max.timeout.ms is 900 on broker 2/]],
-  [{ 'group.min.session.timeout.ms': '60000' }, '100', [/cannot join a group/, /^max.message.bytes is 100 for orders/]],
-])('names the limits in %j and a batch size of %s that refuse ordinary clients', async (limits, bytes, texts) => {
-  const topics = [{ name: 'orders', partitions: 1, configs: { 'max.message.bytes': bytes } }]
-  const ofBroker = known(new Map(Object.entries(limits)), 'DescribeConfigs')
-  const simulation = bendPorts(openSimulation({ topics }), ({ kafka }) => ({
-    kafka: {
-      ...kafka,
-      configs: async (type, names, keys, signal) =>
-        keys.includes('transaction.max.timeout.ms')
-          ? new Map([['2', ofBroker]])
-          : kafka.configs(type, names, keys, signal),
-    },
-  }))
-  const { diagnosis, clients } = await readDiagnosisView(simulation)
-  expect(diagnosis.verdict).toBe('healthy')
-  expect(clients.findings.map(({ text }) => text)).toEqual(texts.map((text) => expect.stringMatching(text)))
-  for (const { text, command } of clients.findings.filter(({ names }) => names[0] === '2'))
-    expect(command, text).toContain('kdr recover single-broker --broker 2')
-  expect(clients.findings.some(needsRepair)).toBe(false)
 })
 
 const EXPIRED_LOG = readFileSync(

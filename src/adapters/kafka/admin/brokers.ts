@@ -28,6 +28,9 @@ const toFailedPing = (endpoint: string, error: unknown): BrokerPing => {
   return { endpoint, answer: code === 'broker-refused' ? 'refused' : 'silent', id: null, detail }
 }
 
+/** A new certificate seems to start in the future if this machine's clock is a little late. */
+const CERTIFICATE_START_SKEW_MS = 600_000
+
 interface PingAttempt {
   readonly ping: BrokerPing
   /**
@@ -43,14 +46,15 @@ interface PingAttempt {
 const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<PingAttempt> => {
   const link = cluster.link(endpoint, PING_LANE)
   const findExpiry = () => {
-    const until = link.certificateUntil
+    const { certificateFrom: from, certificateUntil: until } = link
+    if (from !== null && from > Date.now() + CERTIFICATE_START_SKEW_MS) return { certificateExpiredAt: from }
     return until !== null && until < Date.now() ? { certificateExpiredAt: until } : null
   }
 
   // An open connection keeps working after its certificate has expired. Close it, so that the retry sees what new
   // clients get.
   if (findExpiry() !== null) {
-    const error = new KdrError(`the certificate of ${endpoint} has expired`, { code: 'broker-unreachable' })
+    const error = new KdrError(`the certificate of ${endpoint} is not valid now`, { code: 'broker-unreachable' })
     link.destroy(error)
     return { ping: { ...toFailedPing(endpoint, error), ...findExpiry() }, broke: true }
   }

@@ -110,6 +110,7 @@ export class BrokerLink {
   /** The first connect, which ends with the broker's API versions. */
   #ready: Promise<ApiVersionRanges> | null = null
   #broken: KdrError | null = null
+  #certificateFrom: Instant | null = null
   #certificateUntil: Instant | null = null
   /**
    * The reject functions of the waiting callers. Racing each request against one long-lived promise instead would keep
@@ -155,6 +156,11 @@ export class BrokerLink {
   /** The expiry of the server's certificate, even if kdr has refused it. It is null if there was no TLS handshake. */
   get certificateUntil(): Instant | null {
     return this.#certificateUntil
+  }
+
+  /** The start date of that certificate. */
+  get certificateFrom(): Instant | null {
+    return this.#certificateFrom
   }
 
   /** Whether the broker offers the message in kdr's version. */
@@ -386,7 +392,9 @@ export class BrokerLink {
       // Read the expiry before Node verifies the certificate, because a refused certificate can no longer be read.
       if (stream instanceof TLSSocket)
         stream.prependOnceListener('secure', () => {
-          this.#certificateUntil = toInstantOrNull(stream.getPeerCertificate().valid_to)
+          const certificate = stream.getPeerCertificate()
+          this.#certificateFrom = toInstantOrNull(certificate.valid_from)
+          this.#certificateUntil = toInstantOrNull(certificate.valid_to)
         })
       stream.on('error', (error) => lose(toConnectionError(this.endpoint, error)))
       stream.on('close', () => lose(brokerHungUpError(this.endpoint)))

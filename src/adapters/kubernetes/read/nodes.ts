@@ -7,6 +7,7 @@ import { formatHostPort } from '../../../model/connection.ts'
 import { type Known, known, mapKnown, unknown, valueForDisplay, valueOrSafeChoice } from '../../../model/known.ts'
 import {
   type ClusterNode,
+  collectSettingKeys,
   listLostClaims,
   listStrandedVolumes,
   type NodeRole,
@@ -308,6 +309,10 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     ...findLocalDisks(entry, volumes, snapshot),
     image: container?.image,
     configured: getContainerSettings(entry.declared ?? container, roles),
+    ...collectSettingKeys(
+      roles,
+      (container?.env ?? []).map(({ name }) => name),
+    ),
     ...getZooKeeperConnect(entry),
     owner,
     ...(repair && { repair }),

@@ -4,9 +4,11 @@ import { describe, expect, it } from 'vitest'
 import { classifyQuorumFailure } from '../../../../src/judgement/quorum/status.ts'
 import { findStartObstacle } from '../../../../src/judgement/starts/obstacles.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
+import { unknownBecause } from '../../../../src/model/known.ts'
 import type { ClusterNode } from '../../../../src/model/node.ts'
 import { findNodeByName, type Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
+import { findDynamicSettings } from '../../../../src/survey/dynamic-settings.ts'
 import { findExitErrors, findStartErrors, parseLogSignals } from '../../../../src/survey/log-signals.ts'
 import {
   asKnown,
@@ -29,13 +31,13 @@ const readLog = (name: string) =>
 
 const diagnose = (survey: Survey) => spellCommands(diagnoseCluster(survey))
 
-const exitWith = (lines: readonly string[]): Partial<ClusterNode> => {
+const exitWith = (lines: readonly string[], settingKeys?: readonly string[]): Partial<ClusterNode> => {
   const startErrors = findStartErrors(lines)
   return {
     state: asKnown('stopped'),
     lastExit: asKnown({ code: 1, signal: null, oomKilled: false }),
     signals: asKnown(parseLogSignals(lines)),
-    ...findExitErrors(lines),
+    ...findExitErrors(lines, settingKeys),
     ...(startErrors && { startErrors }),
   }
 }
@@ -97,6 +99,62 @@ describe('an error exit', () => {
     ['4.3.1-no-remote-class', /NullPointerException \(the error concerns the settings remote\.log\.\*\)/],
   ])('names the file, or the settings of the part of Kafka that has failed: %s', (log, because) => {
     expect(diagnose(crash(readLog(log))).because).toMatch(because)
+  })
+
+  const exitOn = (message: string, frame = 'kafka.Kafka.main') => [
+    '\tprincipal.builder.class = com.example.Names',
+    '[2027-01-02 12:31:30,000] ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)',
+    `org.apache.kafka.common.KafkaException: ${message}`,
+    `\tat ${frame}(Kafka.scala:97)`,
+  ]
+  it.each([
+    ['remote.log.storage.system.enable', readLog('4.3.1-no-remote-class')],
+    ['ssl.keystore.type', exitOn('SSL key store is specified, but key store password is not specified.')],
+    ['principal.builder.class', exitOn('Could not instantiate class com.example.Names')],
+    ['delegation.token.secret.key', exitOn('null', 'kafka.server.DelegationTokenManager.startup')],
+  ])("names the node's own setting %s", (key, lines) => {
+    const others = ['log.dirs', 'node.id', 'listeners', 'num.io.threads']
+    const node = exitWith(lines, [...others, key])
+    const { because } = diagnose(changeNode(withDeadBroker(makeHealthySurvey('kraft'), 2), 'kafka2', node))
+    expect(because).toContain(`(the error concerns its setting ${key})`)
+  })
+})
+
+describe('a running broker that refuses kdr', () => {
+  const refuse = (why: string) => {
+    const reachable = { ...UNKNOWN_VALUE, why, hint: 'Set kafka.tls' }
+    return changeBroker(makeHealthySurvey('kraft'), 2, { reachable })
+  }
+  const RESTART = 'kdr recover single-broker --broker 2'
+
+  it('has the limit in its file named, with the restart', () => {
+    const configured = asKnown({ 'max.connections.per.ip': '2' })
+    const { because, instead } = diagnose(changeNode(refuse('read ECONNRESET'), 'kafka2', { configured }))
+    expect(because).toContain('cause on kafka2: max.connections.per.ip is 2')
+    expect(instead).toContain(`to at least 10 in its file, and restart it: ${RESTART}`)
+  })
+
+  it.each([
+    ['listener.name.client.max.connections -> 1', /max.connections to at least 10 with kafka-configs/],
+    ['', /^check whether clients can write/],
+  ])('has the last dynamic limits in its log judged: "%s"', (last, advice) => {
+    const update = '[DynamicConfigPublisher broker id=2] Updating node 2 with new configuration :'
+    const dynamicSettings = findDynamicSettings([`${update} max.connections -> 1 (x)`, `${update} ${last} (x)`]) ?? {}
+    const silent = changeBroker(makeHealthySurvey('kraft'), 2, {
+      reachable: unknownBecause('timeout', 'no answer', 'test'),
+    })
+    expect(diagnose(changeNode(silent, 'kafka2', { dynamicSettings })).instead).toMatch(advice)
+  })
+
+  it('has the settings of its listener named after those of kdr', () => {
+    const { instead } = diagnose(refuse('it requires a client certificate that it trusts'))
+    expect(instead).toMatch(new RegExp(`^Set kafka.tls. If clients fail too, check ssl.client.auth.*${RESTART}$`))
+  })
+
+  it('needs a new certificate if its own is not valid yet', () => {
+    const survey = refuse('its certificate is not yet valid')
+    const { because } = diagnose(changeBroker(survey, 2, { certificateExpiredAt: survey.takenAt + 86_400_000 }))
+    expect(because).toContain('its certificate is not valid before')
   })
 })
 

@@ -1,0 +1,144 @@
+// Which settings fail a cluster whose brokers are up, and which stay a note because its clients work.
+import { expect, it } from 'vitest'
+import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
+import { appendLog } from '../../../src/adapters/simulated/lifecycle.ts'
+import { needsRepair } from '../../../src/judgement/diagnosis/client-findings.ts'
+import { minutes, seconds } from '../../../src/units.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
+import { openSimulation } from '../harness.ts'
+import type { Simulation } from '../simulation.ts'
+
+const TOPICS = ['orders', '__consumer_offsets', '__transaction_state']
+
+const openCluster = (topics = TOPICS) =>
+  openSimulation({ mode: 'kraft', registries: 0, topics: topics.map((name) => ({ name, partitions: 1 })) })
+
+const write = (simulation: Simulation, topic: string, bytes = 10) =>
+  simulation.write.kafka.append({ topic, partition: 0 }, [{ key: null, value: Buffer.alloc(bytes) }], NO_ABORT)
+
+const setOnTopic = ({ state }: Simulation, topic: string, key: string, value: string) =>
+  state.topics.get(topic)?.configs.set(key, value)
+
+const setOnBroker = ({ state }: Simulation, key: string, value: string) => state.getBrokerConfigs('2')?.set(key, value)
+
+const log = ({ state }: Simulation, ...lines: readonly string[]) =>
+  appendLog(state, getSimNode(state, state.broker(2)?.name ?? ''), lines)
+
+/** Returns the verdict with its reason, or the notes of a healthy cluster. */
+const judge = async (simulation: Simulation): Promise<string> => {
+  const { diagnosis, clients } = await readDiagnosisView(simulation)
+  expect(clients.findings.some(needsRepair)).toBe(diagnosis.verdict !== 'healthy')
+  const texts = diagnosis.verdict === 'healthy' ? clients.findings.map(({ text }) => text) : [diagnosis.because]
+  return [diagnosis.verdict, ...texts].join(': ')
+}
+
+it.each([
+  ['transaction.max.timeout.ms', '900000', /^healthy$/],
+  ['default.replication.factor', '3', /^healthy$/],
+  ['connections.max.idle.ms', '-1', /^healthy$/],
+  ['socket.request.max.bytes', '500000', /^healthy: socket.request.max.bytes is 500000/],
+  ['socket.request.max.bytes', '1000', /^at-risk: socket.request.max.bytes is 1000 on broker 2/],
+  ['default.replication.factor', '4', /^at-risk: .* no topic can be created/],
+  ['transaction.max.timeout.ms', '900', /^at-risk: .* cannot begin a transaction/],
+  ['group.min.session.timeout.ms', '60000', /^at-risk: .* cannot join a group/],
+])('judges %s=%s on a broker of an idle cluster', async (key, value, result) => {
+  const simulation = openCluster()
+  setOnBroker(simulation, key, value)
+  expect(await judge(simulation)).toMatch(result)
+})
+
+it('only notes the limits under which groups and transactions work', async () => {
+  const simulation = openCluster()
+  setOnBroker(simulation, 'transaction.max.timeout.ms', '30000')
+  setOnBroker(simulation, 'group.max.session.timeout.ms', '30000')
+  await simulation.clock.sleep(minutes(2))
+  await write(simulation, '__transaction_state')
+  expect(await judge(simulation)).toMatch(/^at-risk: group.max/)
+  simulation.state.groups.set('billing', { protocolType: 'consumer', offsets: new Map(), state: 'Stable', topics: [] })
+  expect(await judge(simulation)).toMatch(/^healthy: group.max.*: transaction.max/)
+})
+
+it('only notes a limit of transactions if no client has ever tried one', async () => {
+  const simulation = openCluster(['orders'])
+  setOnBroker(simulation, 'transaction.max.timeout.ms', '900')
+  expect(await judge(simulation)).toMatch(/^healthy: transaction.max/)
+})
+
+it('fails a cluster that cannot create its offsets topic', async () => {
+  const simulation = openCluster(['orders'])
+  simulation.state.getBrokerConfigs('')?.set('offsets.topic.replication.factor', '5')
+  expect(await judge(simulation)).toMatch(/^at-risk: Kafka cannot create __consumer_offsets/)
+})
+
+it.each([
+  ['orders', 'max.message.bytes', '500', 100, 'healthy'],
+  ['orders', 'max.message.bytes', '5000', 6000, 'at-risk'],
+  ['orders', 'segment.bytes', '1024', 2000, 'at-risk'],
+  ['orders', 'max.message.bytes', '5000', null, 'healthy'],
+  ['orders', 'max.message.bytes', '100', null, 'at-risk'],
+  ['orders', 'max.message.bytes', '0', 100, 'healthy'],
+  ['__transaction_state', 'max.message.bytes', '200', 10, 'at-risk'],
+])('judges %s with %s=%s and a last record of %s bytes as %s', async (topic, key, value, bytes, verdict) => {
+  const simulation = openCluster()
+  if (bytes !== null) await write(simulation, topic, bytes)
+  setOnTopic(simulation, topic, key, value)
+  expect(await judge(simulation)).toContain(`${verdict}: ${key} is ${value} for ${topic}`)
+})
+
+it("names the broker's setting that a topic has inherited, and shows a second setting beside the verdict", async () => {
+  const simulation = openCluster()
+  setOnTopic(simulation, 'orders', 'segment.bytes', '500')
+  setOnBroker(simulation, 'log.segment.bytes', '500')
+  setOnBroker(simulation, 'default.replication.factor', '4')
+  const screen = (await formatScreen(await readDiagnosisView(simulation))).join(' ').replace(/ +/g, ' ')
+  expect(screen).toMatch(/at-risk log.segment.bytes is 500 on broker 2.*By hand: .*correct log.segment.bytes/)
+  expect(screen).toContain('Clients: default.replication.factor is 4')
+})
+
+it.each([
+  ['cleanup.policy', 'compact', 'delete', 'InvalidRecordException: Compacted topic cannot accept message without key'],
+  ['message.timestamp.before.max.ms', '1000', '9223372036854775807', 'errors.InvalidTimestampException: One or more'],
+])('fails %s=%s only while a broker refuses all records', async (key, value, corrected, exception) => {
+  const simulation = openCluster()
+  setOnTopic(simulation, 'orders', key, value)
+  const error = 'ERROR [ReplicaManager broker=2] Error processing append operation on partition xuz9bRWi:orders-0 (x.Y)'
+  log(simulation, error, `org.apache.kafka.common.${exception}`)
+  expect(await judge(simulation)).toBe('healthy')
+
+  log(simulation, error, `org.apache.kafka.common.${exception}`)
+  expect(await judge(simulation)).toMatch(`at-risk: broker 2 keeps refusing records`)
+  setOnTopic(simulation, 'orders', key, corrected)
+  expect(await judge(simulation)).toBe('healthy')
+
+  setOnTopic(simulation, 'orders', key, value)
+  await simulation.clock.sleep(seconds(2))
+  await write(simulation, 'orders')
+  expect(await judge(simulation)).toMatch(new RegExp(`^healthy: .* ${key} is ${value} for orders. Other records`))
+})
+
+it.each([
+  [3, 'at-risk'],
+  [1000, 'healthy'],
+])('judges refused connections beyond a limit of %i as %s', async (limit, verdict) => {
+  const simulation = openCluster()
+  const line = `INFO Rejected connection from /10.0.0.7, address already has the configured maximum of ${limit} connections.`
+  log(simulation, line, line)
+  expect(await judge(simulation)).toBe(
+    `${verdict}: broker 2 keeps refusing connections from 10.0.0.7: max.connections.per.ip allows ${limit}`,
+  )
+})
+
+it.each([
+  [{ default: 1_000_000, leaky: 1 }, /^healthy$/],
+  [{ default: 1, shop: 1_000_000 }, /^healthy: the quota/],
+  [{ default: 1 }, /^at-risk: the quota consumer_byte_rate of user <default> is 1,/],
+])('judges the quotas %j', async (rates, result) => {
+  const simulation = openCluster()
+  const quotas = Object.entries(rates).map(([name, rate]) => ({
+    entity: [{ type: 'user', name: name === 'default' ? null : name }],
+    values: { consumer_byte_rate: rate },
+  }))
+  await simulation.write.restore.alterQuotas(quotas, NO_ABORT)
+  expect(await judge(simulation)).toMatch(result)
+})

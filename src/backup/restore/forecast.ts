@@ -1,7 +1,7 @@
 // Forecasts how long a restore takes to load its records, at the rates that earlier restores have measured. The time
 // depends on the bytes, their weight and the number of filler records. This file also builds the texts for the forecast
 // and for the flags that would shorten the restore. All functions are pure.
-import { compact } from '../../collections.ts'
+import { compact, isPlainObject } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { formatBytes, formatDuration, hours, type Millis, plural, seconds } from '../../units.ts'
 import type { MeasuredLoad, RestoreOptions } from './options.ts'
@@ -33,12 +33,19 @@ export interface RestoreWork {
   readonly largestTopics: readonly { readonly topic: string; readonly bytes: number; readonly weight: number }[]
 }
 
+/**
+ * How a forecast compares with its target. It is `too-close` if the measured error of forecasts would take it over the
+ * target, and `unknown` if no restore has measured a rate and the filler records alone do not decide it.
+ */
+type ForecastVerdict = 'within' | 'too-close' | 'over' | 'unknown'
+
 /** The field `forecast` in the JSON output; see docs/reference/json.md. */
 export interface RestoreForecast extends RestoreWork {
   /** The time to fill the offsets and load the records, or null if no restore has measured a rate. */
   readonly seconds: number | null
   readonly fillSeconds: number
   readonly targetSeconds: number
+  readonly verdict: ForecastVerdict
   readonly bytesPerSecond: number | null
   readonly workers: number
   /** Whether --rate is below the measured rate. */
@@ -102,6 +109,22 @@ const chooseTrialTopics = (work: RestoreWork): readonly string[] => {
   return bySize.slice(0, last + 1).map(({ topic }) => topic)
 }
 
+/** In the benchmark, forecasts were up to a third too short. So a load can take this many times as long. */
+const MAX_ERROR_FACTOR = 1.5
+
+type ForecastTimes = Pick<RestoreForecast, 'seconds' | 'fillSeconds' | 'targetSeconds'>
+
+const judgeForecast = ({ seconds: total, fillSeconds, targetSeconds }: ForecastTimes): ForecastVerdict => {
+  const expected = total ?? fillSeconds
+  if (expected > targetSeconds) return 'over'
+  if (expected * MAX_ERROR_FACTOR > targetSeconds) return 'too-close'
+  return total === null ? 'unknown' : 'within'
+}
+
+/** Completes the field `forecast` of a journal. kdr 0.9.0 wrote no verdict, and the first releases no forecast. */
+export const migrateForecast = (journalled: unknown) =>
+  isPlainObject(journalled) ? { verdict: judgeForecast(journalled as ForecastTimes), ...journalled } : null
+
 /**
  * Makes the forecast from earlier `loads`, which have the newest first. Without `settings`, it assumes as many workers
  * as the newest usable load had.
@@ -125,13 +148,17 @@ export const forecastRestore = (
   const limit = (settings?.bytesPerSecond ?? Number.POSITIVE_INFINITY) * (settings?.shards ?? 1)
   const bytesPerSecond = unlimitedRate && Math.min(unlimitedRate, limit)
   const fillSeconds = estimateFillSeconds(work.filledOffsets, loads)
+  const times = {
+    seconds: bytesPerSecond && work.bytes / bytesPerSecond + fillSeconds,
+    fillSeconds,
+    targetSeconds: rto / 1000,
+  }
 
   return {
     ...work,
     largestTopics: work.largestTopics.slice(0, 3),
-    seconds: bytesPerSecond && work.bytes / bytesPerSecond + fillSeconds,
-    fillSeconds,
-    targetSeconds: rto / 1000,
+    ...times,
+    verdict: judgeForecast(times),
     bytesPerSecond,
     workers,
     isRateLimited: unlimitedRate !== null && limit < unlimitedRate,
@@ -139,9 +166,6 @@ export const forecastRestore = (
     trialTopics: chooseTrialTopics(work),
   }
 }
-
-export const missesTimeTarget = (forecast: RestoreForecast): boolean =>
-  (forecast.seconds ?? forecast.fillSeconds) > forecast.targetSeconds
 
 export const formatRoughSeconds = (count: number): string => formatDuration(seconds(Math.ceil(count)))
 
@@ -151,14 +175,20 @@ export const formatTrialCommand = ({ trialTopics }: RestoreForecast): Message =>
   return kdr('backup', 'restore', 'latest', 'all', ...topics, '--topic-prefix', 'trial.', '--no-groups')
 }
 
+const VERDICT_WORDS = { within: 'within', 'too-close': 'TOO CLOSE to', over: 'OVER', unknown: 'against' } as const
+
+const describeCloseCall = ({ seconds: total, fillSeconds }: RestoreForecast): string =>
+  `; it can take up to ${formatRoughSeconds((total ?? fillSeconds) * MAX_ERROR_FACTOR)}, ` +
+  'without the time to rebuild the cluster and to check the records'
+
 export const describeForecastTime = (forecast: RestoreForecast): string => {
-  const { seconds: total, bytes, bytesPerSecond, measured, workers } = forecast
-  const target = `the target of ${formatRoughSeconds(forecast.targetSeconds)}`
-  const isMissed = missesTimeTarget(forecast)
+  const { seconds: total, bytes, bytesPerSecond, measured, workers, verdict } = forecast
+  const target = `${VERDICT_WORDS[verdict]} the target of ${formatRoughSeconds(forecast.targetSeconds)}`
+  const closeCall = verdict === 'too-close' ? describeCloseCall(forecast) : ''
   if (total === null || bytesPerSecond === null || measured === null)
-    return isMissed
-      ? `keeping the offsets alone takes about ${formatRoughSeconds(forecast.fillSeconds)}: OVER ${target}`
-      : `no restore has measured how long ${formatBytes(bytes)} take to load, against ${target}`
+    return verdict === 'unknown'
+      ? `no restore has measured how long ${formatBytes(bytes)} take to load, ${target}`
+      : `keeping the offsets alone takes about ${formatRoughSeconds(forecast.fillSeconds)}: ${target}${closeCall}`
 
   const scaled = workers === measured.workers ? '' : ` with ${measured.workers} and extrapolated`
   const converted = hasSimilarWeight(forecast, measured) ? '' : ', converted from batches of another kind'
@@ -169,13 +199,16 @@ export const describeForecastTime = (forecast: RestoreForecast): string => {
   const by = workers === 1 && scaled === '' ? '' : ` by ${plural(workers, 'worker')}`
 
   return (
-    `loading ${formatBytes(bytes)} takes about ${formatRoughSeconds(total)}: ${isMissed ? 'OVER' : 'within'} ${target} ` +
-    `(${formatBytes(bytesPerSecond)}/s${by}, ${basis})${guess}`
+    `loading ${formatBytes(bytes)} takes about ${formatRoughSeconds(total)}: ${target} ` +
+    `(${formatBytes(bytesPerSecond)}/s${by}, ${basis})${closeCall}${guess}`
   )
 }
 
-/** kdr advises enough workers to load within this share of the target. The rest is for the rebuild and the checks. */
-const LOAD_SHARE_OF_TARGET = 0.75
+/**
+ * kdr advises enough workers to load within this share of the target. Even with the largest error, a quarter of the
+ * target is then left for the rebuild and the checks.
+ */
+const LOAD_SHARE_OF_TARGET = 0.75 / MAX_ERROR_FACTOR
 /**
  * kdr advises a flag only if it saves at least this share of the time, and if the restore takes at least this share of
  * the target time.

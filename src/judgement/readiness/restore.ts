@@ -2,12 +2,7 @@
 // disks, whether kdr could log in to an empty cluster, and what the last restore has left undone.
 import { adviseOnDiskSpace } from '../../backup/restore/costs.ts'
 import { checkRestoreDiskSpace, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
-import {
-  describeForecastTime,
-  formatTrialCommand,
-  listForecastRemedies,
-  missesTimeTarget,
-} from '../../backup/restore/forecast.ts'
+import { describeForecastTime, formatTrialCommand, listForecastRemedies } from '../../backup/restore/forecast.ts'
 import { formatRetentionCommand } from '../../backup/restore/options.ts'
 import { joinTruncated, unique } from '../../collections.ts'
 import { kdr } from '../../model/advice.ts'
@@ -30,8 +25,12 @@ const checkRestoreTime = ({ restore }: ReadinessFacts): ReadinessAnswer => {
   const { forecast } = restore.value
   if (forecast.bytes === 0) return null
   const text = describeForecastTime(forecast)
-  if (missesTimeTarget(forecast))
-    return failReadiness(text, `plan the flags of a complete loss: ${listForecastRemedies(forecast).join('; ')}`)
+  const { verdict } = forecast
+  const remedies = `plan the flags of a complete loss: ${listForecastRemedies(forecast).join('; ')}`
+  if (verdict === 'over') return failReadiness(text, remedies)
+  // The load may well meet the target, so this is only a warning, which changes no exit code.
+  if (verdict === 'too-close')
+    return failReadiness(text, remedies, forecast.measured === null ? [formatTrialCommand(forecast)] : [], 'low')
   if (forecast.measured !== null && forecast.isWeightGuessed) return unknownReadiness(text, null, 'low')
   // `measured` is set if the forecast rests on a real restore. A mere estimate is a finding of low severity.
   if (forecast.measured !== null) return passReadiness(toEvidence(1, 'restore'), text)

@@ -7,7 +7,7 @@
 import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
 import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
-import { describeForecast, isForecastNotable } from '../../backup/restore/forecast.ts'
+import { describeForecast, isForecastNotable, migrateForecast } from '../../backup/restore/forecast.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { compareChoices } from '../../backup/restore/past-restores.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
@@ -384,7 +384,12 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
         },
       }
     },
-    migrate: (journalled) => ({ forecast: null, diskWarning: null, emptied: [], ...journalled }),
+    migrate: (journalled) => ({
+      diskWarning: null,
+      emptied: [],
+      ...journalled,
+      forecast: migrateForecast(journalled['forecast']),
+    }),
     preview: (coverage) => `restore ${describeCoverage(coverage)}`,
     summary: (coverage) => joinAdvice([describeCoverage(coverage), ...describeOutlook(coverage)], '; '),
   })

@@ -8,6 +8,7 @@ import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { readBatchShapes } from '../../backup/restore/batch-shapes.ts'
 import { listReportedSpace, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
+import { migrateForecast } from '../../backup/restore/forecast.ts'
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import {
@@ -468,10 +469,10 @@ export const migrateRestorePlan = ({ topics, ...journalled }: Readonly<Record<st
   earlier: NO_EARLIER_LOADS,
   beyond: [],
   reporterTopics: [],
-  forecast: null,
   diskWarning: null,
   producer: 'unassigned',
   ...journalled,
+  forecast: migrateForecast(journalled['forecast']),
   topics: Array.isArray(topics) ? topics.map((topic: object) => ({ replaces: null, unsaved: null, ...topic })) : topics,
 })
 

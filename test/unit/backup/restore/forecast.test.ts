@@ -1,6 +1,6 @@
 // The forecast of a restore, and what its plan says of high offsets.
 import { expect, it } from 'vitest'
-import { describeForecast, forecastRestore } from '../../../../src/backup/restore/forecast.ts'
+import { describeForecast, forecastRestore, migrateForecast } from '../../../../src/backup/restore/forecast.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../../../src/backup/restore/options.ts'
 import { planRestore } from '../../../../src/backup/restore/plan.ts'
 import { PartitionMap } from '../../../../src/model/partitions.ts'
@@ -70,10 +70,10 @@ it("kdr does not forecast a restore's duration from a very small past restore, a
 it.each([
   [
     [TRIAL],
-    { severity: 'high', fix: expect.stringMatching(/--workers 5 .*--offsets mapped.*--retained-only.*clicks/) },
+    { severity: 'high', fix: expect.stringMatching(/--workers 7 .*--offsets mapped.*--retained-only.*clicks/) },
   ],
   [[], { severity: 'low', commands: [expect.stringContaining('--topic orders')] }],
-  [[{ ...TRIAL, seconds: 1 }], undefined],
+  [[{ ...TRIAL, seconds: 1, offsetsPerSecond: 1e8 }], undefined],
 ])(
   'compares the restore forecast with the recovery time objective in the readiness report (case %#)',
   (loads, expected) => {
@@ -83,6 +83,37 @@ it.each([
     )
   },
 )
+
+/** A load of this many seconds, against the target of 4 h. */
+const forecastLoadOf = (seconds: number) =>
+  forecastRestore({ ...WORK, filledOffsets: 0, bytes: seconds * 100e6 }, [TRIAL], null)
+
+it.each([
+  [9600, 'within', 'within the target of 4 h', undefined],
+  [9601, 'too-close', 'TOO CLOSE to the target of 4 h', 'low'],
+  [14_400, 'too-close', 'it can take up to 6 h, without the time to rebuild the cluster', 'low'],
+  [14_401, 'over', 'OVER the target of 4 h', 'high'],
+])('calls a load of %i s %s, in the plan and in the readiness report', (seconds, verdict, words, severity) => {
+  const forecast = forecastLoadOf(seconds)
+  expect(forecast.verdict).toBe(verdict)
+  const lines = describeForecast(forecast)
+  expect(lines.slice(0, 2)).toEqual([expect.stringContaining(words), expect.stringContaining('--workers')])
+  const { verdict: _, ...ofOlderRelease } = forecast
+  expect(migrateForecast(ofOlderRelease)).toEqual(forecast)
+
+  const facts = makeReadyFacts({ restore: asKnown({ work: WORK, needs: [], forecast }) })
+  expect(findReadinessIssues(facts).get('restore-time')).toEqual(
+    severity && expect.objectContaining({ severity, evidence: lines[0], fix: expect.stringContaining('--workers') }),
+  )
+})
+
+it.each([
+  [9e10, 'unknown', 'no restore has measured how long'],
+  [1e11, 'too-close', 'keeping the offsets alone takes about 2 h 46 min'],
+])('without a measured rate, calls %d filler records %s', (filledOffsets, verdict, words) => {
+  const forecast = forecastRestore({ ...WORK, filledOffsets }, [], null)
+  expect([forecast.verdict, describeForecast(forecast)[0]]).toEqual([verdict, expect.stringContaining(words)])
+})
 
 it('does not pass the check of the restore time on a guess', () => {
   const work = { ...WORK, isWeightGuessed: true }

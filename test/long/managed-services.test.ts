@@ -1,6 +1,9 @@
 // Three further imitated services, clusters that cannot take a restore, and a self-run cluster on which
 // kdr lacks permissions.
+import { readFileSync, writeFileSync } from 'node:fs'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { BATCH_FIELD_OFFSET, walkBatches } from '../../src/model/batches/batch.ts'
+import { type DecodedRecord, decodeRecords, encodeBatches } from '../../src/model/batches/records.ts'
 import { LOGIN_PASSWORD, SCRAM_MODULE } from '../lab/secured-node.ts'
 import { CONFLUENT_CLOUD, MSK_SERVERLESS, REDPANDA, type ServiceProfile, WARPSTREAM } from '../lab/service-profiles.ts'
 import { expectExit, flattenOutput } from '../real/kdr-run.ts'
@@ -72,6 +75,46 @@ describe('a restore of an Apache Kafka backup into an imitated managed service',
     },
   )
 })
+
+/** Merges the batches of a log file in place. The last value grows, because the broker remembers the file's size. */
+const mergeBatches = (file: string, change: (record: DecodedRecord) => DecodedRecord): void => {
+  const bytes = readFileSync(file)
+  const batches = [...walkBatches(bytes)]
+  const records = batches.flatMap(decodeRecords).map(change)
+  const encode = (length: number) => {
+    const last = { ...(records.at(-1) as DecodedRecord), value: Buffer.alloc(length) }
+    return encodeBatches([...records.slice(0, -1), last], { codec: 0, maxBytes: 1 << 20 })[0]?.batch
+  }
+  const merged = Array.from(bytes, (_, length) => encode(length)).find((one) => one?.length === bytes.length) as Buffer
+  merged.writeInt32BE(batches[0]?.leaderEpoch ?? 0, BATCH_FIELD_OFFSET.leaderEpoch)
+  writeFileSync(file, merged, { flag: 'r+' })
+}
+
+it.each([
+  ['the same records', 'v0', false],
+  ['another record', 'xx', true],
+])(
+  'judges a batch of a service that reaches beyond the backup, with %s',
+  { timeout: 120_000 },
+  async (_, first, isLoss) => {
+    const service = await imitate(WARPSTREAM)
+    await service.createTopic('orders', {}, ['v0', 'v1', 'v2'])
+    expectExit(await service.kdr('backup create'), 0)
+    await service.append('orders', ['v3', 'long'.repeat(50)])
+    mergeBatches(broker.getNode().keys.file(`data/orders-0/${'0'.repeat(20)}.log`), (record) =>
+      record.offset === 0n ? { ...record, value: Buffer.from(first) } : record,
+    )
+
+    const backup = await service.kdr('backup create --incremental --output json')
+    expect(JSON.parse(backup.out)).toMatchObject({ records: isLoss ? 5 : 2 })
+    expect(/has lost/.test(flattenOutput(backup))).toBe(isLoss)
+    expectExit(await service.kdr('diagnose --check'), isLoss ? 1 : 0)
+    if (isLoss) return
+    await service.deleteTopics()
+    expectExit(await service.kdr(RESTORE_ALL), 0)
+    expect((await service.readValues('orders')).slice(0, -1)).toEqual(['v0', 'v1', 'v2', 'v3'])
+  },
+)
 
 it.each([
   ['Azure Event Hubs', 5],

@@ -107,7 +107,7 @@ export const useServiceBroker = () => {
     })
     const store = mkdtempSync(path.join(node.sandbox.home, 'store-'))
     const run = (bootstrap: string, line: string, options?: Parameters<KdrSandbox['kdr']>[1]) => {
-      const stored = /^(diagnose|verify|doctor)/.test(line) ? [] : ['--store', store]
+      const stored = /^(diagnose(?! --check)|verify|doctor)/.test(line) ? [] : ['--store', store]
       return node.sandbox.kdr([...line.split(' '), '--bootstrap', bootstrap, ...stored], options)
     }
     return {

@@ -12,6 +12,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, type Millis, minutes, parseInstant } from '../../units.ts'
 import { type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST } from '../create/options.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
+import { confirmDifference } from './merged-batches.ts'
 import {
   type BatchEvidence,
   compareBatch,
@@ -192,7 +193,11 @@ const compareRecords = async (
     due.map(toLastKeptQuery),
     async (query, found) => {
       const { one } = query
-      const compared = found && (await compareBatch(ports.backup, query, found.segment, signal))
+      const compared =
+        found &&
+        (await compareBatch(ports.backup, query, found.segment, signal, (batch, offset) =>
+          confirmDifference(ports, found, { batch, offset }, signal),
+        ))
       one.evidence = compared?.evidence ?? 'same'
       if (compared?.evidence === 'differs') one.differsAt = one.newer?.offset ?? compared.offset
     },

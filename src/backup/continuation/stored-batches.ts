@@ -43,7 +43,7 @@ export interface SegmentQuery extends TopicPartition {
   readonly offset: bigint
 }
 
-interface FoundSegment {
+export interface FoundSegment {
   readonly manifest: ArchiveManifest
   readonly row: PartitionBackup
   readonly segment: ArchiveSegment
@@ -129,12 +129,16 @@ const judgeBatch = (batch: BatchView, offset: bigint, segment: ArchiveSegment, l
   return max === segment.maxTimestamp ? 'same' : 'none'
 }
 
-/** Fetches the batch at the query's offset, or at the end of the segment if that is earlier, and judges it. */
+/**
+ * Fetches the batch at the query's offset, or at the end of the segment if that is earlier, and judges it. If the batch
+ * differs, `confirm` has the last word.
+ */
 export const compareBatch = async (
   backup: Pick<KafkaBackupReader, 'fetchRaw'>,
   query: SegmentQuery,
   segment: ArchiveSegment,
   signal: AbortSignal,
+  confirm?: (batch: BatchView, offset: bigint) => Promise<BatchEvidence>,
 ): Promise<{ readonly evidence: BatchEvidence; readonly offset: bigint }> => {
   const { topic, partition, logStart } = query
   const offset = minOffset(query.offset, BigInt(segment.lastOffset))
@@ -145,24 +149,41 @@ export const compareBatch = async (
     .catch(onKdrError(signal, ({ code }) => code))
   if (typeof fetched === 'string') return { evidence: fetched === 'no-leader' ? 'unanswered' : 'none', offset }
 
-  const [batch] = validateFetchedBatches(fetched.batches, offset, fetched.highWatermark).valid
-  const withoutBatch = fetched.error === 'OFFSET_OUT_OF_RANGE' ? 'same' : 'none'
-  const evidence = batch ? judgeBatch(batch, offset, segment, maxOffset(logStart, fetched.logStart)) : withoutBatch
-  fetched.release()
-  return { evidence, offset }
+  try {
+    const [batch] = validateFetchedBatches(fetched.batches, offset, fetched.highWatermark).valid
+    if (batch === undefined) return { evidence: fetched.error === 'OFFSET_OUT_OF_RANGE' ? 'same' : 'none', offset }
+    const evidence = judgeBatch(batch, offset, segment, maxOffset(logStart, fetched.logStart))
+    return { evidence: evidence === 'differs' && confirm ? await confirm(batch, offset) : evidence, offset }
+  } finally {
+    fetched.release()
+  }
+}
+
+/** Passes the batches of a segment to `use`. Returns null if kdr cannot read them, as in an encrypted backup. */
+export const readStoredBatches = async <T>(
+  store: BackupStoreReader,
+  { manifest, row, segment }: FoundSegment,
+  use: (batches: readonly BatchView[]) => T,
+  signal: AbortSignal,
+): Promise<T | null> => {
+  if (manifest.encryption !== null) return null
+  return openArchive(store, manifest.name, null, signal)
+    .then((archive) =>
+      withBorrowedBuffer(archive.segment(row, segment, signal), (bytes) => use([...walkBatches(bytes)])),
+    )
+    .catch(onKdrError(signal, () => null))
 }
 
 /** Reads in which leader epoch the last stored batch up to this offset was written. Returns null if kdr cannot. */
-export const readStoredEpoch = async (
+export const readStoredEpoch = (
   store: BackupStoreReader,
-  { manifest, row, segment }: FoundSegment,
+  found: FoundSegment,
   offset: bigint,
   signal: AbortSignal,
-): Promise<number | null> => {
-  if (manifest.encryption !== null) return null
-  const findEpoch = (bytes: Buffer) =>
-    [...walkBatches(bytes)].findLast(({ baseOffset }) => baseOffset <= offset)?.leaderEpoch ?? null
-  return openArchive(store, manifest.name, null, signal)
-    .then((archive) => withBorrowedBuffer(archive.segment(row, segment, signal), findEpoch))
-    .catch(onKdrError(signal, () => null))
-}
+): Promise<number | null> =>
+  readStoredBatches(
+    store,
+    found,
+    (batches) => batches.findLast(({ baseOffset }) => baseOffset <= offset)?.leaderEpoch ?? null,
+    signal,
+  )

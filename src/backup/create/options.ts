@@ -55,7 +55,10 @@ export interface CreateBackupOptions {
 
 export interface CreateBackupPorts {
   readonly backup: KafkaBackupReader
-  readonly kafka: Pick<KafkaReader, 'offsets' | 'endOfEpoch' | 'producers' | 'transactions' | 'configs'>
+  readonly kafka: Pick<
+    KafkaReader,
+    'offsets' | 'endOfEpoch' | 'producers' | 'transactions' | 'configs' | 'capabilities'
+  >
   /**
    * Reads the schemas as `kdr schemas export` writes them, with a list of the parts that could not be read. Returns
    * null if there is no Schema Registry. An error makes the backup incomplete.

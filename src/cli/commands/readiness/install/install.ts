@@ -22,7 +22,6 @@ import {
 } from '../../../jobs/job-spec.ts'
 import { formatYamlDocuments } from '../../../jobs/pod-config.ts'
 import { POD_POLICY_FLAGS } from '../../../jobs/pod-policy.ts'
-import { toSafeFileName } from '../../../output/atomic-file.ts'
 import { printWrapped, splitLines } from '../../../output/text.ts'
 import { chooseBackupStore, findBackupStore } from '../../../wiring/backup-store.ts'
 import { loadCommandConfig } from '../../../wiring/cluster-names.ts'
@@ -40,6 +39,12 @@ import {
   MAX_INSTANCE_LENGTH,
   resolveDisposableLab,
 } from './kubernetes.ts'
+import {
+  explainUnwritableMetrics,
+  formatMetricsFolderScript,
+  locateMetrics,
+  type MetricsLocation,
+} from './metrics-folder.ts'
 import { buildLoginRbac, buildWorkerManifests, INSTALL_LABELS } from './permissions.ts'
 import {
   buildProtectArgs,
@@ -119,9 +124,8 @@ const buildStoreArgs = (invocation: Invocation): readonly string[] =>
   invocation.options.store === undefined ? [] : ['--store', chooseBackupStore(invocation).where]
 
 /** Builds the job that writes kdr's metrics every minute, for the node exporter's textfile collector. */
-const buildMetricsJob = (invocation: InstallInvocation, { name }: ChosenCluster): ScheduledJob => {
-  const file = `${invocation.options.textfile}/kdr-${toSafeFileName(name)}.prom`
-  return scheduleJob('metrics', '* * * * *', [
+const buildMetricsJob = (invocation: InstallInvocation, file: string): ScheduledJob =>
+  scheduleJob('metrics', '* * * * *', [
     'readiness',
     '--format',
     'prometheus',
@@ -129,7 +133,6 @@ const buildMetricsJob = (invocation: InstallInvocation, { name }: ChosenCluster)
     file,
     ...buildStoreArgs(invocation),
   ])
-}
 
 /** Whether the backups go to a folder and not to a bucket. Returns false if no backup store is named. */
 const isFolderStore = (invocation: Invocation): boolean => isAbsolute(findBackupStore(invocation)?.where ?? '')
@@ -207,16 +210,20 @@ const requireWorkerScheduler = (workers: number | undefined, scheduler: string):
 
 /**
  * Prints a crontab, or a script that installs systemd units. `protectArgs` has the arguments for a `kdr protect`
- * service, or is null if none is wanted.
+ * service, or is null if none is wanted. `metrics` is null if no job writes them.
  */
 const printHostSchedule = async (
   invocation: InstallInvocation,
   chosen: ChosenCluster,
-  jobs: readonly ScheduledJob[],
+  { jobs: otherJobs, metrics }: { readonly jobs: readonly ScheduledJob[]; readonly metrics: MetricsLocation | null },
   variables: readonly string[],
   protectArgs: readonly string[] | null,
 ) => {
   const { terminal, env } = invocation
+  const isSystemd = protectArgs !== null || invocation.options.for === 'systemd'
+  // Only the script for systemd runs as root, and so can give the job a folder of its own.
+  const metricsFile = metrics && ((isSystemd ? metrics.own : null) ?? metrics.collected)
+  const jobs = metricsFile === null ? otherJobs : [...otherJobs, buildMetricsJob(invocation, metricsFile)]
   const selector = buildClusterArgs(invocation, chosen)
   // Call this kdr by its full path, because cron has only a minimal PATH.
   const plan = {
@@ -232,12 +239,18 @@ const printHostSchedule = async (
   const { commandConfig, clientInputs } = chosen.settings
   for (const file of clientInputs?.inCurrentFolder ?? [])
     printWrapped(terminal, `warning: the jobs run in another folder: give ${commandConfig} the full path of ${file}`)
-  if (protectArgs !== null)
+  if (isSystemd)
     terminal.file(
-      ...formatProtectServiceScript(plan, protectArgs, user),
+      ...(metrics === null ? [] : formatMetricsFolderScript(metrics, user)),
+      ...(protectArgs === null ? [] : formatProtectServiceScript(plan, protectArgs, user)),
       ...(jobs.length === 0 ? [] : formatSystemdScript(plan, user)),
     )
-  else terminal.file(...(invocation.options.for === 'systemd' ? formatSystemdScript(plan, user) : formatCrontab(plan)))
+  else {
+    terminal.file(...formatCrontab(plan))
+    const unwritable = metrics && explainUnwritableMetrics(metrics, user)
+    if (unwritable) printWrapped(terminal, unwritable.warning)
+    for (const command of unwritable?.commands ?? []) terminal.err(`  ${command}`)
+  }
 
   const note = formatEnvironmentNote(plan)
   if (note !== null) printWrapped(terminal, `warning: ${note}`)
@@ -309,11 +322,11 @@ const printSchedule = async (
     return
   }
 
-  const hostJobs = needsKdrMetrics(scope) ? [...jobs, buildMetricsJob(invocation, chosen)] : jobs
+  const metrics = needsKdrMetrics(scope) ? locateMetrics(invocation.options.textfile, chosen.name) : null
   await printHostSchedule(
     invocation,
     chosen,
-    hostJobs,
+    { jobs, metrics },
     listScheduleVariables(invocation, chosen, where, lab?.name),
     protectArgs,
   )

@@ -20,6 +20,7 @@ import { type BackupListing, linkBackups } from '../read/links.ts'
 import { readFirstRecords } from '../recover/compare-records.ts'
 import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
 import { hadAnyRecord } from '../recover/topic-history.ts'
+import { listCopiedTopics } from '../resets/copied-topics.ts'
 import { type ResetNote, readAllNotes, selectRestoreNotes } from '../resets/notes.ts'
 import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
@@ -206,14 +207,10 @@ const describeDeleted = ({ topic, last }: TopicLife): NotRestoredItem => ({
  * copy has such records if a client has written to it, or if its original has been deleted or truncated since.
  */
 const createCopyCheck = (notes: readonly ResetNote[], latest: ExtentsByKey): ((life: TopicLife) => boolean) => {
-  const ends = new Map<string, number>()
-  for (const { lastSeenAt, topics } of notes.filter(({ kind }) => kind === 'copied')) {
-    const later = notes.filter((note) => note.lastSeenAt >= lastSeenAt)
-    const truncated = new Set(later.flatMap(({ truncation }) => truncation?.topics.map(({ name }) => name) ?? []))
-    for (const { name, id, end = 0, original } of topics)
-      if (original && latest.has(toTopicKey(original.name, original.id)) && !truncated.has(original.name))
-        ends.set(toTopicKey(name, id), end)
-  }
+  const copies = listCopiedTopics(notes).filter(
+    ({ original, originalLoss }) => originalLoss !== 'proven' && latest.has(toTopicKey(original.name, original.id)),
+  )
+  const ends = new Map(copies.map(({ name, id, end }) => [toTopicKey(name, id), end]))
   return ({ key, end }) => end <= (ends.get(key) ?? -1)
 }
 

@@ -216,9 +216,10 @@ export const findLossHolds = async (
   store: BackupStoreReader,
   inventory: readonly InventoriedBackup[],
   signal: AbortSignal,
+  readNotes?: readonly ResetNote[],
 ): Promise<readonly LossHold[]> => {
   const backups = inventory.map(({ backupManifest }) => backupManifest)
-  const notes = await readAllNotes(store, signal)
+  const notes = readNotes ?? (await readAllNotes(store, signal))
   const truncated = new Map<string | null, TruncatedTopics>()
   for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id))
     truncated.set(id, await findTruncatedTopics(store, own, Number.POSITIVE_INFINITY, signal))

@@ -4,10 +4,12 @@
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { listReplacedArchives, type ReplacedQuery } from '../merge/replaced-archives.ts'
 import { listLeasedArchives } from '../read/read-leases.ts'
+import { readAllNotes } from '../resets/notes.ts'
 import { readStoreInventory } from './inventory.ts'
 import { findLossHolds } from './lost-records.ts'
 import { type PrunePlan, planPrune } from './plan.ts'
 import type { PrunePolicy } from './retention-rules.ts'
+import { findSpareTopics } from './spare-topics.ts'
 
 /**
  * Returns what to keep and what to delete. This reads the manifest, the table of contents, of every archive. Throws the
@@ -21,6 +23,9 @@ export const planStorePrune = async (
 ): Promise<PrunePlan> => {
   const replaced = await listReplacedArchives(store, { now, inUse: policy.inUse ?? [], cache }, signal)
   const inventory = await readStoreInventory(store, signal, replaced, cache)
-  const holds = await findLossHolds(store, inventory.backups, signal)
-  return planPrune(inventory, { ...policy, holds, leased: await listLeasedArchives(store, now, signal) }, now)
+  const notes = await readAllNotes(store, signal)
+  const holds = await findLossHolds(store, inventory.backups, signal, notes)
+  const spareTopics = await findSpareTopics(store, inventory.backups, notes, signal)
+  const leased = await listLeasedArchives(store, now, signal)
+  return planPrune(inventory, { ...policy, holds, spareTopics, leased }, now)
 }

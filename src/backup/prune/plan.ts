@@ -219,9 +219,11 @@ const listForgottenTopics = (
  */
 const buildFormerTopicNotes = (
   { copies, matches, nameOf }: TopicCopies,
-  globs: readonly string[],
+  { forget = [], spareTopics }: PrunePolicy,
 ): readonly string[] => {
-  const former = [...copies.keys()].filter((key) => matches(key, ['*@former']) && !matches(key, globs))
+  const former = [...copies.keys()].filter(
+    (key) => matches(key, ['*@former']) && !matches(key, forget) && !spareTopics?.has(key),
+  )
   const [first] = former
   if (first === undefined) return []
   const others = former.length === 1 ? '' : ` (and ${former.length - 1} more)`
@@ -407,7 +409,7 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
     ],
     forgotten: clusters.flatMap(({ id, topics }) => listForgottenTopics(id, topics, forget, kept)),
     notes: clusters.flatMap(({ own, topics }) => [
-      ...(own.some(({ full }) => beforeReset.has(full.name)) ? [] : buildFormerTopicNotes(topics, forget)),
+      ...(own.some(({ full }) => beforeReset.has(full.name)) ? [] : buildFormerTopicNotes(topics, policy)),
       ...buildKeyNotes(own, kept),
     ]),
   }

@@ -7,7 +7,7 @@
 // - It is at most `keepDays` older than the newest chain.
 // - The next backup continues it.
 //
-// The first three rules are applied to each topic, unless `forget` names it.
+// The first three rules are applied to each topic, unless `forget` names it or it is one of the `spareTopics`.
 
 import { compact, pushToGroup } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
@@ -100,6 +100,8 @@ export interface PrunePolicy {
   /** The archives that a restore or a verification on any machine is reading: see `listLeasedArchives`. */
   readonly leased?: readonly string[]
   readonly holds?: readonly LossHold[]
+  /** The keys of the deleted topics that need no last copy, from `findSpareTopics`. */
+  readonly spareTopics?: ReadonlySet<string>
 }
 
 /** A backup that `run` restores from, or would restore from after a resume. */
@@ -213,7 +215,7 @@ export const applyRetentionRules = (
   now: Instant,
   successors: readonly StoredChain[],
 ): KeepReasons => {
-  const { keepDays, keepFull = 0, forget = [] } = policy
+  const { keepDays, keepFull = 0, forget = [], spareTopics } = policy
   const uniqueOffsetsRule = createRule('the last copy of some offsets')
   const lastCompleteRule = createRule('the last complete copy')
   const lastCopyRule = createRule('the last copy')
@@ -222,6 +224,7 @@ export const applyRetentionRules = (
   // The cluster's metadata counts like a topic. It needs no last copy once a rebuilt cluster has backups of its own.
   for (const [key, copies] of topics.copies) {
     if (key === CLUSTER_METADATA_KEY ? successors.length > 0 : topics.matches(key, forget)) continue
+    if (spareTopics?.has(key)) continue
     const name = topics.nameOf(key)
     const keepComplete = (what: string, isComplete: (point: RestorePoint) => boolean) =>
       keep(lastCompleteRule, findNewestChain(copies, key, isComplete), what)

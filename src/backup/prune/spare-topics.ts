@@ -1,0 +1,89 @@
+// Finds the spare topics of a store: deleted copies from a restore under new names, such as `trial.orders`. The prune
+// keeps no last copy of them. The store must show all of the following, so a fact that kdr cannot read keeps the chain:
+//
+// - The cluster's newest backup is complete, and neither has the copy nor excludes it.
+// - That backup can restore all of the original, under its old id. No note says that the original may have lost records.
+// - Every backup since the restore is readable, and none has the copy with more offsets than the restore has loaded.
+import { groupBy, sumBy } from '../../collections.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { parseInstant } from '../../units.ts'
+import { tryReadManifest } from '../choose/truncations.ts'
+import { type CopiedTopic, listCopiedTopics } from '../resets/copied-topics.ts'
+import type { ResetNote } from '../resets/notes.ts'
+import { selectStateBackups } from '../resets/states.ts'
+import { groupIntoChains, type InventoriedBackup, type StoredChain, toCoverageKey } from './inventory.ts'
+
+const toKey = ({ name, id }: CopiedTopic['original']): string => toCoverageKey({ topic: name, id })
+
+/** Returns the keys of the copies for which no chain has an offset beyond the restored ones. */
+const selectUnwritten = async (
+  store: BackupStoreReader,
+  copies: readonly CopiedTopic[],
+  chains: readonly StoredChain[],
+  byName: ReadonlyMap<string, InventoriedBackup>,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  const unwritten = new Set(copies.map(toKey))
+  for (const { backups, broken, copies: points } of chains) {
+    const findLast = (copy: CopiedTopic) => backups.findLast(({ name }) => byName.get(name)?.topics.has(toKey(copy)))
+    const inChain = copies.filter((copy) => points.has(toKey(copy)))
+    for (const [last, own] of groupBy(inChain, findLast)) {
+      const manifest = last === undefined || broken !== null ? null : await tryReadManifest(store, last, signal)
+      const rows = groupBy(manifest?.partitions ?? [], ({ topic, topicId }) => toKey({ name: topic, id: topicId }))
+      for (const copy of own) {
+        const logs = rows.get(toKey(copy))
+        if (logs === undefined || sumBy(logs, ({ end }) => Number(end)) > copy.end) unwritten.delete(toKey(copy))
+      }
+    }
+  }
+  return [...unwritten]
+}
+
+/** Returns the deleted copies whose originals `newest`, the newest backup of their cluster, can restore. */
+const selectDeleted = async (
+  store: BackupStoreReader,
+  copies: readonly CopiedTopic[],
+  chains: readonly StoredChain[],
+  { backupManifest, topics }: InventoriedBackup,
+  signal: AbortSignal,
+): Promise<readonly CopiedTopic[]> => {
+  const chain = chains.find(({ backups }) => backups.includes(backupManifest))
+  if (chain === undefined || chain.broken !== null || backupManifest.status !== 'complete') return []
+  const isWhole = (key: string) => topics.has(key) && chain.copies.get(key)?.[0]?.coverage.missing.size === 0
+  const gone = copies.filter(
+    (copy) => copy.at < parseInstant(backupManifest.date) && !topics.has(toKey(copy)) && isWhole(toKey(copy.original)),
+  )
+  const manifest = gone.length === 0 ? null : await tryReadManifest(store, backupManifest, signal)
+  if (manifest === null) return []
+  const excluded = new Set(manifest.left_out.map(({ topic }) => topic))
+  return gone.filter(({ name }) => !excluded.has(name))
+}
+
+/** Returns the keys of the spare topics: see `toCoverageKey`. Throws the store's errors. */
+export const findSpareTopics = async (
+  store: BackupStoreReader,
+  inventory: readonly InventoriedBackup[],
+  notes: readonly ResetNote[],
+  signal: AbortSignal,
+): Promise<ReadonlySet<string>> => {
+  const unreadable = inventory.flatMap(({ backupManifest, broken }) => (broken === null ? [] : backupManifest))
+  const candidates = listCopiedTopics(notes).filter(
+    (copy) =>
+      copy.id !== null &&
+      copy.original.id !== null &&
+      copy.originalLoss === null &&
+      !unreadable.some(({ cluster_id, date }) => cluster_id === copy.clusterId && parseInstant(date) > copy.at) &&
+      inventory.some(({ topics }) => topics.has(toKey(copy))),
+  )
+  if (candidates.length === 0) return new Set()
+
+  const { chains } = groupIntoChains(inventory)
+  const byName = new Map(inventory.map((backup) => [backup.backupManifest.name, backup]))
+  const states = selectStateBackups(inventory.map(({ backupManifest }) => backupManifest))
+  const deleted: CopiedTopic[] = []
+  for (const [clusterId, copies] of groupBy(candidates, (copy) => copy.clusterId)) {
+    const newest = byName.get(states.findLast(({ cluster_id }) => cluster_id === clusterId)?.name ?? '')
+    if (newest !== undefined) deleted.push(...(await selectDeleted(store, copies, chains, newest, signal)))
+  }
+  return new Set(await selectUnwritten(store, deleted, chains, byName, signal))
+}

@@ -120,7 +120,11 @@ export interface BackupSettings {
   /** The public keys for encrypting with the tool age. Empty if backups are not encrypted with keys. */
   readonly recipients: readonly string[]
   readonly hasPassphrase: boolean
-  readonly keep: { readonly days: number | null; readonly full: number | null }
+  readonly keep: {
+    readonly days: number | null
+    readonly full: number | null
+    readonly forgetTopics?: readonly string[] | undefined
+  }
   readonly excludeTopics?: readonly string[] | undefined
   readonly protect: NonNullable<BackupSection['protect']>
   readonly retryTimeout?: Millis | undefined
@@ -178,7 +182,7 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
     azure,
     recipients: encryption.recipients ?? [],
     hasPassphrase: encryption.passphrase !== undefined,
-    keep: { days: keep.days ?? null, full: keep.full ?? null },
+    keep: { days: keep.days ?? null, full: keep.full ?? null, forgetTopics: keep.forgetTopics },
     excludeTopics,
     protect,
     retryTimeout,

@@ -162,6 +162,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   'backup.keep': 'What kdr backup prune and kdr protect keep.',
   'keep.days': 'Keep the backups of this many days.',
   full: 'Keep the newest N backup chains of every topic.',
+  forgetTopics: 'Also delete the last copy of these topics, as ci-*. --forget-topic replaces the list.',
   excludeTopics: 'Backups keep only the settings of these topics, as clicks*. --exclude-topic replaces the list.',
   protect: 'The settings of kdr protect.',
   'protect.every': 'How often it makes a backup. Default: 10s.',

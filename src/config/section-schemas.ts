@@ -180,6 +180,8 @@ const protectSchema = strictObjectSchema({
   listen: v.optional(listenAddressSchema),
 })
 
+const topicGlobsSchema = commaListSchema(textSchema('a topic, or a glob'), 'expected a list of topics or globs')
+
 export const backupSectionSchema = strictObjectSchema({
   store: v.optional(pathSchema('a folder or s3://bucket/prefix')),
   s3: v.optional(s3Schema),
@@ -187,9 +189,13 @@ export const backupSectionSchema = strictObjectSchema({
   azure: v.optional(azureSchema),
   encryption: v.optional(encryptionSchema),
   keep: v.optional(
-    strictObjectSchema({ days: v.optional(minIntegerSchema(0)), full: v.optional(minIntegerSchema(1)) }),
+    strictObjectSchema({
+      days: v.optional(minIntegerSchema(0)),
+      full: v.optional(minIntegerSchema(1)),
+      forgetTopics: v.optional(topicGlobsSchema),
+    }),
   ),
-  excludeTopics: v.optional(commaListSchema(textSchema('a topic, or a glob'), 'expected a list of topics or globs')),
+  excludeTopics: v.optional(topicGlobsSchema),
   protect: v.optional(protectSchema),
   retryTimeout: v.optional(durationSchema),
   shareRuns: v.optional(booleanSchema),

@@ -31,8 +31,8 @@ export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After 
 #     recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
 #     identity: { file: kdr.age-identity }
 #     # passphrase: { env: KDR_BACKUP_PASSPHRASE }
-#   # What kdr backup prune keeps. Its flags override this.
-#   keep: { days: 30, full: 4 }
+#   # What kdr backup prune keeps. It may delete even the last copy of forgetTopics. Its flags override this.
+#   keep: { days: 30, full: 4, forgetTopics: [ci-*] }
 #   # How often kdr protect backs up, saves a survey and reads each archive again, and where it serves its metrics.
 #   protect: { every: 10s, survey: 1m, verify: 7d, maxAge: 30s, listen: 9465 }
 

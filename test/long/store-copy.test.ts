@@ -1,10 +1,14 @@
 // The manual's script for a second copy of the store, beside a kdr protect that writes, merges and deletes backups.
 import type { ChildProcess } from 'node:child_process'
-import { existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expect, it } from 'vitest'
+import { expect, it, onTestFinished } from 'vitest'
+import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
+import { days } from '../../src/units.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
+import { makeBatch, makeFakePartition } from '../helpers/fake-cluster.ts'
+import { ProtectedStore } from '../helpers/protected-store.ts'
 import { installIntoCache } from '../lab/install.ts'
 import { PROJECT_ROOT, readPage } from '../manual/pages.ts'
 import { createUserShell } from '../manual/shell.ts'
@@ -13,31 +17,67 @@ import { expectExit, RESTORE_GRANTS } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
 const RCLONE_VERSION = '1.73.3'
+/** Like the 1.60 of Debian, it copies a file under its final name. */
+const OLD_RCLONE_VERSION = '1.61.1'
 
 const listIncrements = (folder: string) => readdirSync(folder).filter((file) => /^incremental.*\.tar\.gz$/.test(file))
 
-it('keeps a copy that restores every record after the original is emptied', async ({
-  onTestFinished,
-  onTestFailed,
-}) => {
-  const rclone = installIntoCache(`rclone-${RCLONE_VERSION}`, (folder) => [
+const installRclone = (version: string): string =>
+  installIntoCache(`rclone-${version}`, (folder) => [
     ...['micromamba', 'create', '-qy', '-p', folder, '-c', 'conda-forge'],
-    `rclone=${RCLONE_VERSION}`,
+    `rclone=${version}`,
   ])
-  const [shell, lab] = [createUserShell({}), await startCombinedLab('copied')]
-  onTestFinished(() => stopProcessLab(lab).finally(shell.remove))
+
+/** A user with an empty store, and with these retention rules in the configuration. */
+const openUser = (keep: object) => {
+  const shell = createUserShell({})
+  onTestFinished(shell.remove)
   const [store, copy] = [path.join(shell.home, 'store'), path.join(shell.home, 'copy')]
   mkdirSync(store)
+  writeFileSync(path.join(shell.home, 'kdr.yaml'), JSON.stringify({ backup: { store, keep } }))
 
   const [, script = ''] = /## Keep a second copy.*?```sh\n(.*?)```/s.exec(readPage('docs/reference/stores.md')) ?? []
   expect(script).toContain('rclone copy /var/kafka-backups /mnt/copy')
+  const kdr = `"${process.execPath}" "${PROJECT_ROOT}/bin/kdr.js"`
   /** The first pass misses the file `missed`, as it does if a merge overtakes it. */
-  const runScript = (missed = 'nothing') =>
+  const runScript = (missed = 'nothing', version = RCLONE_VERSION) =>
     shell.run(`
-      kdr() { missed=nothing; "${process.execPath}" "${PROJECT_ROOT}/bin/kdr.js" "$@"; }
+      kdr() { missed=nothing; ${kdr} "$@"; }
       missed=${missed}
-      rclone() { "${rclone}/bin/rclone" "$@" --exclude "$missed"; }
+      rclone() { "${installRclone(version)}/bin/rclone" "$@" --exclude "$missed"; }
       ${script.replaceAll('/var/kafka-backups', store).replaceAll('/mnt/copy', copy)}`)
+  return { store, copy, runScript, runKdr: (line: string) => shell.run(`${kdr} ${line}`) }
+}
+
+const listFullBackups = (folder: string) => readdirSync(folder).filter((file) => /^full.*manifest\.json$/.test(file))
+
+it('refuses an empty store and an old rclone, and prunes the copy by the rules of the original', async () => {
+  const { store, copy, runScript, runKdr } = openUser({ full: 1, forgetTopics: ['ci-*', 'unused-*'] })
+  await expect(runScript()).rejects.toThrow(/^exit 1 .*has no backups: is it mounted\?\n$/s)
+
+  const world = new ProtectedStore(openDirectoryStore({ path: store }))
+  world.now = Date.now() - days(10)
+  for (const period of [1, 2, 3]) {
+    world.now += days(1)
+    world.cluster.topics.clear()
+    for (const topic of ['orders', `ci-${period}`]) world.cluster.topic(topic, makeFakePartition(makeBatch(0, 5)))
+    await world.backUp('full')
+    if (period === 1) {
+      await expect(runScript('nothing', OLD_RCLONE_VERSION)).rejects.toThrow(/^exit 1 .*can leave half a file\n$/s)
+      expect(existsSync(copy)).toBe(false)
+    }
+    await runKdr(`backup prune --allow delete --confirm ${store}`)
+    await runScript()
+    expect(listFullBackups(copy)).toHaveLength(1)
+    expect(listFullBackups(copy)).toEqual(listFullBackups(store))
+  }
+}, 600_000)
+
+it('keeps a copy that restores every record after the original is emptied', async ({ onTestFailed }) => {
+  const { store, copy, runScript } = openUser({ days: 30 })
+  installRclone(RCLONE_VERSION)
+  const lab = await startCombinedLab('copied')
+  onTestFinished(() => stopProcessLab(lab))
 
   const { kafka } = lab.clients
   await kafka.createTopics([{ name: 'orders', partitions: 1, replicationFactor: 3, configs: {} }], newDeadline())
@@ -82,7 +122,7 @@ it('keeps a copy that restores every record after the original is emptied', asyn
   await runScript()
   rmSync(store, { recursive: true })
   mkdirSync(store)
-  await runScript()
+  await expect(runScript()).rejects.toThrow(/has no backups: is it mounted\?\n$/)
   const restore = 'backup restore latest all --topic orders --topic-prefix copy. --output json'.split(' ')
   const { out } = expectExit(await lab.sandbox.kdr([...restore, ...onLab, copy, ...RESTORE_GRANTS]), 0)
   expect(JSON.parse(out)).toMatchObject({ records: written })

@@ -67,7 +67,7 @@ export const KEEP_FLAGS = {
   '--forget-topic <glob>': {
     help:
       'also delete the last copy of matching topics, as tmp-*; orders@former: ' +
-      'only of a deleted topic that was recreated under the same name (repeatable)',
+      'only of a deleted topic that was recreated under the same name (repeatable; else backup.keep.forgetTopics)',
     parse: collectRepeated,
   },
 } as const

@@ -145,9 +145,9 @@ const createFolderOnce = ({ env }: ProtectInvocation, where: string, status: Pro
 
 const findRetentionRule = ({ options }: ProtectInvocation, { settings: { keep } }: ChosenStore): PrunePolicy | null => {
   const { keepDays = keep.days ?? undefined, keepFull = keep.full ?? undefined } = options
-  const { forgetTopic: forget } = options
+  const forget = options.forgetTopic ?? keep.forgetTopics
   if (keepDays !== undefined || keepFull !== undefined) return omitUndefined({ keepDays, keepFull, forget })
-  if (forget === undefined) return null
+  if (options.forgetTopic === undefined) return null
   throw usageError('--forget-topic needs a retention rule', 'add --keep-days 30, --keep-full 4 or both')
 }
 

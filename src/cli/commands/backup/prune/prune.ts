@@ -205,9 +205,14 @@ const toPruneJson = (
 
 /** Returns the retention rule. Throws `usageError` (exit 2) if neither the flags nor the configuration have one. */
 const parsePrunePolicy = ({ options }: PruneInvocation, { settings: { keep } }: ChosenStore): PrunePolicy => {
-  const { keepDays = keep.days ?? undefined, keepFull = keep.full ?? undefined, forgetTopic = [] } = options
+  const { keepDays = keep.days ?? undefined, keepFull = keep.full ?? undefined, forgetTopic } = options
+  // A pattern in the configuration stands for years, so it need not match a topic today.
+  const forgetting =
+    forgetTopic === undefined && keep.forgetTopics !== undefined
+      ? ({ forget: keep.forgetTopics, forgetsAhead: true } as const)
+      : { forget: forgetTopic ?? [] }
   if (keepDays !== undefined || keepFull !== undefined || options.forgetChain?.length)
-    return omitUndefined({ keepDays, keepFull, forget: forgetTopic, forgetChains: options.forgetChain })
+    return { ...omitUndefined({ keepDays, keepFull, forgetChains: options.forgetChain }), ...forgetting }
   throw usageError(
     'no retention rule given',
     'add --keep-days 30, --keep-full 4 or both, or set backup: { keep: { days: 30, full: 4 } } in the configuration',

@@ -331,6 +331,12 @@ describe('kdr backup prune', () => {
       deleted: [INCREMENTAL, FULL],
       keep: [{ name: 'full_backup_20200101_000000', why: 'the newest of old' }, { name: LATER }],
     })
+    // A pattern of the configuration need not match, and the flag replaces the list.
+    writeFileSync(join(kdr.home, 'kdr.yaml'), 'backup: { keep: { forgetTopics: [old, ci-*] } }')
+    const forgotten = [{ name: 'full_backup_20200101_000000' }]
+    expect(await json(...granted(), '--dry-run')).toMatchObject({ code: 0, document: { delete: forgotten } })
+    expect(await json(...granted(), '--forget-topic', '*@former')).toMatchObject({ code: 0, document: { delete: [] } })
+    rmSync(join(kdr.home, 'kdr.yaml'))
     expect(await json(...granted(), '--forget-topic', 'ol?')).toMatchObject({
       code: 0,
       document: { deleted: ['full_backup_20200101_000000'] },

@@ -77,7 +77,7 @@ export const SCHEDULE = [
       'simulated/*/(abandon*|protect-after-restore|left-changes|assumed-grants|expired-lock|failover-uncopied)',
       'simulated/*/restore-(shards|operators|backup|other-choice|quotas|broker-failure|client-state)',
       'simulated/*/restore-(gaps|sabotage|releases|unseen|moment|rights|omitted-resources)',
-      'simulated/*/(recover-purged|rolled-back-logs|deleted-schema|recover-data-history|getting-started)',
+      'simulated/*/(recover-purged|rolled-back-logs|deleted-schema|recover-data-history|getting-started|prune-trial-topics)',
       'simulated/*/diagnose-(clients|unfinished-restore)',
       'simulated/*/(skipped-ids|restore-writing-client|kraft-names)',
     ],

@@ -4,9 +4,9 @@
 // 1. It leads a replicated partition. A broker that has just come back leads none.
 // 2. Leaders that answer have dropped it from their ISRs, and no throttle or reassignment explains that.
 // 3. While kdr watches, it rejoins no ISR, and no record passes through it.
-// 4. It is not catching up. The other brokers cannot see that, so its disk must stand still. If kdr cannot measure the
-//    disk, a single missing ISR proves nothing while the broker is in others.
-import { groupBy, sumBy, unique } from '../collections.ts'
+// 4. It is not catching up. The other brokers cannot see that, so the disks of its replicas must stand still. If kdr
+//    cannot measure them, a single missing ISR proves nothing while the broker is in others.
+import { groupBy, unique } from '../collections.ts'
 import { isKnownAs, isKnownTrue, isUnknownBecause, known } from '../model/known.ts'
 import type { ClusterNode } from '../model/node.ts'
 import { formatPartition, type PartitionRow } from '../model/partitions.ts'
@@ -20,6 +20,9 @@ import { type BrokerWatch, noteIfUnread, readKnown, type SurveyContext } from '.
 
 /** A broker that kdr has seen at work counts as hung only after this long without a further sign of work. */
 const QUIET_AFTER_WORK_MS = seconds(30)
+
+/** The metadata log of an idle cluster grows by this much in half an hour. A replica that catches up needs a moment. */
+const METADATA_GROWTH_BYTES = 256 * 1024
 
 /** A silent broker, and the brokers that answer. */
 interface Suspect {
@@ -37,10 +40,25 @@ const listDroppedRows = (rows: readonly PartitionRow[], { id, witnesses }: Suspe
 const listFollowedRows = (rows: readonly PartitionRow[], { id, witnesses }: Suspect): readonly PartitionRow[] =>
   rows.filter(({ leader, isr }) => witnesses.has(leader) && isr.includes(id))
 
-const measureFreeBytes = (nodes: readonly ClusterNode[], { member }: Suspect): number | null => {
-  const volumes = nodes.find(({ name }) => isKnownAs(member, name))?.volumes ?? []
-  const sizes = volumes.flatMap(({ usableBytes }) => (usableBytes.known ? [usableBytes.value] : []))
-  return sizes.length > 0 && sizes.length === volumes.length ? sumBy(sizes, (size) => size) : null
+/**
+ * Returns the free space of each disk with replicas, by path, or null if one cannot be measured. A disk that has only
+ * the metadata log is left out: it goes on growing while the others stall.
+ */
+const measureFreeBytes = (nodes: readonly ClusterNode[], { member }: Suspect): BrokerWatch['freeBytes'] => {
+  const all = nodes.find(({ name }) => isKnownAs(member, name))?.volumes ?? []
+  const hasSeenReplicas = all.some(({ partitionFolders }) => partitionFolders !== undefined)
+  const volumes = all.filter(({ state, partitionFolders }) => !hasSeenReplicas || !state.known || partitionFolders)
+  const sizes = volumes.flatMap(({ path, usableBytes }) =>
+    usableBytes.known ? [[path, usableBytes.value] as const] : [],
+  )
+  return sizes.length > 0 && sizes.length === volumes.length ? new Map(sizes) : null
+}
+
+/** Of several disks, one may have both replicas and the metadata log. So only a larger change shows work on replicas. */
+const hasWrittenReplicas = (before: BrokerWatch['freeBytes'], after: BrokerWatch['freeBytes']): boolean => {
+  if (before === null || after === null) return false
+  const tolerance = after.size > 1 ? METADATA_GROWTH_BYTES : 0
+  return [...after].some(([path, bytes]) => Math.abs(bytes - (before.get(path) ?? bytes)) > tolerance)
 }
 
 /**
@@ -103,7 +121,7 @@ const watchSuspect = async (
   suspect: Suspect,
   signal: AbortSignal,
 ): Promise<readonly number[]> => {
-  const takeSample = async (rows: readonly PartitionRow[], freeBytes: number | null) => ({
+  const takeSample = async (rows: readonly PartitionRow[], freeBytes: BrokerWatch['freeBytes']) => ({
     freeBytes,
     dropped: listDroppedRows(rows, suspect).map(formatPartition),
     offsets: await readWorkOffsets(kafka, rows, suspect, signal),
@@ -126,11 +144,13 @@ const watchSuspect = async (
   const isMeasured = before.freeBytes !== null && freeBytes !== null
   const stillDropped = new Set(after.dropped)
   const hasWorked =
-    (isMeasured && freeBytes !== before.freeBytes) ||
+    hasWrittenReplicas(before.freeBytes, freeBytes) ||
     before.dropped.some((name) => !stillDropped.has(name)) ||
     [...after.offsets].some(([key, offset]) => offset > (before.offsets.get(key) ?? offset))
   const hangsFrom = hasWorked ? clock.monotonic() + QUIET_AFTER_WORK_MS : before.hangsFrom
-  brokerWatches?.set(suspect.id, { ...after, hangsFrom })
+  // Small changes add up, so that frequent surveys do not overlook a slow copy.
+  const baseline = isMeasured && !hasWorked ? before.freeBytes : freeBytes
+  brokerWatches?.set(suspect.id, { ...after, freeBytes: baseline, hangsFrom })
   if (clock.monotonic() < hangsFrom) return []
 
   const unexplained = await omitSlowedRows(kafka, reassigning, listDroppedRows(rows, suspect), signal)

@@ -162,8 +162,8 @@ export interface BrokerWatch {
   readonly dropped: readonly string[]
   /** The offsets that rise only while the broker works. */
   readonly offsets: ReadonlyMap<string, bigint>
-  /** The free space of the broker's disks, or null if kdr cannot measure it. It changes while the broker catches up. */
-  readonly freeBytes: number | null
+  /** The free space of the disks with its replicas, by path, or null if kdr cannot measure it. */
+  readonly freeBytes: ReadonlyMap<string, number> | null
   /** The monotonic time from which the broker counts as hung, unless it shows a sign of work. */
   readonly hangsFrom: Millis
 }

@@ -5,10 +5,18 @@ import { advise, adviseLongerTimeout, kdr, type Message } from '../../model/advi
 import { nameBrokers } from '../../model/broker-names.ts'
 import { hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import type { Survey } from '../../model/survey.ts'
+import { getZooKeeperView } from '../survey-views.ts'
 import { isBrokerUp, isSilentWithoutProof } from './status.ts'
 
 export const adviseDiskRepair = (brokers: readonly number[]): string =>
   `repair the ${brokers.length === 1 ? 'disk' : 'disks'} of ${nameBrokers(brokers)} (see dmesg and the storage system)`
+
+/** Returns the controller of a ZooKeeper cluster if it is silent, and otherwise null. No ISR shrinks while it hangs. */
+export const findSilentController = (now: Survey): number | null => {
+  const controller = getZooKeeperView(now)?.controller
+  const id = controller?.known ? controller.value : null
+  return id !== null && isSilentWithoutProof(now, id) ? id : null
+}
 
 /** Leaves the stop to the operator. It names no next command, because the broker may serve its clients. */
 export const adviseOnSilentBroker = (broker: number): Message =>

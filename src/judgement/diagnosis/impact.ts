@@ -10,6 +10,7 @@ import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionT
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { listCutOffBrokers } from '../brokers/cut-off.ts'
+import { findSilentController } from '../brokers/silent-broker.ts'
 import {
   getBrokerStatus,
   isBrokerUp,
@@ -107,6 +108,11 @@ const describeImpact = (
   return `${text.join(', ')}${named}`
 }
 
+const describeSilentController = (broker: number | null): string =>
+  broker === null
+    ? ''
+    : `. Broker ${broker} is the controller: if it hangs, no ISR shrinks, and its partitions take no writes with acks=all`
+
 /**
  * Whether the diagnosis means no harm to clients: the cluster is healthy, or its quorum has lost a node but still has a
  * majority. With any other problem, leaders and full ISRs do not prove that clients work.
@@ -182,9 +188,13 @@ const computePartitionImpact = (
   const worstByTopic = new Map<string, PartitionProblem>()
   let unreadable = 0
 
+  const silentController = findSilentController(survey)
+  const waitsForController = ({ isr }: PartitionRow) => silentController !== null && isr.includes(silentController)
   const findProblem = (row: PartitionRow) => {
     if (misadvertised.has(row.leader) || denied.has(formatPartition(row))) return 'leaderless'
-    return unconnectable.has(row.leader) ? 'unconnectable' : classifyPartition(row, table, outOfService, unconfirmed)
+    if (unconnectable.has(row.leader)) return 'unconnectable'
+    const problem = classifyPartition(row, table, outOfService, unconfirmed)
+    return problem === 'fine' && waitsForController(row) ? 'unknown' : problem
   }
 
   for (const row of table.rows()) {
@@ -204,7 +214,7 @@ const computePartitionImpact = (
   const text =
     counts.size === 0 && servesOldMetadata
       ? NO_QUORUM_IMPACT
-      : describeImpact(counts, topicsWorstFirst, table.size, unreadable)
+      : describeImpact(counts, topicsWorstFirst, table.size, unreadable) + describeSilentController(silentController)
 
   return {
     ...(counts.size + unreadable === 0 ? describeNoImpact(table.size, diagnosis, findings) : { level, text }),

@@ -1,26 +1,63 @@
 // Adapts the advice of the guard `min-isr` to the stop of a broker that is registered, but does not answer kdr.
 
-import { unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import type { Guard } from '../../engine/step.ts'
 import { hasFacts, listAllBrokerIds, listUnmatchedBrokerNodes } from '../../model/facts.ts'
 import { ELR_ERASURE_WARNING, formatPartition, type PartitionRow } from '../../model/partitions.ts'
-import { adviseDiskRepair } from '../brokers/silent-broker.ts'
+import type { Survey } from '../../model/survey.ts'
+import { plural } from '../../units.ts'
+import { adviseDiskRepair, findSilentController } from '../brokers/silent-broker.ts'
 import { isBrokerUp, isHungWhileRegistered, isSilentWithoutProof, listHostedPartitions } from '../brokers/status.ts'
-import { type BrokerTarget, joinTruncated } from '../findings.ts'
+import { type BrokerTarget, joinTruncated, joinTruncatedBy } from '../findings.ts'
 import { minIsrGuard } from './partitions.ts'
 
-/** Advises on the partitions that the stop would leave below min ISR. */
-const adviseOnHungReplicas = (broker: number, rows: readonly PartitionRow[], isProven: boolean): string => {
+const listOtherInSync = ({ isr }: PartitionRow, broker: number): readonly number[] => isr.filter((id) => id !== broker)
+
+const nameRows = (rows: readonly PartitionRow[]): string => joinTruncatedBy(rows, formatPartition)
+
+/** Says that the partitions with one replica are unavailable either way, and which others the stop would bring back. */
+const weighStop = (single: readonly PartitionRow[], waiting: readonly PartitionRow[], isProven: boolean): string => {
+  const [has, is] = single.length === 1 ? ['has', 'is'] : ['have', 'are']
+  const gain =
+    waiting.length === 0
+      ? 'The stop would bring no other partition back'
+      : `The stop would bring ${plural(waiting.length, 'replicated partition')} back: ${nameRows(waiting)}`
+  return `${nameRows(single)} ${has} no other replica, and ${is} ${isProven ? '' : 'then '}already unavailable. ${gain}`
+}
+
+/**
+ * Advises on the partitions that the stop would leave below min ISR (`rows`). `others` are the broker's other
+ * partitions.
+ */
+const adviseOnHungReplicas = (
+  now: Survey,
+  broker: number,
+  rows: readonly PartitionRow[],
+  others: readonly PartitionRow[],
+): string => {
+  const [isProven, isController] = [isHungWhileRegistered(now, broker), findSilentController(now) === broker]
   const repair = `${isProven ? '' : 'if it hangs, '}${adviseDiskRepair([broker])}`
-  const countOthers = ({ isr }: PartitionRow) => isr.filter((id) => id !== broker).length
-  const lastInSync = rows.filter((row) => countOthers(row) === 0)
+  const single = rows.filter(({ replicas }) => replicas.length === 1)
+  const replicated = rows.filter(({ replicas }) => replicas.length > 1)
+  // Other leaders drop a hung follower by themselves, unless it is the controller.
+  const waiting = others.filter(({ leader, isr }) => leader === broker || (isController && isr.includes(broker)))
+  const balance = single.length > 0 && weighStop(single, waiting, isProven)
+  const advice = replicated.length === 0 ? repair : adviseOnReplicated(broker, replicated, repair)
+  return compact([advice, balance]).join('. ')
+}
+
+const adviseOnReplicated = (broker: number, rows: readonly PartitionRow[], repair: string): string => {
+  const lastInSync = rows.filter((row) => listOtherInSync(row, broker).length === 0)
   if (lastInSync.length > 0)
     return (
       `${repair}, and leave the broker running. It is the last in-sync replica of ` +
-      `${joinTruncated(lastInSync.map(formatPartition))}, and no other replica can catch up while it hangs`
+      `${nameRows(lastInSync)}, and no other replica can catch up while it hangs`
     )
 
-  const smallestIsr = rows.reduce((least, row) => Math.min(least, countOthers(row)), Number.POSITIVE_INFINITY)
+  const smallestIsr = rows.reduce(
+    (least, row) => Math.min(least, listOtherInSync(row, broker).length),
+    Number.POSITIVE_INFINITY,
+  )
   return (
     `${repair}: no replica catches up on it or from it before that. Or lower min.insync.replicas of ` +
     `${joinTruncated(unique(rows.map(({ topic }) => topic)))} to ${smallestIsr} for now. ${ELR_ERASURE_WARNING}`
@@ -35,16 +72,17 @@ export const silentAwareMinIsrGuard = <T extends BrokerTarget>(): Guard<T> => {
   const guard = minIsrGuard<T>()
   const check: Guard<T>['check'] = (now, target) => {
     const [refusals, { broker }] = [guard.check(now, target), target]
-    const isProven = isHungWhileRegistered(now, broker)
-    if (!isProven && !isSilentWithoutProof(now, broker)) return refusals
+    if (!isHungWhileRegistered(now, broker) && !isSilentWithoutProof(now, broker)) return refusals
     if (!hasFacts(now, 'members', 'brokers', 'partitions', 'reassigning')) return refusals
     // The guard first refuses for a reassignment or another broker, and its advice for those stays.
     const areOthersUp = listAllBrokerIds(now).every((id) => id === broker || isBrokerUp(now, id))
     if (now.reassigning.value.length > 0 || !areOthersUp || listUnmatchedBrokerNodes(now).length > 0) return refusals
     return refusals.map((refusal) => {
       const names = new Set(refusal.protects)
-      const rows = listHostedPartitions(now.partitions.value, broker).filter((row) => names.has(formatPartition(row)))
-      return refusal.lacksData ? refusal : { ...refusal, instead: adviseOnHungReplicas(broker, rows, isProven) }
+      const hosted = listHostedPartitions(now.partitions.value, broker)
+      const rows = hosted.filter((row) => names.has(formatPartition(row)))
+      const others = hosted.filter((row) => !names.has(formatPartition(row)))
+      return refusal.lacksData ? refusal : { ...refusal, instead: adviseOnHungReplicas(now, broker, rows, others) }
     })
   }
   return { ...guard, check }

@@ -11,6 +11,7 @@ import { KdrError } from '../../../src/errors.ts'
 import { getBrokerStatus } from '../../../src/judgement/brokers/status.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { known, unknown } from '../../../src/model/known.ts'
+import type { NodeVolume } from '../../../src/model/node.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import { identifyDeadBrokers } from '../../../src/steps/quorum/brokers.ts'
 import { minutes, seconds } from '../../../src/units.ts'
@@ -134,6 +135,19 @@ describe('the stop of a hung broker', () => {
     expect(listStops(simulation)).toEqual([])
   })
 
+  it('is refused for a partition with one replica, and kdr says what the stop would bring back', async () => {
+    const solo = { name: 'solo', partitions: 1, assignments: [[2]], configs: { 'min.insync.replicas': '1' } }
+    const simulation = await openStalled({ topics: [{ name: 'orders', partitions: 6 }, solo] })
+    const balance =
+      'solo-0 has no other replica, and is already unavailable. ' +
+      'The stop would bring 2 replicated partitions back: orders-1, orders-4'
+
+    const { outcome, hint } = await run(simulation, 'recover single-broker --broker 2')
+    expect([outcome, hint]).toEqual(['refused', expect.stringContaining(`${balance}; --force=min-isr`)])
+    expect(hint).not.toContain('leave the broker running')
+    expect(listStops(simulation)).toEqual([])
+  })
+
   it('is refused while a second broker hangs', async () => {
     const simulation = await stall(openSimulation({ mode: 'kraft' }), 'kafka2', 'kafka3')
     expect(spellCommands((await diagnoseNow(simulation)).instead)).toContain('repair the disks of brokers 2, 3')
@@ -252,6 +266,9 @@ describe('a silent broker that no other broker shows to hang', () => {
   it('is restarted by name as the controller of ZooKeeper, without which no ISR shrinks', async () => {
     const simulation = await stall(openSimulation({ mode: 'zookeeper' }), 'kafka1')
     expect((await diagnoseNow(simulation)).verdict).toBe('unknown')
+    expect((await formatScreen(await readDiagnosisView(simulation))).join(' ').replace(/ +/g, ' ')).toMatch(
+      /(\d+) of \1 partitions have an unknown state\. Broker 1 is the controller: if it hangs, no ISR shrinks/,
+    )
     const { outcome, why } = await run(simulation, 'recover single-broker --broker 1', healAtStop(simulation, 'kafka1'))
     expect(outcome, why).toBe('recovered')
     await expectHealed(simulation, ['kafka1'])
@@ -285,6 +302,25 @@ describe('a silent broker that no other broker shows to hang', () => {
     }
     const survey = await takeSurvey({ ...simulation, ports: { ...ports, platform: { ...ports.platform, members } } })
     expect(getBrokerStatus(survey, 2).status).toBe('unknown')
+  })
+
+  it.each([
+    ['hung', 'a disk without replicas fills fast', false, 1000],
+    ['hung', 'a disk with replicas grows as slowly as the metadata log', true, 0.15],
+    ['unknown', 'a second disk with replicas fills fast', true, 1000],
+  ])('counts as %s if its first disk stands still, and %s', async (status, _, hasReplicas, bytesPerMs) => {
+    const simulation = openHidden()
+    dropFromIsr(simulation)
+    const { ports, clock } = simulation
+    const addDisk = (first: NodeVolume): readonly NodeVolume[] => {
+      const { partitionFolders: __, ...empty } = first
+      const usableBytes = known(Math.round(1e11 - clock.monotonic() * bytesPerMs), 'df')
+      return [first, { ...(hasReplicas ? first : empty), name: 'data2', path: '/second', usableBytes }]
+    }
+    const members: typeof ports.platform.members = async (signal) =>
+      (await ports.platform.members(signal)).map((node) => ({ ...node, volumes: node.volumes.flatMap(addDisk) }))
+    const survey = await takeSurvey({ ...simulation, ports: { ...ports, platform: { ...ports.platform, members } } })
+    expect(getBrokerStatus(survey, 2).status).toBe(status)
   })
 
   it('counts as hung once it stays out of an ISR, unless it shows a sign of work', async () => {

@@ -26,7 +26,16 @@ const findChangedResource = ({ kafka, pool }: StrimziNode, pod: V1Pod): string |
   return kafka !== undefined && hasChangedSincePod(kafka, pod) ? `Kafka ${kafka.metadata.name}` : null
 }
 
-const getRevision = ({ metadata }: V1Pod): string | undefined => metadata?.annotations?.['strimzi.io/revision']
+/**
+ * Whether Strimzi will restart the pod for its new definition. Since Strimzi 1.0, CPU and memory have a revision of
+ * their own. With in-place resizing, a running pod gets them without a restart (`InPlacePodResizingUtils`).
+ */
+const hasOldRevision = ({ template, podSet }: StrimziNode, pod: V1Pod): boolean => {
+  const differs = (key: string) => pod.metadata?.annotations?.[key] !== template.metadata?.annotations?.[key]
+  const resizesInPlace =
+    podSet?.metadata.annotations?.['strimzi.io/in-place-resizing'] === 'true' && pod.status?.phase === 'Running'
+  return differs('strimzi.io/revision') || (differs('strimzi.io/resource-revision') && !resizesInPlace)
+}
 
 export const describePendingChanges = (
   node: StrimziNode,
@@ -36,6 +45,6 @@ export const describePendingChanges = (
   const unappliedChange = findChangedResource(node, pod)
   return {
     ...(unappliedChange !== null && { unappliedChange }),
-    ...(node.listing === 'listed' && getRevision(pod) !== getRevision(node.template) && { awaitsRestart: true }),
+    ...(node.listing === 'listed' && hasOldRevision(node, pod) && { awaitsRestart: true }),
   }
 }

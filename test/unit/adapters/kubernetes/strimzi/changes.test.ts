@@ -39,3 +39,21 @@ it.each([
 it('finds a pod that a rolling update has yet to restart', () => {
   expect(describePendingChanges(makeNode(0, 0), makePod('old'))).toEqual({ awaitsRestart: true })
 })
+
+it.each([
+  ['restarts', {}, { awaitsRestart: true }],
+  ['resizes in place', { 'strimzi.io/in-place-resizing': 'true' }, {}],
+])('tells whether a pod with old CPU or memory awaits a restart, if Strimzi %s', (_, annotations, expected) => {
+  const withResources = (revision: string): V1Pod => ({
+    metadata: { annotations: { 'strimzi.io/revision': 'same', 'strimzi.io/resource-revision': revision } },
+    status: { phase: 'Running' },
+  })
+  const podSet = {
+    apiVersion: 'core.strimzi.io/v1',
+    kind: 'StrimziPodSet',
+    metadata: { name: 'shop-main', annotations },
+  }
+  const node = { ...makeNode(0, 0), podSet, template: withResources('new') }
+  expect(describePendingChanges(node, withResources('old'))).toEqual(expected)
+  expect(describePendingChanges(node, withResources('new'))).toEqual({})
+})

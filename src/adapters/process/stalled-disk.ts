@@ -10,9 +10,6 @@ import { isInsideFolder, keepsClusterData } from '../system/platforms.ts'
 import type { ProcessNode } from './state-file.ts'
 import { listNodeDataDirs, parseMountPoints } from './volumes.ts'
 
-/** The check ends by itself. */
-const NEVER_ABORTED = new AbortController().signal
-
 /**
  * Whether a data directory of the node gives no answer. Only mounts of their own are tried, because kdr has just read
  * the node's settings from the file system of its home.
@@ -20,7 +17,8 @@ const NEVER_ABORTED = new AbortController().signal
 export const hasStalledDisk = async (
   node: ProcessNode,
   waitSeconds = SURVEY_PROBE_SECONDS,
-  signal = NEVER_ABORTED,
+  // The check ends by itself. Each has its own signal, because checks pile up while disks stall.
+  signal = new AbortController().signal,
 ): Promise<boolean> => {
   if (!keepsClusterData(node)) return false
   const [dirs, mounts] = await Promise.all([

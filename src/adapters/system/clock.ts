@@ -32,8 +32,8 @@ const sleep = (duration: Millis, signal?: AbortSignal): Promise<void> =>
  */
 const createDeadlineSignal = (duration: Millis, parent?: AbortSignal): AbortSignal => {
   const controller = new AbortController()
-  // Dozens of requests may share one deadline, so turn off Node's warning about too many listeners.
-  setMaxListeners(0, controller.signal)
+  // Dozens of requests may share one deadline or one parent, so turn off Node's warning about too many listeners.
+  setMaxListeners(0, controller.signal, ...(parent === undefined ? [] : [parent]))
   if (parent?.aborted) {
     controller.abort(parent.reason)
     return controller.signal

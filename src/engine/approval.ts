@@ -20,7 +20,7 @@ import {
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
-import { ALL_PARTITIONS, formatPartitionRanges, mergeAcceptLossFlags } from './accepted-loss.ts'
+import { ALL_PARTITIONS, formatPartitionRanges, joinPartitions, mergeAcceptLossFlags } from './accepted-loss.ts'
 import { askAgain, noteOnce } from './ask-again.ts'
 import { explainChangedTarget } from './changed-target.ts'
 import type { RunContext } from './context.ts'
@@ -102,7 +102,7 @@ export const runGuards = (
 
 /** Describes a refusal in one sentence, which also names everything that the guard protects. */
 export const describeRefusal = ({ guard, because, protects }: GuardRefusal): string => {
-  const protectedNames = protects.length > 0 ? ` [${protects.join(', ')}]` : ''
+  const protectedNames = protects.length > 0 ? ` [${joinPartitions(protects)}]` : ''
   return `${getGuardName(guard)} refuses: ${because}${protectedNames}`
 }
 
@@ -115,7 +115,9 @@ const formatForceFlag = (guard: GuardRefusal['guard']): string => `--force=${get
 
 const describeForce = (force: Force): string => {
   if (risksAnyPartition(force)) return 'continues and may lose records of any partition'
-  return force.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force.partitions.join(', ')}`
+  return force.partitions.length === 0
+    ? 'continues anyway'
+    : `continues and may lose: ${joinPartitions(force.partitions)}`
 }
 
 /**

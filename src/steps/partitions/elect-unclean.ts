@@ -6,6 +6,7 @@
 // One partition must not keep the others offline. If kdr may not elect it now, it is postponed: the step elects the
 // others, and then begins again for the rest.
 
+import { compact } from '../../collections.ts'
 import { OutdatedGuardsError } from '../../engine/expired-lock.ts'
 import { isSameTarget } from '../../engine/journal-values.ts'
 import {
@@ -54,6 +55,7 @@ import {
   describeUncleanLosses,
   namePartitions,
   type OfferedElection,
+  type Postponement,
   previewUncleanElections,
   sumAcknowledgedLoss,
 } from './unclean-question.ts'
@@ -62,15 +64,27 @@ interface UncleanTarget {
   readonly elections: readonly OfferedElection[]
   /** The other planned partitions that have no leader. */
   readonly postponed: readonly string[]
+  /** The same partitions, grouped by the reason. */
+  readonly reasons: readonly Postponement[]
 }
 
 const ELECTION_ASPECTS = [...LEADERLESS_ASPECTS, 'reassigning'] as const
 
-const postponeElections = ({ elections, postponed }: UncleanTarget, names: readonly string[]): UncleanTarget => {
+/** Why kdr postpones an election. The texts name no cause that changes by itself, or kdr would ask again. */
+const POSTPONEMENTS = {
+  stuck: 'they wait for a broker, or kdr cannot compare their replicas',
+  refused: 'a guard refuses their election',
+  ungranted: '--accept-loss does not name them',
+} as const
+
+const postponeElections = (target: UncleanTarget, names: readonly string[], because: string): UncleanTarget => {
   const named = new Set(names)
+  const more = target.elections.flatMap(({ name }) => (named.has(name) ? name : []))
+  if (more.length === 0) return target
   return {
-    elections: elections.filter(({ name }) => !named.has(name)),
-    postponed: [...postponed, ...elections.flatMap(({ name }) => (named.has(name) ? name : []))],
+    elections: target.elections.filter(({ name }) => !named.has(name)),
+    postponed: [...target.postponed, ...more],
+    reasons: [...target.reasons, { names: more, because }],
   }
 }
 
@@ -155,11 +169,17 @@ const resolveUncleanElections = async (
     return { blocked: joinTruncatedBy(stuck, ({ name, because }) => `${name}: ${because}`, 3), hint: kdr('diagnose') }
   }
 
-  const all = { elections, postponed: stuck.map(({ name }) => name) }
+  const postponed = stuck.map(({ name }) => name)
+  const all = {
+    elections,
+    postponed,
+    reasons: compact([stuck.length > 0 && { names: postponed, because: POSTPONEMENTS.stuck }]),
+  }
   const refusals = listUncleanElectionGuards(inputs).flatMap((guard) => guard.check(now, all))
   const permitted = postponeElections(
     all,
     refusals.flatMap(({ lacksData, protects }) => (lacksData ? [] : protects)),
+    POSTPONEMENTS.refused,
   )
   // If only refused elections are left, the engine gets them, and reports the refusal.
   return { target: permitted.elections.length > 0 ? permitted : all }
@@ -190,7 +210,7 @@ const electUncleanInBatches = (
   electChosenLeaders(world, elections, signal, async (batch, elected) => {
     const measure = { done: elected.length, total: elections.length, unit: 'partitions' }
     world.reportProgress({ detail: 'electing leaders', measure })
-    if (await isStillAsApproved(world, { elections: batch, postponed: [] }, inputs)) return
+    if (await isStillAsApproved(world, { elections: batch, postponed: [], reasons: [] }, inputs)) return
     throw new OutdatedGuardsError(
       `kdr has elected ${plural(elected.length, 'unclean leader')} (${describeLostRecords(elected)}). ` +
         'Some of the other partitions have changed since the approval, so kdr judges them again',
@@ -228,10 +248,13 @@ const electWithLoss = (planned: readonly UncleanElection[], inputs: LeaderlessIn
     budget: { expected: seconds(5), deadline: minutes(20) },
     guards: listUncleanElectionGuards(inputs),
     losses: ({ elections }) => describeUncleanLosses(elections),
-    inParts: { postpone: postponeElections, hasRest: ({ postponed }) => postponed.length > 0 },
+    inParts: {
+      postpone: (target, names) => postponeElections(target, names, POSTPONEMENTS.ungranted),
+      hasRest: ({ postponed }) => postponed.length > 0,
+    },
     resolve: async (world) => resolveUncleanElections(world, await world.survey(ELECTION_ASPECTS), planned, inputs),
-    preview: ({ elections, postponed }, commands) => ({
-      ...previewUncleanElections(elections, postponed, planned),
+    preview: ({ elections, reasons }, commands) => ({
+      ...previewUncleanElections(elections, reasons, planned),
       commands: formatElectionCommands(commands, elections),
     }),
     act: (world, target, signal) => electUncleanInBatches(world, target, inputs, signal),

@@ -87,7 +87,7 @@ export const moveReplicasOfGoneBrokers = (
     pick: (now) =>
       gone.length === 0
         ? { branch: 'whole', because: 'none, because --gone names no broker', routine: true }
-        : { branch: listStillGone(now, gone).length > 0 ? 'moved' : 'whole', because: describeGoneBrokers(now, gone) },
+        : { branch: 'moved', because: describeGoneBrokers(now, gone) },
     branches: [
       { id: 'whole', when: 'every broker will come back', parts: [] },
       {

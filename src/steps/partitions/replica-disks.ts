@@ -81,8 +81,8 @@ import { listUncleanElectionTopics } from './unclean-election.ts'
 
 const EPOCH_TIMEOUT_MS = seconds(30)
 const MAX_DISK_EPOCH_ATTEMPTS = 3
-/** The most partitions that the summary names. */
-const MAX_DETAILS = 20
+/** How many partitions the summary names for each kind of finding. */
+const MAX_DETAILS = 3
 
 /** A partition that a broker would lead without all its records. */
 interface EndangeredPartition extends TopicPartition {
@@ -251,6 +251,12 @@ const describeUnreadDisks = (now: Survey, disks: ReplicaFacts['disks']): readonl
   )
 }
 
+/** Keeps the first findings of one kind, and counts the others. */
+const shortenFindings = (findings: readonly string[]): readonly string[] =>
+  findings.length <= MAX_DETAILS + 1
+    ? findings
+    : [...findings.slice(0, MAX_DETAILS), `${findings.length - MAX_DETAILS} more of this kind`]
+
 const summarizeComparison = (
   now: Survey,
   compared: readonly ReplicaComparison[],
@@ -283,7 +289,7 @@ const summarizeComparison = (
     readCount === 0
       ? 'read no disk, so kdr cannot tell which records the brokers have'
       : `read ${plural(readCount, 'disk')}, and compared the replicas of ${plural(complete, 'partition')}`,
-    ...[...behind, ...missing, ...removed].slice(0, MAX_DETAILS),
+    ...[behind, missing, removed].flatMap(shortenFindings),
     unread.length > 0 && `NOT READ: ${joinTruncated(unread, 3)}`,
   ])
   return { summary: parts.join('; '), hasFindings: parts.length > 1 }

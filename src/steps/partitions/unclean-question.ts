@@ -70,10 +70,16 @@ const listReasons = (elections: Elections): readonly string[] => {
   ])
 }
 
+/** Partitions that kdr does not elect with the others, for one reason. */
+export interface Postponement {
+  readonly names: readonly string[]
+  readonly because: string
+}
+
 /** Says how the elections differ from the first judgement, so that the operator sees why kdr asks again. */
 const listElectionDifferences = (
   elections: Elections,
-  postponed: readonly string[],
+  postponed: readonly Postponement[],
   planned: Elections,
 ): readonly string[] => {
   const before = new Map(planned.map((election) => [election.name, election]))
@@ -83,17 +89,20 @@ const listElectionDifferences = (
     const hasLostLimit = acknowledged.atMost === null && earlier.acknowledged.atMost !== null
     return hasLostLimit || (candidate.end ?? Number.POSITIVE_INFINITY) < (earlier.candidate.end ?? 0)
   })
-  const led = planned.length - elections.length - postponed.length
+  const led = planned.length - elections.length - sumBy(postponed, ({ names }) => names.length)
   return compact([
     led > 0 && `${plural(led, 'other partition has', 'other partitions have')} a leader by now`,
-    postponed.length > 0 && `kdr leaves these without a leader for now: ${joinTruncated(postponed, MAX_EXAMPLES)}`,
+    ...postponed.map(
+      ({ names, because }) =>
+        `kdr leaves these without a leader for now, because ${because}: ${joinTruncated(names, MAX_EXAMPLES)}`,
+    ),
     grown.length > 0 && `the loss has grown since kdr first counted it: ${nameExamples(grown)}`,
   ])
 }
 
 export const previewUncleanElections = (
   elections: Elections,
-  postponed: readonly string[],
+  postponed: readonly Postponement[],
   planned: Elections,
 ): PreviewText => {
   const reordered = elections.filter((election) => election.reordered !== null)

@@ -18,20 +18,25 @@ const ORDERS = { name: 'orders', partitions: 1, assignments: [[1, 2, 3]], config
  * Everything died at once; Kafka knows but the last leader of the one partition (LastKnownElr). `unflushed`: what that
  * lost with the power.
  */
-const powerCut = async (unflushed: number): Promise<Simulation> => {
-  const simulation = openSimulation({ mode: 'kraft', topics: [ORDERS] })
+const powerCut = async (unflushed: number, partitions = 1): Promise<Simulation> => {
+  const ids = Array.from({ length: partitions }, (_, at) => at)
+  const simulation = openSimulation({
+    mode: 'kraft',
+    topics: [{ ...ORDERS, partitions, assignments: ids.map(() => [1, 2, 3]) }],
+  })
   for (const value of ['a', 'b', 'c'])
-    await simulation.write.kafka.append(
-      { topic: 'orders', partition: 0 },
-      [{ key: null, value: Buffer.from(value) }],
-      NO_ABORT,
-    )
+    for (const partition of ids)
+      await simulation.write.kafka.append(
+        { topic: 'orders', partition },
+        [{ key: null, value: Buffer.from(value) }],
+        NO_ABORT,
+      )
   await simulation.clock.sleep(1000)
   for (const broker of [1, 2, 3]) await simulation.faults.inject('kill-broker', { broker }, NO_ABORT)
   await simulation.clock.sleep(30_000)
   for (const partition of simulation.world.partitions())
     Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [2] })
-  simulation.world.log(2, 'orders', 0).records.length -= unflushed
+  for (const partition of ids) simulation.world.log(2, 'orders', partition).records.length -= unflushed
   return simulation
 }
 
@@ -52,6 +57,13 @@ describe('the last known leader of a partition after a power cut', () => {
     expect(detail('record-replicas')).toBe('read 3 disks, and compared the replicas of 1 partition')
     expect(detail('plan-starts')).toMatch(
       /broker 2: 1 partitions wait for this broker: it was the last leader of orders-0/,
+    )
+  })
+
+  it('is named for three of many partitions in which it is behind, and the others are counted', async () => {
+    const { detail } = await run(await powerCut(1, 8))
+    expect(detail('record-replicas')).toMatch(
+      /of 8 partitions(; orders-\d: broker 2 is behind[^;]*){3}; 5 more of this kind$/,
     )
   })
 

@@ -205,15 +205,27 @@ describe('a partition that kdr may not elect', () => {
   }
 
   it.each([
-    ['a guard refuses it', { moving: { from: [1, 2, 3], to: [1, 3] } }, 'a reassignment is already running'],
-    ['it has no live replica any more', { replicas: [3] }, 'events-0: none of its replicas (3) is live'],
-  ])('does not keep the others offline if %s', async (_, change, reason) => {
+    [
+      'a guard refuses it',
+      { moving: { from: [1, 2, 3], to: [1, 3] } },
+      'a reassignment is already running',
+      'a guard refuses their election',
+    ],
+    [
+      'it has no live replica any more',
+      { replicas: [3] },
+      'events-0: none of its replicas (3) is live',
+      'they wait for a broker, or kdr cannot compare their replicas',
+    ],
+  ])('does not keep the others offline if %s', async (_, change, reason, why) => {
     const simulation = await open()
     const approver = duringQuestion(() => Object.assign(getFirstPartition(simulation), change))
     const result = await executeRun(compose(simulation, { approver }))
     expect(result).toMatchObject({ outcome: 'stopped', why: expect.stringContaining(reason) })
     expect(listElected(simulation)).toEqual(['events-1', 'events-2'])
-    expect(listLossGates(result).at(-1)?.text).toContain('kdr leaves these without a leader for now: events-0')
+    expect(listLossGates(result).at(-1)?.text).toContain(
+      `kdr leaves these without a leader for now, because ${why}: events-0`,
+    )
 
     Object.assign(getFirstPartition(simulation), { moving: null, replicas: [1, 2, 3] })
     await expectResumeElectsTheRest(simulation, result)

@@ -1,6 +1,6 @@
 // What may be lost, who agreed to it, and what that makes of the run's end.
 import { describe, expect, it } from 'vitest'
-import { formatPartitionRanges, parsePartitionRanges } from '../../../src/engine/accepted-loss.ts'
+import { formatPartitionRanges, joinPartitions, parsePartitionRanges } from '../../../src/engine/accepted-loss.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { ApprovalGrants } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
@@ -41,6 +41,13 @@ const proof = (window?: Known<number>, loss = buildLossFinding('leaders', 'toy')
 const inTime = (...parts: readonly RunbookPart[]): Runbook<null> => ({
   ...makeLampRunbook(...parts),
   objectives: { rto: hours(4), rpoRecords: 0, rpoWindow: hours(1) },
+})
+
+it('a refusal names many partitions as ranges, and other lists in full', () => {
+  const many = Array.from({ length: 288 }, (_, at) => `orders-${at}`)
+  expect(joinPartitions([...many, 'audit-log-2'])).toBe('orders:0-287, audit-log:2')
+  expect(joinPartitions(many.slice(0, 2))).toBe('orders-0, orders-1')
+  expect(joinPartitions([...many, 'broker 2'])).toBe([...many, 'broker 2'].join(', '))
 })
 
 describe('the partitions whose data loss the operator must accept', () => {

@@ -13,10 +13,12 @@ import { DEFAULT_VERIFY_THRESHOLDS, type VerifyOptions } from '../../../src/scen
 import { buildVerifyRunbook } from '../../../src/scenarios/verify/runbook.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { composeTopicAbandon, killRebuild, openLoss } from '../abandon-topics-setup.ts'
 import { composeRebuild, openBackedUpCluster, openLostCluster } from '../complete-loss-setup.ts'
 import { numbered, Shop } from '../data-recovery-setup.ts'
-import { composeGoneRun, openWithGoneBrokers } from '../gone-brokers.ts'
+import { getDisasters } from '../disasters.ts'
+import { openWithGoneBrokers } from '../gone-brokers.ts'
 import { composeRun, openSimulation } from '../harness.ts'
 import { drawIncidentPlan, FOLDER_INCIDENTS, injectIncidents, LOSS_INCIDENTS, OUTAGE_INCIDENTS } from '../incidents.ts'
 import { diagnoseComposed } from '../operations.ts'
@@ -110,9 +112,17 @@ const verifyAfter = (fault: Fault): Disaster =>
     return { ...deps, ...forbidUnaskedFacts(runbook, deps.observe), options }
   })
 
-const RETURNING_BROKER = fromRun('one of two brokers of --gone returns', async () => {
-  const simulation = await openWithGoneBrokers('kraft', [4, 5])
-  return composeGoneRun(simulation, [4, 5], { at: 'move-replicas', returns: 4 }).deps
+const RETURNING_BROKER = fromRun('a broker of --gone returns after its replicas have moved', async () => {
+  const simulation = await openWithGoneBrokers('kraft', [4])
+  const { write, clock } = simulation
+  const reassign: typeof write.kafka.reassign = async (...request) => {
+    const refused = await write.kafka.reassign(...request)
+    getDisasters(simulation).revive('kafka4')
+    await clock.sleep(seconds(30))
+    return refused
+  }
+  const given = { scenario: multiBrokerRunbook, gone: [4], write: { ...write, kafka: { ...write.kafka, reassign } } }
+  return composeRun(simulation, given).deps
 })
 
 const fromStore = (name: string, found: Partial<StoreEvidence>): Disaster => ({

@@ -30,7 +30,7 @@ const findChangedResource = ({ kafka, pool }: StrimziNode, pod: V1Pod): string |
  * Whether Strimzi will restart the pod for its new definition. Since Strimzi 1.0, CPU and memory have a revision of
  * their own. With in-place resizing, a running pod gets them without a restart (`InPlacePodResizingUtils`).
  */
-const hasOldRevision = ({ template, podSet }: StrimziNode, pod: V1Pod): boolean => {
+const awaitsRollingUpdate = ({ template, podSet }: StrimziNode, pod: V1Pod): boolean => {
   const differs = (key: string) => pod.metadata?.annotations?.[key] !== template.metadata?.annotations?.[key]
   const resizesInPlace =
     podSet?.metadata.annotations?.['strimzi.io/in-place-resizing'] === 'true' && pod.status?.phase === 'Running'
@@ -45,6 +45,6 @@ export const describePendingChanges = (
   const unappliedChange = findChangedResource(node, pod)
   return {
     ...(unappliedChange !== null && { unappliedChange }),
-    ...(node.listing === 'listed' && hasOldRevision(node, pod) && { awaitsRestart: true }),
+    ...(node.listing === 'listed' && awaitsRollingUpdate(node, pod) && { awaitsRestart: true }),
   }
 }

@@ -53,12 +53,14 @@ export const formatPartitionRanges = (partitions: readonly string[]): readonly s
     return `${topic}:${formatIdRanges(ids.sort((a, b) => a - b)).join(',')}`
   })
 
-const MAX_LISTED_PARTITIONS = 12
+const MAX_PARTITIONS_WITHOUT_RANGES = 12
 
 /** Names all of these, and writes many partitions as ranges. A list with other names stays as it is. */
 export const joinPartitions = (names: readonly string[]): string => {
   const arePartitions = names.every((name) => /^[\w.-]+-\d+$/.test(name))
-  return (arePartitions && names.length > MAX_LISTED_PARTITIONS ? formatPartitionRanges(names) : names).join(', ')
+  return (arePartitions && names.length > MAX_PARTITIONS_WITHOUT_RANGES ? formatPartitionRanges(names) : names).join(
+    ', ',
+  )
 }
 
 /** Replaces the flags that name partitions with one `--accept-loss` for each topic, at the place of the first. */

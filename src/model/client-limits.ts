@@ -93,7 +93,7 @@ export const collectBatchLimits = (settings: ReadonlyMap<string, string | null>)
 }
 
 /** The settings of a broker from which a topic takes a setting that it lacks. */
-export const BROKER_DEFAULT_KEYS: Readonly<Record<string, string>> = {
+export const BROKER_KEY_BY_TOPIC_KEY: Readonly<Record<string, string>> = {
   'max.message.bytes': 'message.max.bytes',
   'segment.bytes': 'log.segment.bytes',
   'segment.index.bytes': 'log.index.size.max.bytes',

@@ -4,7 +4,7 @@ import { compact, groupBy, unique } from '../collections.ts'
 import { walkBatches } from '../model/batches/batch.ts'
 import {
   BATCH_BYTES,
-  BROKER_DEFAULT_KEYS,
+  BROKER_KEY_BY_TOPIC_KEY,
   type BrokerSetting,
   CLIENT_LIMITS,
   findViolatedLimit,
@@ -28,7 +28,7 @@ const PARALLEL_TOPICS = 4
 
 const BROKER_KEYS = unique([
   ...CLIENT_LIMITS.map(({ key }) => key),
-  ...Object.values(BROKER_DEFAULT_KEYS),
+  ...Object.values(BROKER_KEY_BY_TOPIC_KEY),
   PER_ADDRESS_OVERRIDES_KEY,
 ])
 
@@ -124,7 +124,7 @@ export const readClientLimits = async (scope: LimitScope, survey: Survey): Promi
 
   const [ofBrokers, topicSettings, quotas, newestBatchBytes] = await Promise.all([
     readSettings(scope, 'broker', brokers, BROKER_KEYS),
-    readSettings(scope, 'topic', refusedTopics, Object.keys(BROKER_DEFAULT_KEYS)),
+    readSettings(scope, 'topic', refusedTopics, Object.keys(BROKER_KEY_BY_TOPIC_KEY)),
     readOrEmpty(scope, 'DescribeClientQuotas', async (signal) =>
       valueForDisplay(await scope.backup.quotas(signal), []),
     ),

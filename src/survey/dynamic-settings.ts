@@ -4,7 +4,7 @@ import { CLIENT_LIMITS, PER_ADDRESS_OVERRIDES_KEY, stripListenerPrefix } from '.
 import { shortenLogLine } from '../model/formats/log-lines.ts'
 import type { NodeSettings } from '../model/node.ts'
 
-const MAX_READ_CHARS = 10_000
+const MAX_SETTINGS_LINE_CHARS = 10_000
 
 /** The lines with the defaults of the cluster, and those with the broker's own settings, in KRaft and with ZooKeeper. */
 const UPDATE_PATTERNS = [
@@ -20,7 +20,7 @@ const isLimit = (key: string): boolean =>
 export const findDynamicSettings = (lines: readonly string[]): NodeSettings | undefined => {
   const updates = lines
     .filter((line) => line.includes('DynamicConfigPublisher') || line.includes('entityPath: brokers/'))
-    .map((line) => shortenLogLine(line, MAX_READ_CHARS))
+    .map((line) => shortenLogLine(line, MAX_SETTINGS_LINE_CHARS))
   const entries = UPDATE_PATTERNS.flatMap((pattern) => {
     const [, ofKraft, ofZooKeeper = ''] = pattern.exec(updates.findLast((line) => pattern.test(line)) ?? '') ?? []
     return [...(ofKraft ?? ofZooKeeper).matchAll(ENTRY_PATTERN)].map(

@@ -13,7 +13,7 @@ import type { ResetNote } from '../resets/notes.ts'
 import { selectStateBackups } from '../resets/states.ts'
 import { groupIntoChains, type InventoriedBackup, type StoredChain, toCoverageKey } from './inventory.ts'
 
-const toKey = ({ name, id }: CopiedTopic['original']): string => toCoverageKey({ topic: name, id })
+const toCopyKey = ({ name, id }: CopiedTopic['original']): string => toCoverageKey({ topic: name, id })
 
 /** Returns the keys of the copies for which no chain has an offset beyond the restored ones. */
 const selectUnwritten = async (
@@ -23,16 +23,17 @@ const selectUnwritten = async (
   byName: ReadonlyMap<string, InventoriedBackup>,
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
-  const unwritten = new Set(copies.map(toKey))
+  const unwritten = new Set(copies.map(toCopyKey))
   for (const { backups, broken, copies: points } of chains) {
-    const findLast = (copy: CopiedTopic) => backups.findLast(({ name }) => byName.get(name)?.topics.has(toKey(copy)))
-    const inChain = copies.filter((copy) => points.has(toKey(copy)))
+    const findLast = (copy: CopiedTopic) =>
+      backups.findLast(({ name }) => byName.get(name)?.topics.has(toCopyKey(copy)))
+    const inChain = copies.filter((copy) => points.has(toCopyKey(copy)))
     for (const [last, own] of groupBy(inChain, findLast)) {
       const manifest = last === undefined || broken !== null ? null : await tryReadManifest(store, last, signal)
-      const rows = groupBy(manifest?.partitions ?? [], ({ topic, topicId }) => toKey({ name: topic, id: topicId }))
+      const rows = groupBy(manifest?.partitions ?? [], ({ topic, topicId }) => toCopyKey({ name: topic, id: topicId }))
       for (const copy of own) {
-        const logs = rows.get(toKey(copy))
-        if (logs === undefined || sumBy(logs, ({ end }) => Number(end)) > copy.end) unwritten.delete(toKey(copy))
+        const logs = rows.get(toCopyKey(copy))
+        if (logs === undefined || sumBy(logs, ({ end }) => Number(end)) > copy.end) unwritten.delete(toCopyKey(copy))
       }
     }
   }
@@ -51,7 +52,8 @@ const selectDeleted = async (
   if (chain === undefined || chain.broken !== null || backupManifest.status !== 'complete') return []
   const isWhole = (key: string) => topics.has(key) && chain.copies.get(key)?.[0]?.coverage.missing.size === 0
   const gone = copies.filter(
-    (copy) => copy.at < parseInstant(backupManifest.date) && !topics.has(toKey(copy)) && isWhole(toKey(copy.original)),
+    (copy) =>
+      copy.at < parseInstant(backupManifest.date) && !topics.has(toCopyKey(copy)) && isWhole(toCopyKey(copy.original)),
   )
   const manifest = gone.length === 0 ? null : await tryReadManifest(store, backupManifest, signal)
   if (manifest === null) return []
@@ -73,7 +75,7 @@ export const findSpareTopics = async (
       copy.original.id !== null &&
       copy.originalLoss === null &&
       !unreadable.some(({ cluster_id, date }) => cluster_id === copy.clusterId && parseInstant(date) > copy.at) &&
-      inventory.some(({ topics }) => topics.has(toKey(copy))),
+      inventory.some(({ topics }) => topics.has(toCopyKey(copy))),
   )
   if (candidates.length === 0) return new Set()
 

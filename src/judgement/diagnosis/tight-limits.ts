@@ -10,7 +10,7 @@ import { kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import {
   BATCH_BYTES,
-  BROKER_DEFAULT_KEYS,
+  BROKER_KEY_BY_TOPIC_KEY,
   type BrokerSetting,
   type ClientLimit,
   findViolatedLimit,
@@ -46,7 +46,7 @@ interface LimitFacts extends Pick<ClientView, 'groups' | 'limits'> {
 }
 
 /** Few batches are smaller, and not those of Kafka's own coordinators. */
-const SMALL_BATCH_BYTES = KIB
+const SMALLEST_USUAL_BATCH_BYTES = KIB
 /** After a broker's start, the members from before stay in their groups until their sessions expire. */
 const OLD_SESSIONS_MS = minutes(1)
 /** Kafka's value for "no limit" of a timestamp is the largest 64-bit number. */
@@ -82,7 +82,7 @@ const isExcused = (facts: LimitFacts, { excuse, locksOut }: ClientLimit, brokers
 }
 
 /** Adds to what the brokers have answered the limits of their listeners, and those of a broker that has not answered. */
-const listBrokerSettings = ({ survey, limits: { brokerSettings } }: LimitFacts): readonly BrokerSetting[] => {
+const listBrokerLimitSettings = ({ survey, limits: { brokerSettings } }: LimitFacts): readonly BrokerSetting[] => {
   const isNew = ({ broker, key }: BrokerSetting) => !brokerSettings.some((it) => it.broker === broker && it.key === key)
   // The diagnosis of the servers names the limits of a broker that is not up.
   const serving = listBrokerIds(survey).filter((id) => isBrokerUp(survey, id))
@@ -90,7 +90,7 @@ const listBrokerSettings = ({ survey, limits: { brokerSettings } }: LimitFacts):
 }
 
 const judgeBrokerLimits = (facts: LimitFacts): readonly LimitFinding[] => {
-  const settings = listBrokerSettings(facts)
+  const settings = listBrokerLimitSettings(facts)
   const brokerCount = valueForDisplay(facts.survey.brokers, null)?.length
   // With overrides, a low limit for all other addresses is an allow list.
   const hasAllowList = settings.some(({ key, value }) => key === PER_ADDRESS_OVERRIDES_KEY && value !== '')
@@ -118,7 +118,9 @@ const judgeBrokerLimits = (facts: LimitFacts): readonly LimitFinding[] => {
  * to have it from there.
  */
 const traceTopicSetting = ({ limits, commands }: LimitFacts, topics: readonly string[], key: string, value: string) => {
-  const origins = limits.brokerSettings.filter((each) => each.key === BROKER_DEFAULT_KEYS[key] && each.value === value)
+  const origins = limits.brokerSettings.filter(
+    (each) => each.key === BROKER_KEY_BY_TOPIC_KEY[key] && each.value === value,
+  )
   const [origin] = origins
   if (origin !== undefined)
     return {
@@ -137,11 +139,11 @@ const traceTopicSetting = ({ limits, commands }: LimitFacts, topics: readonly st
 const isCoordinatorTopic = (name: string): boolean => COORDINATOR_TOPICS.some(({ topic }) => topic === name)
 
 const refusesOwnBatches = ({ limits }: LimitFacts, { name }: TopicInfo, bytes: number): boolean => {
-  if (isCoordinatorTopic(name) && bytes <= SMALL_BATCH_BYTES) return true
+  if (isCoordinatorTopic(name) && bytes <= SMALLEST_USUAL_BATCH_BYTES) return true
   // A limit of 0 is a deliberate write block, such as that of a failover.
   if (bytes === 0) return false
   const newest = limits.newestBatchBytes.get(name)
-  return newest === undefined ? bytes < SMALL_BATCH_BYTES : newest > bytes
+  return newest === undefined ? bytes < SMALLEST_USUAL_BATCH_BYTES : newest > bytes
 }
 
 const judgeBatchLimits = (facts: LimitFacts): readonly LimitFinding[] =>

@@ -215,7 +215,7 @@ const GLOBAL_FLAGS: FlagTable = {
   '--timeout <time>': {
     help:
       'longest wait for one look at the cluster, as 30s or 2m (default: by its size, from 8s on); ' +
-      'the canary and the verification wait longer, too',
+      'the search for clusters, the canary and the verification wait longer, too',
     parse: createTimeoutParser(1),
   },
   '--no-color': 'no colour',

@@ -268,7 +268,7 @@ clusters:
 `
 
 export interface DiscoveredPlatform {
-  /** A description for the comment above the cluster, such as `Kubernetes, 3 pods`. */
+  /** A description for the comment above the cluster, such as `Kubernetes, 3 Kafka pods`. */
   readonly what: string
   readonly platform:
     | { readonly kind: 'kubernetes'; readonly context: string | null; readonly namespace: string }

@@ -3,6 +3,7 @@
 import { writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:http'
 import path from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import { listenOnLoopback } from './local-server.ts'
 import { createTempFolder, removeFolder } from './temp-folder.ts'
 
@@ -23,7 +24,10 @@ export interface FakeMachine {
     options?: FakeApiOptions,
   ): Promise<void>
   /** Adds an engine. `containers`: compose projects with the environment of one container each. */
-  docker(containers: readonly (readonly [project: string, env: readonly string[]])[]): Promise<void>
+  docker(
+    containers: readonly (readonly [project: string, env: readonly string[]])[],
+    options?: Pick<FakeApiOptions, 'delay'>,
+  ): Promise<void>
   close(): Promise<void>
 }
 
@@ -36,6 +40,8 @@ interface FakeApiOptions {
   readonly labels?: Readonly<Record<string, Readonly<Record<string, string>>>>
   /** It accepts connections and never answers. */
   readonly silent?: true
+  /** The milliseconds that it needs for a list. */
+  readonly delay?: number
 }
 
 export const renderKubeconfig = (
@@ -75,11 +81,12 @@ export const createFakeMachine = (): FakeMachine => {
     env,
     requests,
     kubernetes: async (pods, options = {}) => {
-      const server = createServer((request, response) => {
+      const server = createServer(async (request, response) => {
         const url = new URL(request.url ?? '/', 'http://api')
         const selector = url.searchParams.get('labelSelector')
         requests.push({ path: url.pathname, selector })
         if (options.silent) return
+        if (options.delay) await setTimeout(options.delay)
         const [, namespace] = /namespaces\/([^/]+)/.exec(url.pathname) ?? []
         const forbidden = options.only !== undefined && namespace !== options.only
         const items = pods
@@ -109,13 +116,14 @@ export const createFakeMachine = (): FakeMachine => {
         renderKubeconfig(options.context ?? 'production', `http://127.0.0.1:${port}`, options),
       )
     },
-    docker: async (containers) => {
+    docker: async (containers, { delay } = {}) => {
       const makeLabels = (project: string) => ({
         'com.docker.compose.project': project,
         'com.docker.compose.service': 'kafka',
       })
-      const server = createServer((request, response) => {
+      const server = createServer(async (request, response) => {
         const [, id] = /\/containers\/(\d+)\/json/.exec(request.url ?? '') ?? []
+        if (delay && id === undefined) await setTimeout(delay)
         const [project = '', variables] = containers[Number(id ?? 0)] ?? []
         const state = { Status: 'running', StartedAt: '2026-01-01T00:00:00Z', FinishedAt: '0001-01-01T00:00:00Z' }
         const one = {

@@ -1,11 +1,16 @@
 // kdr clusters: lists the clusters that kdr can reach here, each with the flags that name it. It connects to none of
 // them.
-import { pick } from '../../collections.ts'
+import { compact, pick } from '../../collections.ts'
 import type { ExitName } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
 import { formatTable, printLines, printWrapped } from '../output/text.ts'
-import { formatClusterFlags, formatClusterSearch, listAllClusters } from '../wiring/cluster-discovery.ts'
+import {
+  adviseOnSlowSearches,
+  formatClusterFlags,
+  formatClusterSearch,
+  listAllClusters,
+} from '../wiring/cluster-discovery.ts'
 import { openLabLookup } from '../wiring/world.ts'
 
 export const spec = defineCommand({ examples: ['kdr clusters', 'kdr clusters --output json'] })
@@ -29,6 +34,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     return 'ok'
   }
 
+  const slowAdvice = adviseOnSlowSearches(searches)
   const rows = clusters.map((cluster) => [
     cluster.name === known.requestedName ? `${cluster.name} (default)` : cluster.name,
     cluster.what,
@@ -40,6 +46,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
         A cluster to practise on: ${kdr('lab', 'up')}`,
     )
   else printLines(terminal, formatTable([['CLUSTER', 'WHERE', 'FLAGS'], ...rows]))
-  if (!terminal.quiet) for (const search of emptyOrFailed) printWrapped(terminal, formatClusterSearch(search))
+  const remarks = compact([...emptyOrFailed.map(formatClusterSearch), slowAdvice !== null && `hint: ${slowAdvice}`])
+  if (!terminal.quiet) for (const remark of remarks) printWrapped(terminal, remark)
   return 'ok'
 }

@@ -8,7 +8,7 @@ import type { PlatformSettings } from '../../config/load.ts'
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import { advise, formatKdrCommand, type Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { formatDuration, type Millis, plural, seconds } from '../../units.ts'
+import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { formatTable } from '../output/text.ts'
 import {
@@ -22,7 +22,7 @@ import {
 export interface DiscoveredCluster {
   /** `context/namespace`, or the compose project. */
   readonly name: string
-  /** A short description, such as `Kubernetes, 3 pods`. */
+  /** A short description, such as `Kubernetes, 3 Kafka pods`. */
   readonly what: string
   /** The flags that name it. */
   readonly flags: readonly string[]
@@ -39,6 +39,8 @@ interface ClusterSearchResult {
   readonly found: readonly DiscoveredCluster[]
   /** Why the search failed or was incomplete; null if it was complete. */
   readonly problem: string | null
+  /** Set if the search has run out of time: the time that it had. */
+  readonly timedOutAfter?: Millis
 }
 
 interface ClusterSearcher {
@@ -46,10 +48,10 @@ interface ClusterSearcher {
   readonly at: string
   /** Whether a login program or ssh must run first, which alone may take seconds. */
   readonly slow: boolean
-  search(signal: AbortSignal): Promise<Pick<ClusterSearchResult, 'found' | 'problem'>>
+  search(signal: AbortSignal, timeout: Millis): Promise<Pick<ClusterSearchResult, 'found' | 'problem'>>
 }
 
-/** The time for searching one platform. All are searched at once. */
+/** The time for searching one platform, unless `--timeout` gives another. All are searched at once. */
 const SEARCH_TIMEOUT_MS: Millis = seconds(1)
 /**
  * The timeout for a second search on a platform with a slow login. kdr tries that only if it has found no cluster at
@@ -90,7 +92,7 @@ const searchKubernetes = async (
   const { context, namespaces, only } = await findKafkaNamespaces(choice, signal)
   const found = namespaces.map(({ namespace, pods }) => ({
     ...buildNamespaceLocation(context, namespace),
-    what: pods === 0 ? 'Kubernetes, no pod left' : `Kubernetes, ${plural(pods, 'pod')}`,
+    what: pods === 0 ? 'Kubernetes, no pod left' : `Kubernetes, ${plural(pods, 'Kafka pod')}`,
   }))
   return { found, problem: only === null ? null : `kdr may list the pods of namespace ${only} only` }
 }
@@ -98,6 +100,7 @@ const searchKubernetes = async (
 /** Prepares the search of Kubernetes. If no search is possible, it returns the failed result instead. */
 const openKubernetesSearcher = async (
   choice: KubeconfigChoice,
+  timeout: Millis,
   signal: AbortSignal,
 ): Promise<ClusterSearcher | ClusterSearchResult> => {
   const place = 'kubernetes'
@@ -113,11 +116,8 @@ const openKubernetesSearcher = async (
   try {
     if (server !== null && !server.proxied) await assertApiServerListens(server, signal)
   } catch (error) {
-    return failedSearch(
-      place,
-      error instanceof KdrError ? error.message : `the API server ${server?.url} does not answer`,
-      at,
-    )
+    const problem = error instanceof KdrError ? error.message : `the API server ${server?.url} does not answer`
+    return { ...failedSearch(place, problem, at), ...(signal.aborted && { timedOutAfter: timeout }) }
   }
 
   // Import the large Kubernetes library now, so that loading it does not count against the timeout of the search.
@@ -145,12 +145,12 @@ const openDockerSearcher = async (env: Invocation['env']): Promise<ClusterSearch
       return failedSearch(place, `no engine at ${endpoint.host}`)
 
     const engine = openDockerEngine(endpoint)
-    const search = async (signal: AbortSignal) => {
-      const projects = await findKafkaProjects(engine, signal).finally(() => engine.close())
+    const search = async (signal: AbortSignal, timeout: Millis) => {
+      const projects = await findKafkaProjects(engine, timeout, signal).finally(() => engine.close())
       return {
         found: projects.map(({ project, containers }) => ({
           ...buildComposeLocation(project),
-          what: `Docker, ${plural(containers, 'container')}`,
+          what: `Docker, ${plural(containers, 'Kafka container')}`,
         })),
         problem: null,
       }
@@ -165,7 +165,6 @@ const openDockerSearcher = async (env: Invocation['env']): Promise<ClusterSearch
 const isSearcher = (source: ClusterSearcher | ClusterSearchResult): source is ClusterSearcher => 'search' in source
 
 interface ClusterSearchScope {
-  readonly env: Invocation['env']
   /** The context of the kubeconfig, or null for the current one. */
   readonly context: string | null
   readonly places: readonly ClusterSearchResult['place'][]
@@ -178,43 +177,46 @@ interface ClusterSearchScope {
  * interrupt throws.
  */
 export const discoverClusters = async (
-  { env, context, places, hasOther }: ClusterSearchScope,
-  interruption: AbortSignal,
+  { env, globals, interruption: { signal: interruption } }: Invocation,
+  { context, places, hasOther }: ClusterSearchScope,
 ): Promise<ClusterSearchResult[]> => {
   const { deadline } = (await import('../../adapters/system/clock.ts')).systemClock
   const choice = { kubeconfig: null, context, env }
+  const firstTimeout = globals.timeout ?? SEARCH_TIMEOUT_MS
   const open = {
-    kubernetes: () => openKubernetesSearcher(choice, deadline(SEARCH_TIMEOUT_MS, interruption)),
+    kubernetes: () => openKubernetesSearcher(choice, firstTimeout, deadline(firstTimeout, interruption)),
     docker: () => openDockerSearcher(env),
   }
   const sources = await Promise.all(places.map((place) => open[place]()))
 
-  const search = async (
-    source: ClusterSearcher,
-    timeout: Millis,
-  ): Promise<ClusterSearchResult & { readonly late?: true }> => {
+  const search = async (source: ClusterSearcher, timeout: Millis): Promise<ClusterSearchResult> => {
     const signal = deadline(timeout, interruption)
     try {
-      const result = { place: source.place, at: source.at, ...(await source.search(signal)) }
+      const result = { place: source.place, at: source.at, ...(await source.search(signal, timeout)) }
       // A search skips the containers that it could not identify in time, so it may lack a cluster.
       const problem = `no complete answer within ${formatDuration(timeout)}, so a cluster may be missing`
-      return signal.aborted ? { ...result, problem, late: true } : result
+      return signal.aborted ? { ...result, problem, timedOutAfter: timeout } : result
     } catch (error) {
       interruption.throwIfAborted()
       if (!signal.aborted) return failedSearch(source.place, errorMessage(error), source.at)
-      return { ...failedSearch(source.place, `no answer within ${formatDuration(timeout)}`, source.at), late: true }
+      return {
+        ...failedSearch(source.place, `no answer within ${formatDuration(timeout)}`, source.at),
+        timedOutAfter: timeout,
+      }
     }
   }
 
   const results = await Promise.all(
-    sources.map((source) => (isSearcher(source) ? search(source, SEARCH_TIMEOUT_MS) : source)),
+    sources.map((source) => (isSearcher(source) ? search(source, firstTimeout) : source)),
   )
   interruption.throwIfAborted()
-  if (hasOther || results.some(({ found }) => found.length > 0)) return results
+  if (hasOther || firstTimeout >= SLOW_LOGIN_TIMEOUT_MS || results.some(({ found }) => found.length > 0)) return results
 
   return Promise.all(
     results.map((result, index) =>
-      isSlowSearcher(sources[index]) && 'late' in result ? search(sources[index], SLOW_LOGIN_TIMEOUT_MS) : result,
+      isSlowSearcher(sources[index]) && result.timedOutAfter !== undefined
+        ? search(sources[index], SLOW_LOGIN_TIMEOUT_MS)
+        : result,
     ),
   )
 }
@@ -288,14 +290,11 @@ export const filterUnnamedClusters = (
 
 /** Discovers the clusters that are not labs, for a new configuration. */
 export const discoverUnnamedClusters = async (
-  { env, interruption }: Invocation,
+  invocation: Invocation,
   labs: LabLookup,
 ): Promise<readonly DiscoveredCluster[]> =>
   filterUnnamedClusters(
-    await discoverClusters(
-      { env, context: null, places: ['kubernetes', 'docker'], hasOther: false },
-      interruption.signal,
-    ),
+    await discoverClusters(invocation, { context: null, places: ['kubernetes', 'docker'], hasOther: false }),
     labs,
   )
 
@@ -311,10 +310,7 @@ export const listAllClusters = async (invocation: Invocation, labs: LabLookup) =
   const known = readNamedClusters(invocation, labs)
   const configuredLocations = listConfiguredLocations(known)
   const hasOther = known.configured.length + known.labs.length > 0
-  const searches = await discoverClusters(
-    { env: invocation.env, context: null, places: ['kubernetes', 'docker'], hasOther },
-    invocation.interruption.signal,
-  )
+  const searches = await discoverClusters(invocation, { context: null, places: ['kubernetes', 'docker'], hasOther })
   const { config } = invocation.globals
 
   const toListedCluster = (name: string, source: ListedCluster['source'], kind: string | undefined): ListedCluster => ({
@@ -363,10 +359,26 @@ export const formatClusterSearch = ({ place, at, problem }: ClusterSearchResult)
 const filterFailedSearches = (searches: readonly ClusterSearchResult[]): readonly ClusterSearchResult[] =>
   searches.filter(({ at, problem }) => at !== null && problem !== null)
 
+const FLAG_BY_PLACE = { kubernetes: '--namespace NAME', docker: '--project NAME' } as const
+
+/** Returns a flag that gives a search more time than it had. */
+const formatLongerTimeout = (had: Millis): string =>
+  had < seconds(30) ? '--timeout 30s' : `--timeout ${Math.min(60, Math.ceil((2 * had) / minutes(1)))}m`
+
+/** Says how to get past the platforms that were too slow. Returns null if no search has run out of time. */
+export const adviseOnSlowSearches = (searches: readonly ClusterSearchResult[]): string | null => {
+  const slow = searches.filter(({ timedOutAfter }) => timedOutAfter !== undefined)
+  if (slow.length === 0) return null
+  const flags = slow.map(({ place }) => FLAG_BY_PLACE[place]).join(' or ')
+  const longer = formatLongerTimeout(Math.max(...slow.map(({ timedOutAfter = 0 }) => timedOutAfter)))
+  return `search longer with ${longer}, or name the cluster with ${flags}, which needs no search`
+}
+
 /** Returns a sentence about the failed searches to append to a message, or an empty text if none has failed. */
 export const formatFailedSearches = (searches: readonly ClusterSearchResult[]): string => {
   const failures = filterFailedSearches(searches).map(formatClusterSearch)
-  return failures.length === 0 ? '' : `. It could not search everything: ${failures.join('; ')}`
+  const parts = compact([...failures, adviseOnSlowSearches(searches)])
+  return parts.length === 0 ? '' : `. It could not search everything: ${parts.join('; ')}`
 }
 
 export const ambiguousClusterError = (
@@ -397,12 +409,13 @@ export const noKafkaFoundError = (named: NamedClusters, searches: readonly Clust
   noClusterError(
     `no cluster was named; ${describeNamedClusters(named)}, and kdr found no Kafka`,
     searches.map(formatClusterSearch),
-    advise`add the address of a broker, as in --bootstrap kafka-1:9092; ${formatNoClusterHint(named, '')}`,
+    adviseOnSlowSearches(searches) ??
+      advise`add the address of a broker, as in --bootstrap kafka-1:9092; ${formatNoClusterHint(named, '')}`,
   )
 
 export const emptyContextError = (context: string, searches: readonly ClusterSearchResult[]): KdrError =>
   noClusterError(
     `kdr found no Kafka in context ${context}`,
     searches.map(formatClusterSearch),
-    'name its namespace, too: --namespace kafka',
+    adviseOnSlowSearches(searches) ?? 'name its namespace, too: --namespace kafka',
   )

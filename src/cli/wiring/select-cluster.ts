@@ -16,6 +16,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import type { ChosenCluster } from '../../operations/world.ts'
 import type { Invocation } from '../invocation.ts'
 import {
+  adviseOnSlowSearches,
   ambiguousClusterError,
   buildComposeLocation,
   buildNamespaceLocation,
@@ -156,10 +157,7 @@ const findOnlyClusterInContext = async (
   context: string,
   access: WorldAccess,
 ): Promise<ClusterLocation> => {
-  const searches = await discoverClusters(
-    { env: invocation.env, context, places: ['kubernetes'], hasOther: false },
-    invocation.interruption.signal,
-  )
+  const searches = await discoverClusters(invocation, { context, places: ['kubernetes'], hasOther: false })
   const found = searches.flatMap((search) => search.found)
   const [only, ...others] = found
   if (only === undefined) throw emptyContextError(context, searches)
@@ -201,7 +199,7 @@ const selectClusterByFlags = async (
  * `context/namespace`, or a compose project. Returns null if there is no such cluster.
  */
 const findAdHocCluster = async (
-  { env, interruption }: Invocation,
+  invocation: Invocation,
   name: string,
   client: ClientProperties | null,
 ): Promise<ChosenCluster | null> => {
@@ -211,17 +209,17 @@ const findAdHocCluster = async (
     const context = name.slice(0, slash)
     const [namespace = '', release] = name.slice(slash + 1).split(':')
     const { findApiServer } = await import('../../adapters/kubernetes/api-server.ts')
-    return findApiServer({ kubeconfig: null, context, env }) === null
+    return findApiServer({ kubeconfig: null, context, env: invocation.env }) === null
       ? null
       : buildAdHocCluster(buildNamespaceLocation(context, namespace, release), client)
   }
 
-  const searches = await discoverClusters(
-    { env, context: null, places: ['docker'], hasOther: false },
-    interruption.signal,
-  )
+  const searches = await discoverClusters(invocation, { context: null, places: ['docker'], hasOther: false })
   const found = searches.flatMap((search) => search.found).find((each) => each.name === name)
-  return found === undefined ? null : buildAdHocCluster(found, client)
+  if (found !== undefined) return buildAdHocCluster(found, client)
+  if (adviseOnSlowSearches(searches) !== null)
+    printNote(invocation, `kdr found no compose project ${name}${formatFailedSearches(searches)}`)
+  return null
 }
 
 /**
@@ -235,11 +233,11 @@ const selectDiscoveredCluster = async (
   request: ClusterRequest,
 ): Promise<ChosenCluster> => {
   const { client, access } = request
-  const { env, interruption } = invocation
-  const searches = await discoverClusters(
-    { env, context: null, places: ['kubernetes', 'docker'], hasOther: named.labs.length > 0 },
-    interruption.signal,
-  )
+  const searches = await discoverClusters(invocation, {
+    context: null,
+    places: ['kubernetes', 'docker'],
+    hasOther: named.labs.length > 0,
+  })
   const found = filterUnnamedClusters(searches, labs)
   const [only, ...others] = found
   const mainLabs = labs.listMain?.() ?? named.labs

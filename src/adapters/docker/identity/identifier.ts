@@ -289,8 +289,8 @@ export class ProjectIdentifier {
   }
 }
 
-/** The timeout is short, because kdr's whole search for clusters may take only 1 s. */
-const SEARCH_REQUEST_TIMEOUT_MS = 250
+/** One request that identifies a container may take this share of the time for the whole search. */
+const SEARCH_REQUEST_SHARE = 0.25
 
 interface KafkaComposeProject {
   readonly project: string
@@ -301,6 +301,7 @@ interface KafkaComposeProject {
 /** Returns the Compose projects that run Kafka. It connects to no broker. Throws the errors of `DockerEngine.call`. */
 export const findKafkaProjects = async (
   engine: DockerEngine,
+  searchTimeout: number,
   signal: AbortSignal,
 ): Promise<readonly KafkaComposeProject[]> => {
   const all = await listComposeContainers(engine, signal)
@@ -310,7 +311,9 @@ export const findKafkaProjects = async (
     async ([project, own]) => {
       // The slow identification is needed only if the variables show no Kafka node.
       if (countNodes(own) > 0) return { project, containers: countNodes(own) }
-      const identifier = new ProjectIdentifier(engine, { requestTimeout: SEARCH_REQUEST_TIMEOUT_MS })
+      const identifier = new ProjectIdentifier(engine, {
+        requestTimeout: Math.round(searchTimeout * SEARCH_REQUEST_SHARE),
+      })
       const { containers } = await identifier
         .identify(own.filter(mayRunServer), signal)
         .finally(() => identifier.close())

@@ -40,7 +40,7 @@ it('kdr clusters lists the discovered clusters, with the flags that select each 
   expect(await list()).toEqual([EVENTS, STREAMS])
   const { out } = await kdr(['clusters'], around.env)
   expect(out).toMatch(
-    /^CLUSTER +WHERE +FLAGS\nproduction\/events +Kubernetes, 1 pod +--context production --namespace events\nstreams /,
+    /^CLUSTER +WHERE +FLAGS\nproduction\/events +Kubernetes, 1 Kafka pod +--context production --namespace events\nstreams /,
   )
 })
 
@@ -74,6 +74,7 @@ it('kdr clusters says that a Kubernetes API server did not answer in time, inste
 
   expect(code).toBe(0)
   expect(out + err).toMatch(/Kubernetes, context production: (no answer within 1 s|the API server \S+ does not answer)/)
+  expect(out + err).toMatch(/--timeout\s+30s.*--namespace\s+NAME/s)
   expect(out + err).not.toContain('no pod with the labels of Kafka')
 })
 

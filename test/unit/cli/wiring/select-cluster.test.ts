@@ -35,12 +35,24 @@ const labs = (...names: readonly string[]): LabLookup => ({
 
 const find = (
   options: Readonly<Record<string, string>> = {},
-  { half = 'read' as 'read' | 'write', has = labs(), cluster = undefined as string | undefined } = {},
+  {
+    half = 'read' as 'read' | 'write',
+    has = labs(),
+    cluster = undefined as string | undefined,
+    timeout = undefined as number | undefined,
+  } = {},
 ) => {
   const terminal = { registerSecrets: () => {}, err: (line: string) => told.push(line), quiet: false }
   const interruption = { signal: NO_ABORT }
   return selectCluster(
-    { args: [], options, globals: { cluster }, env: around.env, terminal, interruption } as unknown as Invocation,
+    {
+      args: [],
+      options,
+      globals: { cluster, timeout },
+      env: around.env,
+      terminal,
+      interruption,
+    } as unknown as Invocation,
     has,
     half,
   )
@@ -100,8 +112,8 @@ it('kdr lists the clusters with the flags that select them if it discovers sever
   const { lines } = refused as { readonly lines: readonly string[] }
   expect(lines.slice(1).map((line) => line.trim().split(/ {2,}/))).toEqual([
     ['boxes', 'lab', '--cluster boxes'],
-    ['production/events', 'Kubernetes, 1 pod', '--context production --namespace events'],
-    ['streams', 'Docker, 1 container', '--project streams'],
+    ['production/events', 'Kubernetes, 1 Kafka pod', '--context production --namespace events'],
+    ['streams', 'Docker, 1 Kafka container', '--project streams'],
   ])
 })
 
@@ -125,6 +137,20 @@ describe('a discovery that finds no Kafka cluster', () => {
     await expect(find()).rejects.toThrow(/context production: the API server http:\S+ does not answer \(ECONNREFUSED\)/)
     await around.kubernetes([], { silent: true })
     await expect(find()).rejects.toThrow(/context production: no answer within 1 s/)
+  })
+})
+
+describe('a platform that needs more than a second', () => {
+  it.each([
+    ['--namespace', 'production/events', () => around.kubernetes([['events', KAFKA]], { delay: 1200 })],
+    ['--project', 'streams', () => around.docker([['streams', BROKER]], { delay: 1200 })],
+  ])('gets the advice %s, and is found with --timeout', async (flag, name, start) => {
+    await start()
+    await expect(find()).rejects.toMatchObject({
+      code: 'no-cluster',
+      hint: `search longer with --timeout 30s, or name the cluster with ${flag} NAME, which needs no search`,
+    })
+    expect(await find({}, { timeout: 30_000 })).toMatchObject({ name })
   })
 })
 

@@ -45,7 +45,7 @@ const formatPlainValue = (value: unknown): string => (typeof value === 'string' 
 
 /** Matches the paths of settings whose values are milliseconds. */
 const DURATION_PATH_PATTERN =
-  /\.(?:interval|roundTripP99|uptime|lagInterval|patience|timeout|retryTimeout|rto|(?:objectives|complete-loss)\.rpo|bookmarks\.(?:every|keep)|readiness\.(?:backup|verified|drill|certificate)|protect\.(?:every|maxAge|survey|verify))$/
+  /\.(?:interval|roundTripP99|uptime|lagInterval|patience|timeout|retryTimeout|stallTimeout|rto|(?:objectives|complete-loss)\.rpo|bookmarks\.(?:every|keep)|readiness\.(?:backup|verified|drill|certificate)|protect\.(?:every|maxAge|survey|verify))$/
 
 const formatSettingValue = ({ path, value }: EffectiveSetting): string => {
   if (typeof value === 'number' && DURATION_PATH_PATTERN.test(path)) return formatDuration(value)

@@ -73,12 +73,14 @@ it('prints a command that puts client.properties and every file that it refers t
 it('prints durations with readable units in kdr config show', async () => {
   const prod = {
     kafka: { commandConfig: file },
+    stallTimeout: '20m',
     thresholds: { uptime: '10m' },
     readiness: { backup: '2h', replicas: 3 },
   }
   writeFileSync(join(kdr.home, 'shown.yaml'), JSON.stringify({ clusters: { prod } }))
   const { out } = expectExit(await kdr(['config', 'show', '--config', 'shown.yaml'], { COLUMNS: '200' }), 0)
-  for (const row of [/uptime +10 min /, /backup +2 h /, /replicas +3 /]) expect(out).toMatch(row)
+  for (const row of [/stallTimeout +20 min /, /uptime +10 min /, /backup +2 h /, /replicas +3 /])
+    expect(out).toMatch(row)
 })
 
 const printAlerts = (prod: object) => {

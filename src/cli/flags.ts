@@ -1,8 +1,10 @@
 // Defines how a command declares its flags, and derives the types of its options from them. This file also has the
 // flags and value parsers that several commands share. `kdr --help` loads it, so it must import no large module.
+
 import { InvalidArgumentError } from 'commander'
 import { EFFECTS } from '../engine/step.ts'
 import { advise, kdr, type Message } from '../model/advice.ts'
+import type { BrokerReference } from '../model/broker-reference.ts'
 import { OWN_STEP_ANSWERS, type OwnStepAnswer } from '../model/own-steps.ts'
 import { hours, parseDuration, seconds } from '../units.ts'
 import type { OutputFormat } from './terminal.ts'
@@ -89,11 +91,19 @@ export const createIntegerParser =
     return count
   }
 
-export const parseBrokerIdFlag = createIntegerParser(
-  0,
-  2_147_483_647,
-  'A broker id is a whole number, as in its meta.properties.',
-)
+const parseBrokerId = createIntegerParser(0, 2_147_483_647, 'That number is too large for a broker id.')
+
+/** Parses a broker's id, or the name of a node as kdr prints it: `2`, `kafka-2`, or `host/unit`. Returns null otherwise. */
+export const parseNodeReference = (value: string): BrokerReference | null => {
+  if (/^\d+$/.test(value)) return parseBrokerId(value)
+  return /^[\w.[][\w.@:/[\]-]*$/.test(value) ? value : null
+}
+
+export const parseBrokerFlag = (value: string): BrokerReference => {
+  const broker = parseNodeReference(value)
+  if (broker === null) throw new InvalidArgumentError("Write one broker's id or name, as 2 or kafka-2.")
+  return broker
+}
 
 /** Parses the number of seconds between two polls. */
 export const parseIntervalFlag = (value: string): number => {

@@ -11,7 +11,7 @@ describe('the interactive flow at a terminal', () => {
 
   beforeAll(async () => {
     ;({ sandbox, clients } = await startProcessLab(name, '3.9'))
-    await sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', name])
+    await sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', 'kafka2', '--name', name])
   })
   afterAll(() => stopProcessLab({ sandbox, name, clients }))
 

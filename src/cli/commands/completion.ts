@@ -1,6 +1,6 @@
 // kdr completion bash|zsh|fish prints a script for that shell. The script calls `kdr completion words` whenever Tab is
-// pressed. kdr computes the suggestions from the command tree, and looks up names of clusters, backups, runs and
-// faults. The shells only show them, so that all shells complete alike.
+// pressed. kdr computes the suggestions from the command tree, and looks up names of clusters, nodes, backups,
+// runs and faults. The shells only show them, so that all shells complete alike.
 import type { Argument, Command, Option } from 'commander'
 import { compact, omitUndefined } from '../../collections.ts'
 import { EFFECTS } from '../../engine/step.ts'
@@ -15,7 +15,7 @@ import { chooseBackupStore, withoutOutageWait, withStore } from '../wiring/backu
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { listPairs } from '../wiring/pair.ts'
 import { abortAfter } from '../wiring/timeouts.ts'
-import { openLabLookup, openLocalState } from '../wiring/world.ts'
+import { openLabLookup, openLocalState, withWorld } from '../wiring/world.ts'
 
 export const spec = defineCommand({
   examples: ['source <(kdr completion bash)', 'kdr completion fish > ~/.config/fish/completions/kdr.fish'],
@@ -64,6 +64,23 @@ const listBackupNames = async (invocation: Invocation, words: readonly string[])
     return names.sort((one, other) => (one.replace(/^\D+/, '') < other.replace(/^\D+/, '') ? 1 : -1))
   })
 
+/** Asks the platform of the line's cluster for the names of its brokers. A rebuild takes every node. */
+const listNodeNames = (invocation: Invocation, words: readonly string[]): Promise<readonly string[]> => {
+  const { globals } = applyTypedFlags(
+    invocation,
+    words.map((word) => word.replace(/^--name(?==|$)/, '--cluster')),
+  )
+  const place = ['namespace', 'release', 'context', 'project'].map((name) => [name, findFlagValue(words, `--${name}`)])
+  const signal = abortAfter(COMPLETION_TIMEOUT_MS)
+  const interruption = { ...invocation.interruption, signal }
+  const typed = { ...invocation, globals, options: omitUndefined(Object.fromEntries(place)), interruption }
+  return withWorld(typed, 'read', async ({ ports }) =>
+    (await ports.platform.members(signal))
+      .filter(({ roles }) => roles.includes('broker') || words.includes('complete-loss'))
+      .map(({ name }) => name),
+  )
+}
+
 /** Lists the faults for the scenario on the command line, or else all faults. */
 const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => {
   if (words.includes('failover')) return toCompletionWords(PAIR_DRILL_FAULTS)
@@ -90,6 +107,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
     runs: async () => toCompletionWords((await openLocalState(invocation.env)).store.list().slice(0, MAX_OFFERED_RUNS)),
     pairs: async (words) =>
       toCompletionWords((await listPairs(applyTypedFlags(invocation, words))).map(({ name }) => name)),
+    nodes: async (words) => toCompletionWords(await listNodeNames(invocation, words)),
     faults: listFaultWords,
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
     // The first three effects (read, notify and probe) need no approval, so --allow has no use for them.
@@ -119,6 +137,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
 type CompletionLookup =
   | 'clusters'
   | 'configured'
+  | 'nodes'
   | 'pairs'
   | 'backups'
   | 'runs'
@@ -163,6 +182,8 @@ const LOOKUP_BY_FLAG: Readonly<Record<string, CompletionLookup>> = {
   '--name': 'clusters',
   '--backup-of': 'configured',
   '--backup': 'backups',
+  '--broker': 'nodes',
+  '--gone': 'nodes',
   '--fault': 'faults',
 }
 const LOOKUP_BY_ARGUMENT: Readonly<Record<string, CompletionLookup>> = {

@@ -16,7 +16,6 @@ import { isPairRunKind, type PairRunKind } from '../../model/pair/pair.ts'
 import { nameNextCommand } from '../../model/survey.ts'
 import { openMove } from '../../operations/move/prepare.ts'
 import { buildScenarioOptions, resolveScenario, withClusterTitle } from '../../operations/recover/options.ts'
-import type { ScenarioChoices } from '../../operations/requests.ts'
 import { withRunScope } from '../../operations/run.ts'
 import type { World } from '../../operations/world.ts'
 import type { PairSide } from '../../ports/pair.ts'
@@ -26,12 +25,12 @@ import { ANY_SITE, buildPlainKafkaCommand, describeSite, type PageSite } from '.
 import { kdrLine } from '../../scenarios/shared/by-hand/text.ts'
 import { diagnoseCluster } from '../../scenarios/shared/diagnose.ts'
 import { loadRunbook, type Scenario } from '../../scenarios/shared/scenario.ts'
-import { CLUSTER_FLAGS, type CommonOptions, parseBrokerIdFlag } from '../flags.ts'
+import { CLUSTER_FLAGS, type CommonOptions, parseBrokerFlag } from '../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { wrapMarkdownPage } from '../output/text.ts'
 import { openOwnSteps, openOwnStepsOffline, selectOffline } from '../run/own-steps.ts'
 import { openOperationPorts } from '../run/ports.ts'
-import { validateScenarioFlags } from '../run/scenario.ts'
+import { resolveBrokerFlags, type TypedScenarioChoices, validateScenarioFlags } from '../run/scenario.ts'
 import { surveyAllAspects, withWorld } from '../wiring/world.ts'
 import { renderRunbookPage } from './show-page.ts'
 
@@ -39,7 +38,7 @@ export const spec = defineCommand({
   flags: {
     '--offline': 'print a checklist to do by hand; needs no cluster',
     '--planned': 'with failover: the page of the planned move',
-    '--broker <id>': { help: 'the broker to fill in', parse: parseBrokerIdFlag },
+    '--broker <id>': { help: 'the id or name of the broker to fill in', parse: parseBrokerFlag },
     ...CLUSTER_FLAGS,
   },
   examples: [
@@ -52,7 +51,7 @@ export const spec = defineCommand({
   formats: ['text'],
 })
 
-type ShowInvocation = Invocation<CommonOptions & ScenarioChoices>
+type ShowInvocation = Invocation<CommonOptions & TypedScenarioChoices>
 type OwnStepLookup = (runbook: string) => readonly OwnStep[]
 
 /** Returns the fields that every page has. `parts` are the runbook's tasks together with the team's own steps. */
@@ -145,9 +144,10 @@ const renderClusterPage = async (
   invocation: Invocation,
   world: World,
   scenario: Scenario,
-  choices: ScenarioChoices,
+  typed: TypedScenarioChoices,
 ): Promise<string> => {
   const survey = await surveyAllAspects(world, invocation.interruption.signal)
+  const choices = await resolveBrokerFlags(typed, scenario, async () => survey)
   const downBrokers = diagnoseCluster(survey).brokers
   const isAboutOneBroker = 'broker' in scenario.flags
   const broker = isAboutOneBroker ? (choices.broker ?? downBrokers[0] ?? null) : null
@@ -204,11 +204,16 @@ const renderOfflinePage = async (
     return { ownSteps: () => [], objectives: undefined }
   })
 
-  // `ANY_SITE` has placeholders in capitals for all names. --broker replaces the one for the broker's id.
+  // `ANY_SITE` has placeholders in capitals for all names. --broker replaces the one for the broker's id or node.
   const { broker } = invocation.options
   const [anyBroker] = ANY_SITE.failedBrokers
   const fillIns: PageSite =
-    broker === undefined ? ANY_SITE : { ...ANY_SITE, failedBrokers: [{ ...anyBroker, id: `${broker}` }] }
+    broker === undefined
+      ? ANY_SITE
+      : {
+          ...ANY_SITE,
+          failedBrokers: [{ ...anyBroker, ...(typeof broker === 'number' ? { id: `${broker}` } : { node: broker }) }],
+        }
   return renderRunbookPage({
     ...describeRunbook(
       invocation,

@@ -70,7 +70,7 @@ export const diskFullScenario: Scenario = {
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: {
-    broker: 'the broker whose disk is full, if kdr cannot tell',
+    broker: 'the id or name of the broker whose disk is full, if kdr cannot tell',
     ifNeeded: 'with --broker: if that broker runs and has room again, verify the cluster instead of refusing',
   },
   usages: ['--cluster prod --dry-run', '--cluster prod --broker 2', '--cluster prod --broker 2 --if-needed'],

@@ -106,7 +106,7 @@ export const multiBrokerScenario: Scenario = {
   symptoms: ['Multiple Kafka brokers down', 'Cluster becomes unavailable', 'Topics inaccessible'],
   objectives: { rto: minutes(60), rpoRecords: 0 },
   flags: {
-    gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers',
+    gone: 'brokers that will never come back, as 3,4 or by name; their replicas move to other brokers',
     maxStarts: 'start at most this many brokers together; 1 starts them one by one (default: no limit)',
     parallelPods: 'recreate an OrderedReady StatefulSet for this run, so that its brokers can start in groups',
     ifNeeded: 'if every broker is up again, verify the cluster instead of refusing',

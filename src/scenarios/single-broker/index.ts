@@ -112,7 +112,7 @@ export const singleBrokerScenario: Scenario = {
   symptoms: ['One Kafka broker is down', 'Under-replicated partitions alerts', 'Some topics may be unavailable'],
   objectives: { rto: minutes(10), rpoRecords: 0 },
   flags: {
-    broker: 'the broker to recover, if kdr cannot tell; kdr restarts it even if it is healthy',
+    broker: 'the id or name of the broker to recover, if kdr cannot tell; kdr restarts it even if it is healthy',
     ifNeeded: 'with --broker: if that broker has recovered by itself, leave it running and only verify',
     ifStalled: 'like --if-needed, but also restart the broker if one of its replicas lags and copies nothing',
   },

@@ -119,7 +119,7 @@ it.each([
   ['scenarios', 2, /single-broker.*complete-loss/s],
   ['demo', 2, /kdr drill single-broker --simulated --ask/],
   ['run', 2, /kdr recover/],
-  ['recover single-broker kafka-2', 2, /--broker ID/],
+  ['recover single-broker kafka-2', 2, /--broker\s+kafka-2/],
   ['diagnose --kubeconfig file', 2, /KUBECONFIG/],
   ['drill quorum --dry-run', 2, /kdr recover quorum --dry-run --assume-failure/],
   ['recover multi-broker --simulated', 2, /kdr drill multi-broker --simulated --ask/],

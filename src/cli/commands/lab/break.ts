@@ -1,12 +1,13 @@
 // kdr lab break <fault>: breaks a lab on purpose, for example by killing a broker. The command cannot break any other
 // cluster.
-import { pick } from '../../../collections.ts'
+import { omitUndefined, pick } from '../../../collections.ts'
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { kdr } from '../../../model/advice.ts'
+import { findBrokerIdByName } from '../../../model/broker-reference.ts'
 import { LAB_SAMPLE_TOPIC } from '../../../model/lab.ts'
 import { ALL_FAULTS } from '../../../ports/faults.ts'
-import { parseBrokerIdFlag } from '../../flags.ts'
+import { parseBrokerFlag } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatFaultList } from '../../output/faults.ts'
 import { getLabsFolder } from '../../wiring/cluster-names.ts'
@@ -16,14 +17,14 @@ import { LAB_NAME_FLAG, resolveLabName } from './lab.ts'
 export const spec = defineCommand({
   flags: {
     ...LAB_NAME_FLAG,
-    '--broker <id>': { help: 'the broker to break', parse: parseBrokerIdFlag },
+    '--broker <id>': { help: 'the id or name of the broker to break', parse: parseBrokerFlag },
     '--topic <name>': `the topic to delete (default: ${LAB_SAMPLE_TOPIC})`,
     '--group <name>': 'the group to reset (default: the first stopped one with offsets)',
   },
   moreHelp: () => ['', 'Faults:', ...formatFaultList(ALL_FAULTS)].join('\n'),
   examples: [
     'kdr lab break kill-broker --broker 2',
-    'kdr lab break hang-broker',
+    'kdr lab break hang-broker --broker kafka1',
     'kdr lab break recreate-topic --topic orders',
     'kdr lab break disconnect-broker --name boxes',
   ],
@@ -40,13 +41,18 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       'fault-not-found',
     )
 
-  const { findLab, openLabFaults } = await loadLabApi()
+  const { findLab, openLabFaults, readLabStatus } = await loadLabApi()
   const lab = findLab(name, getLabsFolder(env))
   if (lab === null) throw usageError(`there is no lab named ${name}`, kdr('lab', 'up', '--name', name), 'lab-not-found')
 
+  const findId = async (node: string): Promise<number> => {
+    const status = await readLabStatus(name, getLabsFolder(env))
+    return findBrokerIdByName(status?.members.filter(({ role }) => role === 'broker') ?? [], '--broker', node)
+  }
+  const broker = typeof options.broker === 'string' ? await findId(options.broker) : options.broker
   const members = await openLabFaults(lab.stateFile).inject(
     fault,
-    pick(options, ['broker', 'topic', 'group']),
+    { ...pick(options, ['topic', 'group']), ...omitUndefined({ broker }) },
     interruption.signal,
   )
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/lab-break/1', name, fault, members })

@@ -9,6 +9,7 @@ import { unique } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import { explainUnreachable } from '../../../judgement/diagnosis/unreachable.ts'
 import { kdr } from '../../../model/advice.ts'
+import { resolveBrokerReference } from '../../../model/broker-reference.ts'
 import { isKnownAs } from '../../../model/known.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../../model/survey.ts'
 import type { World } from '../../../operations/world.ts'
@@ -101,7 +102,8 @@ export const assumeFailure = async (given: RecoverInvocation, scenario: Scenario
   let isAnnounced = false
 
   const withFailure = (survey: Survey): ProjectedDisaster => {
-    const example = scenario.example(survey, options.broker ?? null, args[1] ?? options.group)
+    const broker = options.broker === undefined ? null : resolveBrokerReference(survey, '--broker', options.broker)
+    const example = scenario.example(survey, broker, args[1] ?? options.group)
     if (example === null)
       throw new KdrError(`kdr could not see enough of ${world.name} to assume this failure`, {
         code: 'nothing-seen',

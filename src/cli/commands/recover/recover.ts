@@ -36,10 +36,9 @@ const readSnapshotFlag = async (named: string | undefined): Promise<RecoveryOpti
 const adviseOnStrayName = ({ id, subject, flags }: Scenario, name: string): Message => {
   if (subject === 'group') return kdr('recover', id, '--group', name)
   if (!('broker' in flags)) return kdr('recover', id, '--help')
-  // The number in the name of a pod or container need not be the broker's id.
   return /^\d+$/.test(name)
     ? `write --broker ${name}`
-    : `leave out ${name}, because kdr finds the failed broker itself; or write --broker ID, with that broker's id`
+    : `leave out ${name}, because kdr finds the failed broker itself; or write --broker ${name}`
 }
 
 /** Checks the flags, so that a typing error fails before kdr reads the cluster, and builds the request from them. */
@@ -82,7 +81,8 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
     throw usageError('--assume-failure applies to a dry run only', 'add --dry-run')
 
   const scenario = resolveScenario(id, adviseOnNamespace(argv, id))
-  const start = async (ports: OperationPorts) => recoverOrExplain(await readRequest(invocation, scenario, ports), ports)
+  const start = async (ports: OperationPorts) =>
+    recoverOrExplain(await readRequest(invocation, scenario, ports), ports, options)
   const ports = await openOperationPorts(invocation)
   if (!options.assumeFailure) return start(ports)
 

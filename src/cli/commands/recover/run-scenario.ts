@@ -8,17 +8,18 @@ import { type RecoverRequest, recover } from '../../../operations/recover/recove
 import type { RecoveryChoices } from '../../../operations/requests.ts'
 import type { Scenario } from '../../../scenarios/shared/scenario.ts'
 import type { InvocationOf } from '../../invocation.ts'
+import { resolveBrokerFlags, type TypedScenarioChoices } from '../../run/scenario.ts'
 import { readRestoreSettings } from '../../wiring/backup-store.ts'
 import { noPlatformError } from '../../wiring/no-platform.ts'
 import { readRestoreFlags } from '../backup/restore/flags.ts'
 import type { spec } from './spec.ts'
 
-/** Reads the flags that say how the scenario recovers, except for those that name files to read. */
+/** Reads the flags that say how the scenario recovers, except for those that name files to read, or brokers. */
 export const readRecoveryChoices = (invocation: InvocationOf<typeof spec>, { rebuilds }: Scenario): RecoveryChoices => {
   const { options } = invocation
   const { deployment, restoreRetention, fence, connectStopped } = options
   return {
-    ...pick(options, ['broker', 'ifNeeded', 'ifStalled', 'maxStarts', 'parallelPods', 'gone', 'backup']),
+    ...pick(options, ['ifNeeded', 'ifStalled', 'maxStarts', 'parallelPods', 'backup']),
     ...(deployment && { deployment: deployment.map((path) => resolve(path)) }),
     ...(rebuilds && {
       restore: {
@@ -31,18 +32,29 @@ export const readRecoveryChoices = (invocation: InvocationOf<typeof spec>, { reb
   }
 }
 
-/** Without a platform, kdr cannot start or stop nodes. It then refuses, and says how to get the steps by hand. */
-export const recoverOrExplain = async (request: RecoverRequest, ports: OperationPorts): Promise<ExitName> => {
+/**
+ * Without a platform, kdr cannot start or stop nodes. It then refuses, and says how to get the steps by hand. `typed` has
+ * the flags that name brokers.
+ */
+export const recoverOrExplain = async (
+  request: RecoverRequest,
+  ports: OperationPorts,
+  typed: TypedScenarioChoices = {},
+): Promise<ExitName> => {
   const { scenario, choices, dryRun } = request
   const world = await ports.openWorld(dryRun ? 'read' : 'write', scenario.rebuilds)
   try {
     if (world.settings.platform.kind === 'none' && scenario.subject === undefined) {
-      const broker = typeof choices.broker === 'number' ? ['--broker', choices.broker] : []
+      const named = typed.broker ?? choices.broker
+      const broker = named === undefined ? [] : ['--broker', named]
       // Without a survey, kdr does not know the kind of the quorum. `quorum` names the recovery of both kinds.
       const name = scenario.aliases?.includes('quorum') ? 'quorum' : scenario.id
       throw noPlatformError(world.name, advise`${kdrNext('show', name, ...broker)} prints the steps to do by hand`)
     }
-    return (await recover(request, onOpenWorld(ports, world))).exit
+    const brokers = await resolveBrokerFlags(typed, scenario, () =>
+      world.observe(['members', 'brokers'], null, ports.interrupt.signal),
+    )
+    return (await recover({ ...request, choices: { ...choices, ...brokers } }, onOpenWorld(ports, world))).exit
   } finally {
     await world.close()
   }

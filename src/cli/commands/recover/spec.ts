@@ -10,7 +10,8 @@ import {
   DEPLOYMENT_FLAG,
   DRY_RUN_FLAG,
   type FlagTable,
-  parseBrokerIdFlag,
+  parseBrokerFlag,
+  parseNodeReference,
   STORE_AS_OF_FLAG,
   STORE_FLAG,
   STREAMING_FORMATS,
@@ -24,11 +25,11 @@ import { RESTORE_FLAGS } from '../backup/restore/flags.ts'
 /** Parses `--gone`, which lists what is lost for good: broker ids, names of nodes and volumes, or data directories. */
 const parseGoneFlag = (value: string): readonly (number | string)[] =>
   value.split(',').map((each) => {
-    if (/^\d+$/.test(each)) return parseBrokerIdFlag(each)
-    if (/^(?:\/.+|[\w.][\w.-]*)$/.test(each)) return each
+    const gone = /^\/./.test(each) ? each : parseNodeReference(each)
+    if (gone !== null) return gone
     throw new InvalidArgumentError(
-      'Write broker ids, as 3,4; ' +
-        'for complete-loss also names of nodes and data directories, as 3,zookeeper-1,/data/kafka.',
+      'Write broker ids or names, as 3,kafka-4; for complete-loss also other nodes and data directories, ' +
+        'as 3,zookeeper-1,/data/kafka.',
     )
   })
 
@@ -42,7 +43,7 @@ const defineScenarioFlag = (name: ScenarioFlag) => ({
 })
 
 const SCENARIO_FLAGS = {
-  '--broker <id>': { ...defineScenarioFlag('broker'), parse: parseBrokerIdFlag },
+  '--broker <id>': { ...defineScenarioFlag('broker'), parse: parseBrokerFlag },
   '--if-needed': defineScenarioFlag('ifNeeded'),
   '--if-stalled': defineScenarioFlag('ifStalled'),
   '--gone <ids>': { ...defineScenarioFlag('gone'), parse: parseGoneFlag },

@@ -93,7 +93,7 @@ export const createIntegerParser =
 
 const parseBrokerId = createIntegerParser(0, 2_147_483_647, 'That number is too large for a broker id.')
 
-/** Parses a broker's id, or the name of a node as kdr prints it: `2`, `kafka-2`, or `host/unit`. Returns null otherwise. */
+/** Parses a broker's id or a node's name, as `2`, `kafka-2` or `host/unit`. Returns null for any other text. */
 export const parseNodeReference = (value: string): BrokerReference | null => {
   if (/^\d+$/.test(value)) return parseBrokerId(value)
   return /^[\w.[][\w.@:/[\]-]*$/.test(value) ? value : null

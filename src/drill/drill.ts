@@ -62,11 +62,14 @@ const PHASE_TITLES: ReadonlyMap<string, string> = new Map([
   ['prepare', 'register test schemas, and export them'],
   ['write a ledger of acknowledged records', 'write test records'],
   ['failover-planned', 'planned failover'],
-  ['recover: verify', 'verify, and the checks after that'],
+  ['recover: verify', 'verify'],
   ['read the ledger back', 'read the test records back'],
 ])
 
-const toPhaseName = ({ phase }: { readonly phase: string }): string => `recover: ${phase}`
+/** The name of the phase that causes the fault begins with this. */
+export const FAULT_PHASE_PREFIX = 'break it: '
+
+export const toPhaseName = ({ phase }: { readonly phase: string }): string => `recover: ${phase}`
 
 /** The name of a phase of the recovery has only its id, so its title comes from the recovery's `journal`. */
 export const getPhaseTitle = (name: string, journal: readonly JournalLine[] = []): string => {
@@ -124,7 +127,7 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
         takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal),
       ))
     const faultAt = formatInstant(clock.now())
-    const brokenNodes = await timed(`break it: ${request.fault}`, () =>
+    const brokenNodes = await timed(`${FAULT_PHASE_PREFIX}${request.fault}`, () =>
       request.faults.inject(request.fault, backedUp?.victim ?? {}, signal),
     )
     await backedUp?.afterFault?.()

@@ -6,6 +6,7 @@
 //    again, and run the guards again, because time has passed.
 // 4. If the target or the possible loss has changed, start over. An approval is valid only for the facts that it was
 //    given for.
+
 import { compact, joinTruncated, omitUndefined, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import {
@@ -20,6 +21,7 @@ import {
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
+import { plural } from '../units.ts'
 import { ALL_PARTITIONS, formatPartitionRanges, joinPartitions, mergeAcceptLossFlags } from './accepted-loss.ts'
 import { askAgain, noteOnce } from './ask-again.ts'
 import { explainChangedTarget } from './changed-target.ts'
@@ -238,8 +240,12 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   // A restart or a change needs only a yes. For anything riskier, the operator must type a challenge.
   if (effect === 'restart' || effect === 'change' || (effect === 'stop' && step.stopsNothing?.(target)))
     return { effect, ask: 'yes', challenge: 'y', ...details }
-  if (effect !== 'lose-data') return { effect, ask: 'type', challenge: step.challenge?.(target) ?? cluster, ...details }
+  if (effect !== 'lose-data') {
+    const challenge = step.challenge?.(target) ?? cluster
+    return { effect, ask: 'type', challenge, ...omitUndefined({ phrase: step.phrase?.(target) }), ...details }
+  }
   const lossDetails = omitUndefined({
+    phrase: stepLosses ? stepLosses.phrase : `risk ${plural(losses.length, 'partition')}`,
     losses: losesAll ? formatPartitionRanges(stepLosses.partitions) : undefined,
     details: stepLosses?.details,
     optional: step.optional || undefined,

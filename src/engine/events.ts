@@ -39,6 +39,8 @@ export interface Gate {
   readonly ask: 'yes' | 'type'
   /** The text to type; `y` for `yes`. */
   readonly challenge: string
+  /** If `challenge` is a bare figure: the words that the question asks for instead. Either text approves. */
+  readonly phrase?: string
   /** The run can continue without this step. Without a terminal, the step is left out unless flags grant it. */
   readonly optional?: true
   /** True for a step that is done by hand. The answer then confirms that the operator has done it. */
@@ -231,6 +233,8 @@ type DurableEntry<Word> =
       readonly loss?: LossFinding
       /** The step has found nothing that the operator must know. */
       readonly routine?: boolean
+      /** A routine result that is a passed check. Any other one says only that the step has found no work. */
+      readonly passed?: true
       /** The result is bad news, although the run continues. */
       readonly warning?: true
       /** The result as a line that needs no title. */

@@ -237,12 +237,15 @@ const DETAIL_ASPECTS: ReadonlySet<SurveyAspect> = new Set([
 ])
 
 /** The fields of `step.settled` that say whether and how a screen shows the result. */
-export const classifyResult = (step: Step, target: unknown, { detail, brief, routine, warning }: StepResult) =>
-  omitUndefined({
+export const classifyResult = (step: Step, target: unknown, { detail, brief, routine, warning }: StepResult) => {
+  const isRoutine = warning ? false : (routine ?? step.isRoutine?.(target))
+  return omitUndefined({
     warning: warning ? (true as const) : undefined,
-    routine: warning ? false : (routine ?? step.isRoutine?.(target)),
+    routine: isRoutine,
+    passed: isRoutine && step.isMainCheck?.() ? (true as const) : undefined,
     brief: brief ?? (step.brief === true ? detail : step.brief?.(target)),
   })
+}
 
 /** Remembers whether the awaited node has come back. A wait that ends with a warning has gone on without it. */
 const noteStartResult = ({ failedStarts }: RunContext, node: string | undefined, result: StepWaitResult): void => {

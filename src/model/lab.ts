@@ -3,6 +3,8 @@
 import type { MirrorPolicy } from './pair/pair.ts'
 
 export const LAB_VERSIONS = ['3.5', '3.9', '4'] as const
+/** Labs of this version have ZooKeeper. All others run KRaft. */
+export const ZOOKEEPER_LAB_VERSION = '3.5'
 export type LabVersion = (typeof LAB_VERSIONS)[number]
 
 /** Services in addition to brokers and their quorum. Connect is available only in Docker. */

@@ -42,7 +42,7 @@ it('simulates the drill if Java or Maven is missing, and says so', async () => {
 
 it('lets an operator practise answering the approval prompts of a complete-loss recovery on a simulated cluster', async () => {
   const { code, screen } = await runInTerminal(sandbox.home, `${KDR_COMMAND} drill complete-loss --simulated --ask`, [
-    [/will\s+be\s+lost[\s\S]*Type "[\d.]+ s"/, (shown) => `${/at most ([\d.]+) s/.exec(shown)?.[1]}s\r`],
+    [/will\s+be\s+lost[\s\S]*Type "lose [\d.]+ s of data"/, (shown) => `${/at most ([\d.]+) s/.exec(shown)?.[1]}s\r`],
     ['Type drill-simulated-4', 'drill-simulated-4\r'],
     ['Do it now?', 'a\r'],
   ])

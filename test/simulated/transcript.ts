@@ -49,7 +49,7 @@ export const transcribeRun = async <Options>(deps: RunDeps<Options>, verbose = f
     ...prompter.approver,
     ask: (gate, signal, plan) => {
       const offersAll = gate.ask === 'yes' && plan?.changes.slice(1).some((later) => later.gate.ask === 'yes')
-      answer = offersAll ? 'a' : gate.challenge
+      answer = offersAll ? 'a' : (gate.phrase ?? gate.challenge)
       return prompter.approver.ask(gate, signal, plan)
     },
   }

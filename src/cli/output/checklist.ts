@@ -4,6 +4,7 @@
 // line. A task can mark its result as routine, which hides it, or give a brief text, which replaces its title. With -v,
 // everything is shown.
 
+import { isDeepStrictEqual } from 'node:util'
 import { compact } from '../../collections.ts'
 import type { Gate, RunEvent } from '../../engine/events.ts'
 import { isDestructiveEffect, isHarmlessEffect } from '../../engine/step.ts'
@@ -81,6 +82,8 @@ export class Checklist {
   readonly #shownNeeds = new Set<string>()
   /** The text of the last printed result. A task that only repeats it gets no line. */
   #lastResult = ''
+  /** The `Where:` lines of the header, as long as no other event has followed it. A resume does not repeat them. */
+  #headerLocations: readonly string[] = []
 
   constructor(options: ChecklistOptions) {
     this.#options = options
@@ -110,13 +113,15 @@ export class Checklist {
   format(event: RunEvent): readonly string[] {
     const { style, verbose } = this.#options
     this.#follow(event)
+    const locationsAbove = this.#headerLocations
+    this.#headerLocations = event.type === 'run.started' ? this.#formatLocations(event) : []
     switch (event.type) {
       case 'run.started':
         return this.#formatHeader(event)
       case 'run.resumed':
         return compact([
           style.bold('Resumed'),
-          ...this.#formatLocations(event),
+          ...(isDeepStrictEqual(this.#formatLocations(event), locationsAbove) ? [] : this.#formatLocations(event)),
           event.reason !== null && `Reason: ${event.reason}`,
         ])
       case 'phase.started':

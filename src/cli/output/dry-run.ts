@@ -53,6 +53,7 @@ class DryRunSteps {
       style,
       verbose: terminal.verbose,
       asks: false,
+      abridges: true,
       describeQuietStep: (number) => this.#remarks.get(number) ?? this.#describeNoChange(),
     })
     this.#assumesFailure = assumesFailure
@@ -298,6 +299,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
   }
   return {
     sink,
+    recall: () => {},
     note: (text) => (terminal.verbose ? terminal.out(text) : undefined),
     showImpact: (text) => {
       impact = wrapText(text, terminal.columns, assumesFailure ? 'Assumed impact: ' : 'Impact: ', '  ')

@@ -17,6 +17,8 @@ import { formatWait, WaitLog } from './wait-log.ts'
 
 export interface RunRenderer {
   readonly sink: EventSink
+  /** Takes in an event from before a resume, and prints nothing. */
+  recall(event: RunEvent): void
   /** Prints a minor fact that is not an event, such as the cluster id. A terminal shows it only with -v. */
   note(text: string): void
   /** Shows what the failure means for Kafka's clients. */
@@ -35,6 +37,7 @@ export const combineSinks =
 
 export const SILENT_RENDERER: RunRenderer = {
   sink: () => {},
+  recall: () => {},
   note: () => {},
   showImpact: () => {},
   formatLastScreen: (ending) => ending,
@@ -74,6 +77,7 @@ export const createLiveRenderer = (terminal: Terminal, { style, now, asks }: Liv
   return {
     ...SILENT_RENDERER,
     sink,
+    recall: (event) => checklist.headings.follow(event),
     note: (text) => (terminal.verbose ? terminal.err(text) : undefined),
     showImpact: (text) => terminal.err(...wrapText(text, terminal.columns, 'Impact: ', '  ')),
     close: line.close,
@@ -143,6 +147,7 @@ export const createLogRenderer = (
   return {
     ...SILENT_RENDERER,
     sink,
+    recall: (event) => checklist.headings.follow(event),
     note,
     showImpact: (text) => note(`Impact: ${text}`),
     close: () => clearInterval(timer),

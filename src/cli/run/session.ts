@@ -279,7 +279,8 @@ export const openRunSession = async (
   const events = combineSinks(...sinks, jsonRenderer.sink)
   // Events from the journal are not printed as JSON again.
   const recall: RunSession['recall'] = (lines) => {
-    for (const line of lines) combineSinks(...(line.type === 'run.started' ? sinks : [report.sink, changes.sink]))(line)
+    const silentSinks = [report.sink, changes.sink, renderer.recall, promptRenderer.recall]
+    for (const line of lines) combineSinks(...(line.type === 'run.started' ? sinks : silentSinks))(line)
   }
 
   const close = (): void => {

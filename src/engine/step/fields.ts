@@ -50,6 +50,11 @@ export interface StepBasics<T> {
   /** Tells whether a step that reads has found nothing that the operator must know. Only `-v` then shows it. */
   readonly isRoutine?: (target: T) => boolean
   /**
+   * Tells whether this is the check or the wait that its numbered step is about. If all results of that step are
+   * routine, the screen then says that it has `passed`, and otherwise that it was `not needed`.
+   */
+  readonly isMainCheck?: () => boolean
+  /**
    * Gives the result as one line that the screen shows without the step's title. The line must name every risk that the
    * detailed result names. `true` means that the detailed result is already such a line. Without this field, and with
    * `-v`, the screen shows the title and the detailed result.
@@ -222,6 +227,8 @@ export interface StepEffect<T> {
   }
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
+  /** If that text is a bare figure: the same in words, which the question then asks for. */
+  readonly phrase?: (target: T) => string | undefined
   /** Whether a step with the effect `stop` only prevents a start of this target. A yes then replaces the challenge. */
   readonly stopsNothing?: (target: T) => boolean
   /**

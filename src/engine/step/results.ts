@@ -90,8 +90,10 @@ export interface PossibleLosses {
   readonly statement: readonly Message[]
   /** The screen shows these only with `-v`, or after the answer `?`. */
   readonly details?: readonly PartitionLossDetail[]
-  /** The text to type: the largest possible number of lost records, or a word if there is no limit. */
+  /** The text to type. For a number of records, `askForRecordLoss` gives it together with its `phrase`. */
   readonly challenge: string
+  /** Required if `challenge` is a bare figure: the same in words, which the question then asks for. */
+  readonly phrase?: string
   /** Set if these logs lose their last records, whose offsets Kafka then gives to new records. */
   readonly logEnds?: LogEnds
 }

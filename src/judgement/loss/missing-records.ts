@@ -2,10 +2,12 @@
 // a broker makes that loss permanent, because a leader gives the offsets to new records, and any broker overwrites its
 // checkpoint. So kdr asks the operator to accept the loss before the start. It asks in the same way about old records
 // that were removed from every replica which has the newest ones.
+
 import { compact, sumBy } from '../../collections.ts'
 import type { PossibleLosses } from '../../engine/step.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { askForRecordLoss } from '../../model/typed-answers.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { plural } from '../../units.ts'
 import { recordLossGuard } from '../guards/replicas.ts'
@@ -128,7 +130,7 @@ export const summarizeMissingRecords = (missing: readonly RecordsOnNoDisk[]): Po
     missing.some(countNewest) &&
       'After this start Kafka gives their offsets to new records. If you have a newer disk, answer no and put it back',
   ]),
-  challenge: `${sumBy(missing, ({ records }) => records)}`,
+  ...askForRecordLoss(sumBy(missing, ({ records }) => records)),
   ...(missing.some(countNewest) && {
     logEnds: Object.fromEntries(missing.filter(countNewest).map(({ name, logEnd }) => [name, logEnd])),
   }),

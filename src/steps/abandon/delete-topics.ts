@@ -12,6 +12,7 @@ import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { advise, asNext, kdr, type Message } from '../../model/advice.ts'
 import type { Survey } from '../../model/survey.ts'
+import { phraseTopicDeletion } from '../../model/typed-answers.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { PROJECTED_SOURCE, projectPart } from '../../survey/projection.ts'
@@ -194,6 +195,7 @@ const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producers
     guards: [noProducersGuard(restore), savedGuard(restore)],
     budget: BUDGET,
     challenge: ({ topics }) => (topics.length === 1 ? joinDeletedTopicNames(topics) : String(topics.length)),
+    phrase: phraseTopicDeletion,
     needsConfirmation: ({ topics }) => !producersStopped && topics.some(({ unfenced }) => unfenced !== null),
     confirmationRequestedBy: REQUIRE_DELETED_ID,
     resolve: async (world) => {

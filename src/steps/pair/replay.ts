@@ -12,6 +12,7 @@
 //
 // In a failback, the `source` is the standby, and the `target` is the primary. `now` is a survey of the primary.
 // `getPairRecord(now)` is the state of the failback, which kdr stores on both clusters.
+
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { sumBy } from '../../collections.ts'
 import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
@@ -23,6 +24,7 @@ import { REPLAYED_HEADER } from '../../model/pair/mirror.ts'
 import type { ReplayedPartition, ReturnedPartition, StrandedFindings } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { askForRecordLoss } from '../../model/typed-answers.ts'
 import { createSharedSignal, mapConcurrently } from '../../ports/async.ts'
 import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -268,7 +270,7 @@ export const leaveOutStranded = (
       statement: [
         `they stay in the archive and in the logs of ${move.incoming.target.cluster}; the groups go on behind them`,
       ],
-      challenge: String(records),
+      ...askForRecordLoss(records),
     }),
     resolve: resolveOnPair((now) => {
       const records = sumBy(listReplayable(move, now, strandedSearch.value()), ({ count }) => count)

@@ -32,6 +32,7 @@ import { findUnread, findUnreadForComparison } from '../../judgement/unread-fact
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { askForRecordLoss } from '../../model/typed-answers.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { poll } from '../../ports/retry.ts'
@@ -398,7 +399,7 @@ const summarizeElectionLoss = (
   ...(elections.length > MAX_EXAMPLES
     ? summarizeLossesByTopic(elections, describeLoss)
     : { statement: elections.map(describeLoss) }),
-  challenge: elections.some(({ lost }) => lost === null) ? 'unknown' : `${sumBy(elections, ({ lost }) => lost ?? 0)}`,
+  ...askForRecordLoss(elections.some(({ lost }) => lost === null) ? null : sumBy(elections, ({ lost }) => lost ?? 0)),
   logEnds: Object.fromEntries(elections.map(({ name, logEnd }) => [name, logEnd])),
 })
 

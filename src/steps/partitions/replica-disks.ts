@@ -564,6 +564,7 @@ export const createReplicaDisks = (failed: TrackerState['failed'], gone: readonl
         },
         failedReads,
         isRoutine: ({ hasFindings }) => !hasFindings,
+        isMainCheck: () => tracker.facts().disks.size > 0,
         // The journals of older releases lack this field.
         warning: (baseline) => 'hasFindings' in baseline && baseline.hasFindings && 'followed-up',
         summary: ({ summary }) => summary,

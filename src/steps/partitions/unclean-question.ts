@@ -7,6 +7,7 @@ import { joinTruncated, sortIds } from '../../judgement/findings.ts'
 import type { RecordCountRange } from '../../judgement/loss/election-loss.ts'
 import { formatRecordRange, type UncleanElection } from '../../judgement/plans/unclean-election.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { askForRecordLoss } from '../../model/typed-answers.ts'
 import { plural } from '../../units.ts'
 
 /** An election as the operator approves it. `remoteLoss` says what it means for the topic's tiered storage. */
@@ -217,6 +218,6 @@ export const describeUncleanLosses = (elections: readonly OfferedElection[]): Po
     maxRecords: election.acknowledged.atMost,
     text: describePartitionLoss(election),
   })),
-  challenge: `${sumAcknowledgedLoss(elections).atMost ?? 'unknown'}`,
+  ...askForRecordLoss(sumAcknowledgedLoss(elections).atMost),
   logEnds: Object.fromEntries(elections.map(({ name, candidate }) => [name, candidate.end])),
 })

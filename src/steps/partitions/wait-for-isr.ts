@@ -87,6 +87,8 @@ interface ReplicaWait {
   readonly title: string
   readonly why: string
   readonly waitsFor?: Step['waitsFor']
+  /** The wait is what its numbered step is about. */
+  readonly isMainCheck?: true
   /** The result of an earlier step that the wait depends on. A dry run shows the wait only if that result exists. */
   readonly needs: Decision<unknown>
   readonly disks: ReplicaDisks
@@ -206,6 +208,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       ],
       awaitsIsr: true,
       waitsFor: round === 0 ? wait.waitsFor : undefined,
+      isMainCheck: () => wait.isMainCheck === true,
       budget: { expected: minutes(5), deadline: CATCH_UP_TIMEOUT_MS },
       resolve: async () => {
         // This call throws if the earlier step has no result yet.
@@ -458,6 +461,7 @@ export const waitForIsr = (
 ): readonly RunbookPart[] =>
   waitAndRepair({
     id: 'await-isr',
+    isMainCheck: true,
     waitsFor: 'own-replicas',
     title: 'Wait until the replicas of the broker are back in the ISR',
     why: 'Until then every partition on this broker is missing one replica.',

@@ -615,6 +615,6 @@ export const waitForQuorum = ({ failedQuorum, disks }: QuorumStepInputs): Step =
             state: 'under-way',
             detail: `there is a quorum, but ${notServing.join(', ') || 'a follower'} is not in sync yet`,
           }
-        : { state: 'done', detail: `the ${formatQuorumName(quorum.value)} has quorum, and every node serves` }
+        : { state: 'done', detail: `the ${formatQuorumName(quorum.value)} works, and every node serves` }
     },
   })

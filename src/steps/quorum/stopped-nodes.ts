@@ -133,6 +133,7 @@ const confirmCase = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies)
       quorum: upgradeJournalledQuorum({ ...(quorum as object) }),
     }),
     summary: ({ quorum }) => quorum.because,
+    isRoutine: ({ quorum }) => quorum.because === firstCheck.valueOrNull()?.because,
   })
 
 /**

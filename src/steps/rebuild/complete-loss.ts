@@ -30,6 +30,7 @@ import { nameCommand } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { askForRecordLoss } from '../../model/typed-answers.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import {
   formatDuration,
@@ -501,7 +502,9 @@ export const acceptLossSinceBackup = ({
         ...describeNewerFolders(newerFolders.value()),
         ...describeBorrowedParts(chosen.value().borrowed).map((origin) => `Later changes are lost too: ${origin}`),
       ],
-      challenge: formatWindowLength(target),
+      ...(isDatedAhead(target)
+        ? askForRecordLoss(null)
+        : { challenge: formatWindowLength(target), phrase: `lose ${formatWindowLength(target)} of data` }),
     }),
     resolve: async (world) => {
       const refusal = await checkStillLost(world, ACCEPT_LOSS_ID)
@@ -531,7 +534,10 @@ export const acceptLossSinceBackup = ({
     // There is nothing to change: the step exists only to get and journal the operator's approval.
     act: async () => undefined,
     expect: (now) => now,
-    done: (_, target) => ({ state: 'done', detail: `records written after ${target.from} are lost` }),
+    done: (_, target) => ({
+      state: 'done',
+      detail: `records written after ${formatExactUtcTime(parseInstant(target.from))} are lost`,
+    }),
     isLossUpperBound: () => !lost.value().isProven,
     lossWindow: (_, target) => {
       const { name } = chosen.value()

@@ -275,6 +275,7 @@ export const waitForNewQuorum = (): Step =>
 export const waitForNewBrokers = (): Step =>
   waitFor<NewNodes>({
     id: 'await-built-brokers',
+    isMainCheck: () => true,
     waitsFor: 'every-node',
     title: 'Wait until every broker is registered',
     why: 'kdr creates topics with replicas on all brokers. A broker that comes later would get none.',

@@ -282,6 +282,7 @@ const overwriteClashes = (
       ...(!needsNamedLoss && { allPartitions: true }),
       statement: clashing.map(describeAmbiguousId),
       challenge: `${clashing.length}`,
+      phrase: `overwrite ${plural(clashing.length, 'schema id')}`,
     }),
     act: (world, _, signal) => appendMerge(world, compare, jump, true, signal),
     ...reportAppended(jump),

@@ -24,6 +24,7 @@ import {
 import { known } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { askForRecordLoss } from '../../model/typed-answers.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, plural } from '../../units.ts'
 import {
@@ -285,7 +286,7 @@ const manageExpiringTopics = (id: string, planReturns: ReturnPlanner, isExpiryWa
       statement: losses.map(
         ({ topic, records, because }) => `${topic}: up to ${plural(records, 'record')}; ${because}`,
       ),
-      challenge: `${sumBy(losses, ({ records }) => records)}`,
+      ...askForRecordLoss(sumBy(losses, ({ records }) => records)),
     }),
     resolve: resolveDeclared(async (now, declared, world) => {
       const losses = (await planReturns(now, declared, world)).flatMap(({ topic, loss }) =>

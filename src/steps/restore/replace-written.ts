@@ -21,6 +21,7 @@ import { createReceipt, type Decision, decide, perform, type Step } from '../../
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { advise, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import type { Survey } from '../../model/survey.ts'
+import { phraseTopicDeletion } from '../../model/typed-answers.ts'
 import { shortfall } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -337,6 +338,7 @@ export const replaceWrittenTopics = ({
     ...protectStep(restore),
     budget: { expected: seconds(10), deadline: minutes(15) },
     challenge: ({ topics }) => (topics.length === 1 ? (topics[0] ?? '') : String(topics.length)),
+    phrase: phraseTopicDeletion,
     needsConfirmation: ({ unfenced }) => unfenced.length > 0,
     resolve: async (world) => {
       await requireReadableChain(restore, world)

@@ -22,6 +22,7 @@ import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { askForRecordLoss } from '../../model/typed-answers.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { minutes, plural } from '../../units.ts'
 import { describeKafkaRefusals } from '../partitions/tool-commands.ts'
@@ -276,7 +277,7 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
         ({ topic, records, by }) =>
           `${topic}: at least ${plural(records, 'record')} beyond its retention, by ${by.join(' and ')}`,
       ),
-      challenge: `${sumBy(topics, ({ records }) => records)}`,
+      ...askForRecordLoss(sumBy(topics, ({ records }) => records)),
     }),
     resolve: async (world) => {
       const now = await world.survey()

@@ -12,6 +12,7 @@ import { isManagedService } from '../../model/capabilities.ts'
 import type { TopicContents } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
+import { phraseTopicDeletion } from '../../model/typed-answers.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -109,6 +110,7 @@ export const deleteReplacedTopics = (
     ...protectStep(restore),
     budget: { expected: minutes(1), deadline: minutes(15) },
     challenge: ({ topics }) => (topics.length === 1 ? (topics[0] ?? '') : String(topics.length)),
+    phrase: phraseTopicDeletion,
     resolve: async (world) => {
       const replaced = restore.plan.value().topics.flatMap(({ was, target }) => (was === 'replace' ? [target] : []))
       if (replaced.length === 0) return { nothing: 'no topic has to be replaced' }

@@ -38,7 +38,7 @@ it.each([
 it('names a drill of the controllers and its phases in words, and keeps the ids in its JSON', async () => {
   const { kdr } = openCommandLine()
   const junit = join(createTestFolder('junit'), 'report.xml')
-  const { text } = await kdr(`drill zookeeper --simulated --junit ${junit}`)
+  const { text } = await kdr(`drill quorum --simulated --junit ${junit}`)
   expect(text).toMatch(/DRILL PASSED: quorum .* s bring the quorum back/)
   expect(omitRunIds(text + readFileSync(junit, 'utf8'))).not.toMatch(/zookeeper|recover: /i)
 

@@ -106,7 +106,9 @@ describe(`${TOTAL} partitions in 20 topics that need an unclean election`, () =>
       expect(screen.join('\n').length).toBeLessThanOrEqual(150 * 80)
       expect(screen.filter((line) => topicRow.test(line))).toHaveLength(20)
     }
-    const lastScreen = lines.slice(0, lines.findIndex((line) => line.includes('? Type 0')) + 1).slice(-24)
+    const lastScreen = lines
+      .slice(0, lines.findIndex((line) => line.includes('? Type "lose 0 records"')) + 1)
+      .slice(-24)
     expect(lastScreen.join('\n')).toMatch(
       new RegExp(`Topic +Partitions +Lost with acks=all.*Records of ${TOTAL} partitions in 20`, 's'),
     )

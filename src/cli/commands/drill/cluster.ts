@@ -71,7 +71,7 @@ export const createDrillFileSaver =
   }
 
 /** Shorter phases are only in the JSON. */
-const MIN_SHOWN_PHASE_SECONDS = 1
+export const MIN_SHOWN_PHASE_SECONDS = 1
 
 /** Lists the table rows that show where the time went: one for each phase, with the durations aligned. */
 const listTimeRows = (phases: DrillReport['phases']): readonly (readonly string[])[] => {
@@ -80,16 +80,35 @@ const listTimeRows = (phases: DrillReport['phases']): readonly (readonly string[
   return lines.map((line, at) => [at === 0 ? 'Phases' : '', line])
 }
 
+/** Formats a table of labels and texts. A long text continues below itself. */
+const formatLabelledRows = (rows: readonly (readonly string[])[], columns: number): readonly string[] => {
+  const width = Math.max(0, ...rows.map(([label = '']) => label.length)) + 2
+  return formatTable(rows).flatMap((line) =>
+    line.length <= columns ? line : wrapText(line.slice(width), columns, line.slice(0, width), ' '.repeat(width)),
+  )
+}
+
+interface ShownDrillResult extends Pick<DrillReport, 'result' | 'scenario' | 'phases' | 'problems'> {
+  /** Stands right below a result that would surprise without it. */
+  readonly explanation?: string | null
+}
+
 /** Formats the end of a drill: passed or failed, a table of `rows`, the times of its phases, and the problems. */
 export const formatDrillResult = (
-  { result, scenario, phases, problems }: Pick<DrillReport, 'result' | 'scenario' | 'phases' | 'problems'>,
+  { result, scenario, phases, problems, explanation = null }: ShownDrillResult,
   rows: readonly (readonly string[])[],
   style: TextStyle,
   columns: number,
 ): readonly string[] => {
   const head = result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
   const problemLines = problems.flatMap((problem) => wrapText(`${style.bad} ${problem}`, columns, '', '  '))
-  return ['', `${head}: ${scenario}`, ...formatTable([...rows, ...listTimeRows(phases)]), ...problemLines]
+  return [
+    '',
+    `${head}: ${scenario}`,
+    ...(explanation === null ? [] : wrapText(explanation, columns)),
+    ...formatLabelledRows([...rows, ...listTimeRows(phases)], columns),
+    ...problemLines,
+  ]
 }
 
 export const createLabProgressPrinter =

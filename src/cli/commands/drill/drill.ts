@@ -2,38 +2,29 @@
 //
 // The drill writes records to a test topic (the ledger) throughout, and checks afterwards that no acknowledged record
 // is lost.
-import { compact, pick } from '../../../collections.ts'
-import { type DrillRequest, getPhaseTitle, runDrill } from '../../../drill/drill.ts'
+import { pick } from '../../../collections.ts'
+import { type DrillRequest, runDrill } from '../../../drill/drill.ts'
 import { createDrillBackups, prepareDrillSchemas } from '../../../drill/prepare.ts'
 import { prepareDataDrill } from '../../../drill/prepare-data.ts'
 import { createProtectedDrill } from '../../../drill/protected-drill.ts'
-import {
-  type DrillDeps,
-  type DrillReport,
-  MAX_PROTECTED_LOSS_SECONDS,
-  storeDrillReport,
-} from '../../../drill/report.ts'
-import { ALL_PARTITIONS } from '../../../engine/accepted-loss.ts'
+import { type DrillDeps, type DrillReport, storeDrillReport } from '../../../drill/report.ts'
 import { createDrillApprover } from '../../../engine/approval.ts'
 import type { RunDeps } from '../../../engine/interaction.ts'
 import { type ExitName, errorMessage, hasCode, usageError } from '../../../errors.ts'
-import { advise, kdr, type Message, spellCommands } from '../../../model/advice.ts'
+import { advise, type Message } from '../../../model/advice.ts'
 import { nameCommand } from '../../../model/kdr-command.ts'
-import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
+import { LAB_PROFILES, LAB_VERSIONS, ZOOKEEPER_LAB_VERSION } from '../../../model/lab.ts'
 import { type OperationPorts, onOpenWorld, type RunOperator } from '../../../operations/ports.ts'
 import { resolveScenario } from '../../../operations/recover/options.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
 import { readRunSummary } from '../../../report/history.ts'
-import { formatIncidentTime } from '../../../report/journal-summary.ts'
 import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
 import type { RecoveryOptions, Scenario } from '../../../scenarios/shared/scenario.ts'
-import { type Instant, plural } from '../../../units.ts'
+import type { Instant } from '../../../units.ts'
 import { STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { formatFaultList } from '../../output/faults.ts'
 import { writeUnfinishedJunit } from '../../output/junit.ts'
-import type { AdviceLayout } from '../../output/next.ts'
-import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { printLines, printWrapped, type TextStyle } from '../../output/text.ts'
 import { canAskOperator, createPrompter } from '../../run/approval.ts'
 import { openOperationPorts } from '../../run/ports.ts'
@@ -43,9 +34,10 @@ import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { openRunNotifier } from '../../wiring/world.ts'
 import { LAB_PROFILE_HELP, rejectStandbyFlags, STANDBY_FLAGS } from '../lab/lab.ts'
 import { BACKUP_DRILL_FLAGS, requireFittingBackupFlags } from './backup/flags.ts'
-import { type DrillCluster, formatDrillResult } from './cluster.ts'
+import { DEFAULT_DRILL_KAFKA_VERSION, type DrillCluster } from './cluster.ts'
 import { writeDrillJunit } from './junit.ts'
 import { openDrillBackups, openDrillCluster } from './open-cluster.ts'
+import { formatDrillReport, renameForKraft } from './result.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -57,7 +49,10 @@ export const spec = defineCommand({
         'which must be labelled disposable, or on the cluster that --cluster names',
       choices: ['process', 'docker', 'kubernetes', 'simulated'],
     },
-    '--kafka <version>': { help: 'Kafka version', choices: LAB_VERSIONS },
+    '--kafka <version>': {
+      help: `Kafka version (default: ${DEFAULT_DRILL_KAFKA_VERSION}); only ${ZOOKEEPER_LAB_VERSION} has ZooKeeper`,
+      choices: LAB_VERSIONS,
+    },
     '--fault [name]': {
       help:
         'what to break (default: the usual cause); ' +
@@ -100,72 +95,6 @@ export const spec = defineCommand({
 
 type DrillInvocation = InvocationOf<typeof spec>
 type DrillSession = Awaited<ReturnType<typeof openRunSession>>
-
-const formatAcceptedLoss = (names: readonly string[]): string =>
-  names.includes(ALL_PARTITIONS)
-    ? 'records that no backup has, with approval'
-    : `records of ${names.length} partitions, each with approval`
-
-/** Replaces the word `zookeeper` for the screen and JUnit of a KRaft cluster, but not within an id such as a run's. */
-const renameForKraft = (report: DrillReport): DrillReport => {
-  const rename = (text: string, word = 'controllers') => text.replaceAll(/(?<![\w-])zookeeper(?![\w-])/g, word)
-  const { expected, first, got, right } = report.diagnosis
-  return {
-    ...report,
-    scenario: rename(report.scenario, 'quorum'),
-    diagnosis: { expected: rename(expected), first: rename(first), got: rename(got), right },
-    problems: report.problems.map((each) => rename(each)),
-  }
-}
-
-/**
- * Formats the result of a drill. `kept` says whether the recovery's journal still exists, so that commands can show it.
- */
-const formatDrillReport = (
-  report: DrillReport,
-  { kept }: { readonly kept: boolean },
-  style: TextStyle,
-  { columns, selection }: AdviceLayout,
-): readonly string[] => {
-  const { ledger, diagnosis, outcome, assessment, rtoSeconds, incidentTime } = report
-  const unread = Object.keys(ledger.unread).length
-  const atFirst = diagnosis.first === diagnosis.got ? '' : ` (at first ${diagnosis.first})`
-  const expected =
-    outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''
-  const rto =
-    rtoSeconds === null || incidentTime === null || outcome !== 'recovered'
-      ? ''
-      : ` in ${formatIncidentTime(incidentTime)} (the run alone: ${formatDurationSeconds(rtoSeconds)})`
-  const foundLost = ledger.lost > 0 ? `at least ${ledger.lost} lost` : 'loss unknown'
-  const score =
-    unread === 0
-      ? `${ledger.lost} lost, ${ledger.duplicated} duplicated`
-      : `${foundLost}; ${plural(unread, 'partition')} not read`
-  const assessed =
-    assessment.lost === null
-      ? `unknown: ${nameCommand('assess')} cannot tell what was lost`
-      : `${assessment.lost} records lost since before the fault, by ${nameCommand('assess')}`
-  const rows = compact([
-    ['Broken', `${report.broken.join(', ')} (${report.fault}), Kafka ${report.kafka}, ${report.platform}`],
-    [
-      'Diagnosis',
-      diagnosis.right ? `right: ${diagnosis.got}${atFirst}` : `WRONG: ${diagnosis.got}, expected ${diagnosis.expected}`,
-    ],
-    ['Recovery', `${outcome}${expected}${rto}`],
-    ['Written', `${ledger.acknowledged} acknowledged, ${score}`],
-    ledger.lostSeconds !== undefined && [
-      'Protected',
-      `kdr protect lost the last ${formatDurationSeconds(ledger.lostSeconds)} of records; ` +
-        `the limit is ${MAX_PROTECTED_LOSS_SECONDS} s`,
-    ],
-    ['Assessed', assessed],
-    report.lossAccepted.length > 0 && ['Given up', formatAcceptedLoss(report.lossAccepted)],
-    kept && ['Record', kdr('runs', 'show', report.run)],
-    kept && ['Report', kdr('runs', 'report', report.run)],
-  ])
-
-  return formatDrillResult(report, spellCommands(rows, selection), style, columns)
-}
 
 /** Runs the drill on the opened cluster, then prints and saves its result. */
 const runDrillOn = async (
@@ -223,10 +152,8 @@ const runDrillOn = async (
   session.close()
 
   // The cluster has a `store` only if the journal is temporary, and `coordination` only if it has ZooKeeper.
-  const view = { kept: drillCluster.store === null }
-  const { lines } = readRunSummary(deps.store, report.run)
-  const phases = report.phases.map(({ name, seconds }) => ({ name: getPhaseTitle(name, lines), seconds }))
-  const shown = { ...(ports.coordination === null ? renameForKraft(report) : report), phases }
+  const view = { kept: drillCluster.store === null, journal: readRunSummary(deps.store, report.run).lines }
+  const shown = ports.coordination === null ? renameForKraft(report) : report
   if (terminal.format === 'text') printLines(terminal, formatDrillReport(shown, view, session.style, terminal))
   else terminal.json(report)
   writeDrillJunit(invocation, shown)
@@ -270,7 +197,12 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   if (scenario.rebuilds !== true && invocation.options.protect)
     throw usageError('--protect applies to complete-loss only', 'remove --protect, or drill complete-loss')
 
+  // A cluster of the drill's own takes minutes to start, so say this first. A named one shows its mode once it is open.
+  const { kafka = DEFAULT_DRILL_KAFKA_VERSION } = invocation.options
+  const { cluster } = invocation.globals
+  if (cluster === undefined && kafka !== ZOOKEEPER_LAB_VERSION) noteKraftDrill(invocation, `Kafka ${kafka}`)
   const drillCluster = await openDrillCluster(invocation, scenario.drill.services ?? [])
+  if (cluster !== undefined && drillCluster.world.ports.coordination === null) noteKraftDrill(invocation, cluster)
   refineSelection(invocation.terminal, { cluster: drillCluster.world })
   try {
     const fault = namedFault ?? chooseDefaultFault(scenario, drillCluster)
@@ -313,6 +245,14 @@ const recordDrillResult = async (
 
 const printDrillProgress = ({ terminal }: Invocation, line: Message): void => {
   if (!terminal.quiet) terminal.err(advise`drill: ${line}`)
+}
+
+/** Tells an operator who has typed `kdr drill zookeeper` that `subject`, a version or a cluster, runs KRaft. */
+const noteKraftDrill = ({ args, globals, terminal }: DrillInvocation, subject: string): void => {
+  if (args[0] !== 'zookeeper' || terminal.quiet) return
+  const others = globals.cluster === undefined ? '' : ' instead of --cluster'
+  printWrapped(terminal, `This drill breaks the KRaft controllers of ${subject}, not ZooKeeper.`, 'err')
+  printWrapped(terminal, `To drill ZooKeeper, use --kafka ${ZOOKEEPER_LAB_VERSION}${others}.`, 'err')
 }
 
 const listScenarioFaults = ({ drill: { faults } }: Scenario): readonly Fault[] =>

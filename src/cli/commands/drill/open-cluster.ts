@@ -9,7 +9,12 @@ import { findClusterSection, resolveStateDir } from '../../../config/load.ts'
 import type { DrillBackups } from '../../../drill/prepare.ts'
 import { errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
-import { LAB_APPLICATION_TOPIC, type LabService, type LabStandbyOptions } from '../../../model/lab.ts'
+import {
+  LAB_APPLICATION_TOPIC,
+  type LabService,
+  type LabStandbyOptions,
+  ZOOKEEPER_LAB_VERSION,
+} from '../../../model/lab.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
 import type { Invocation } from '../../invocation.ts'
 import { chooseBackupStore, chooseStoreByLocation, openBackupStore } from '../../wiring/backup-store.ts'
@@ -141,7 +146,7 @@ const openSimulatedCluster = async (
     seed,
     // Start the simulated clock at the real time, because the drill appears in `kdr runs list` among real runs.
     begins: (await openLocalState(invocation.env)).clock.now(),
-    mode: kafka === '3.5' ? 'zookeeper' : 'kraft',
+    mode: kafka === ZOOKEEPER_LAB_VERSION ? 'zookeeper' : 'kraft',
     cluster: `drill-simulated-${kafka}`,
     registries: services.includes('schema-registry') ? 2 : 0,
     applications: services.includes('application') ? [{ name: 'app1', topic: LAB_APPLICATION_TOPIC }] : [],

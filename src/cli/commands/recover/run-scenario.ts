@@ -33,8 +33,8 @@ export const readRecoveryChoices = (invocation: InvocationOf<typeof spec>, { reb
 }
 
 /**
- * Without a platform, kdr cannot start or stop nodes. It then refuses, and says how to get the steps by hand. `typed` has
- * the flags that name brokers.
+ * Without a platform, kdr cannot start or stop nodes. It then refuses, and says how to get the steps by hand. `typed`
+ * has the flags that name brokers.
  */
 export const recoverOrExplain = async (
   request: RecoverRequest,

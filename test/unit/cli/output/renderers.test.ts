@@ -254,11 +254,49 @@ describe('the output of a run on a terminal', () => {
         .split('\n')
         .slice(3, -1)
 
-    it('gives the steps without news one line', () => {
-      expect(play([...begun, { ...settled, detail: 'it runs' }]).text()).toContain(
-        '[1-2/3] Check; Stop: no news\n[3/3]',
+    const showAll = (...events: readonly RunEvent[]) => play([...begun, ...events]).text()
+
+    it('lets neighbours with the same remark share a line, if all their titles fit', () => {
+      expect(showAll({ ...settled, detail: 'it runs' })).toContain('[1-2/3] Check; Stop: skipped\n[3/3]')
+      expect(play([...begun, ...RUN.slice(-1)], { columns: 30 }).text()).toContain(
+        '[1/3] Check: skipped\n[2/3] Stop: skipped\n[3/3] Start: skipped',
       )
-      expect(play([...begun, ...RUN.slice(-1)], { columns: 34 }).text()).toContain('[1-3/3] Check, and 2 more: no news')
+    })
+
+    const check = { ...settled, number: 1, detail: 'all in sync', routine: true, passed: true } as const
+    const idle = { ...task, number: 2, type: 'step.nothing', why: 'it is stopped' } as const
+
+    it('tells a check that passed from a step that was not needed or skipped', () => {
+      expect(showAll(check, { ...idle, number: 1 }, idle, ...RUN.slice(-1))).toContain(
+        '[1/3] Check: passed\n[2/3] Stop: not needed\n[3/3] Start: skipped',
+      )
+    })
+
+    const place = (project: string) => ({ context: null, engine: 'unix:///run/docker.sock', project }) as const
+    const resumed = {
+      ...at(2),
+      type: 'run.resumed',
+      mode: 'scripted',
+      actor: started.actor,
+      fence: 2,
+      reason: null,
+    } as const
+
+    it('says after a resume that a step was done earlier', () => {
+      const text = showAll(check, idle, { ...resumed, outline }, { ...settled, detail: 'it runs' })
+      expect(text).toContain('Resumed\n[1/3] Check: done earlier\n[2/3] Stop: not needed\n[3/3]')
+    })
+
+    it('repeats the place at a resume only if it has changed', () => {
+      const listPlaces = (project: string) =>
+        play([
+          { ...started, location: place('shop') },
+          { ...resumed, location: place(project) },
+        ])
+          .text()
+          .match(/^Where: /gm)
+      expect(listPlaces('shop')).toHaveLength(1)
+      expect(listPlaces('other')).toHaveLength(2)
     })
 
     it('gives a loss no tick', () => {

@@ -210,7 +210,14 @@ describe('a confirmation that requires typing a word', () => {
 
 describe('the prompt to accept a data loss', () => {
   const loss = 'The last 6 min will be lost.'
-  const gate: AskedGate = { ...type, effect: 'lose-data', challenge: '6 min', loss, text: ['restore it', loss, 'more'] }
+  const gate: AskedGate = {
+    ...type,
+    effect: 'lose-data',
+    challenge: '6 min',
+    phrase: 'lose 6 min of data',
+    loss,
+    text: ['restore it', loss, 'more'],
+  }
 
   it('begins by stating what will be lost, and states it only once', async () => {
     const { approver, interruption, shown } = atTerminal([ENTER])
@@ -233,6 +240,10 @@ describe('the prompt to accept a data loss', () => {
   })
 
   it.each([
+    ['lose 6 min of data', true],
+    ['"lose 6 min of data"', true],
+    ['lose', false],
+    ['lose 7 min of data', false],
     ['6 min', true],
     ['"6 min"', true],
     ["'6 min'", true],

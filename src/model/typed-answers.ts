@@ -1,0 +1,13 @@
+// The texts that an operator types to approve a number. A question that asks for a bare figure, such as `0`, reads like
+// a typing error. So it asks for a `phrase`, and the figure alone, the `challenge`, approves too.
+import { plural } from '../units.ts'
+
+/** `records` is the largest possible number of lost records, or null if kdr knows no limit. */
+export const askForRecordLoss = (records: number | null) =>
+  records === null
+    ? { challenge: 'unknown', phrase: 'accept an unknown loss' }
+    : { challenge: `${records}`, phrase: `lose ${plural(records, 'record')}` }
+
+/** A single topic is approved by its name, and needs no phrase. */
+export const phraseTopicDeletion = ({ topics }: { readonly topics: readonly unknown[] }): string | undefined =>
+  topics.length === 1 ? undefined : `delete ${topics.length} topics`

@@ -134,7 +134,9 @@ export const SCHEDULE = [
   },
   {
     when: 'release',
-    files: ['long/(removed-segments|damaged-files-versions|single-broker-healed|multi-broker-versions)'],
+    files: [
+      'long/(removed-segments|damaged-files-versions|single-broker-healed|(multi-broker|lost-partitions)-versions)',
+    ],
     titleTurns: KRAFT_FIRST,
   },
   { when: 'release', files: ['long/expired-certificates'], titleTurns: ['with ZooKeeper', 'three combined nodes'] },

@@ -345,6 +345,14 @@ export const projectReassigned = (
     leader: after.includes(row.leader) ? row.leader : (after[0] ?? -1),
   }))
 
+/** Projects that these running reassignments have ended. */
+export const projectEndedMoves = (survey: Survey, moves: Parameters<typeof projectReassigned>[1]): Survey => {
+  const names = new Set(moves.map(formatPartition))
+  return projectPart(projectReassigned(survey, moves), 'reassigning', (all) =>
+    all.filter((move) => !names.has(formatPartition(move))),
+  )
+}
+
 /** Projects that these reassignments are cancelled: the replicas that they added are gone again. */
 export const projectCancelledMoves = (survey: Survey, cancelled: readonly TopicPartition[]): Survey => {
   const names = new Set(cancelled.map(formatPartition))

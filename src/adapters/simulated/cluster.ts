@@ -193,6 +193,8 @@ export class SimCluster {
   reusesAddresses = false
   /** Brokers in controlled shutdown: they get no leadership. */
   readonly leaving = new Set<number>()
+  /** Brokers that an operator has unregistered from a KRaft quorum. A broker that is only down stays fenced there. */
+  readonly unregistered = new Set<number>()
   /** Replicas that are catching up, by `broker/topic id/partition`. */
   readonly catchingUp = new Set<string>()
   /** Brokers that a network partition separates from all other brokers. Clients and the quorum still reach them. */

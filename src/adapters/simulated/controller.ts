@@ -271,8 +271,9 @@ const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): vo
 export const excludeIds = (ids: readonly number[], gone: readonly number[]): readonly number[] =>
   ids.filter((id) => !gone.includes(id))
 
-/** Removes the old replicas once all new ones are in sync. */
+/** Removes the old replicas once all new ones are in sync. An unclean election alone ends no reassignment. */
 const completeReassignment = (cluster: SimCluster, partition: SimPartition): void => {
+  if (partition.moving?.electedAt === partition.version) return
   if (partition.moving?.to.every((id) => partition.isr.includes(id)) === true && partition.leader >= 0)
     shrinkReplicas(cluster, partition, partition.moving.to)
 }
@@ -343,6 +344,8 @@ export const reassignSimPartition = (
   const from = partition.moving?.from ?? partition.replicas
   const valid = replicas.length > 0 && new Set(replicas).size === replicas.length
   if (!valid || excludeIds(replicas, from).some((id) => !cluster.isLive(id))) return 'INVALID_REPLICA_ASSIGNMENT'
+  // KRaft also checks the replicas that stay (validateManualPartitionAssignment).
+  if (replicas.some((id) => cluster.unregistered.has(id) && !cluster.isLive(id))) return 'INVALID_REPLICA_ASSIGNMENT'
 
   // A new order of the same replicas takes effect at once, even without a leader
   // (KafkaController.isReassignmentComplete).
@@ -478,6 +481,7 @@ const electUnclean = (cluster: SimCluster, partition: SimPartition): string | nu
   const next = partition.replicas.find((id) => cluster.isLive(id))
   if (next === undefined) return 'ELIGIBLE_LEADERS_NOT_AVAILABLE'
   applyLeaderChange(cluster, partition, { leader: next, isr: [next], unclean: true })
+  if (partition.moving !== null) partition.moving = { ...partition.moving, electedAt: partition.version }
   return null
 }
 

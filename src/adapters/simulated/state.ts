@@ -94,7 +94,12 @@ export interface SimPartition {
   readonly index: number
   replicas: readonly number[]
   /** During a reassignment: the old and the new replicas. */
-  moving: { readonly from: readonly number[]; readonly to: readonly number[] } | null
+  moving: {
+    readonly from: readonly number[]
+    readonly to: readonly number[]
+    /** The partition's `version` after an unclean election during this reassignment. */
+    readonly electedAt?: number
+  } | null
   /** The id of the leading broker, or -1 if the partition has no leader. */
   leader: number
   epoch: number

@@ -317,7 +317,7 @@ const findRestoreRefusal = (
   if (options.existing === 'recreate' && incompletePartitions.length > 0)
     return {
       refused: describeLastCopyRisk(input.lossy, incompletePartitions),
-      hint: '--topic-prefix restores under another name; or delete the topic yourself if you accept the loss',
+      hint: '--topic-prefix restores under another name; or make a full backup of the topic, and then delete it yourself',
     }
   if (options.existing !== 'refuse' || occupied.length === 0) return null
 
@@ -538,7 +538,7 @@ const listDeletedSinceRestore = (plans: readonly PartitionRestorePlan[]): readon
       why:
         'an earlier restore wrote these records, and Kafka has deleted them since (retention, DeleteRecords): ' +
         'kdr does not load them again; ' +
-        '--existing recreate recreates the topic, --topic-prefix restores under another name',
+        '--topic-prefix restores under another name; --existing recreate deletes the topic, so back it up first',
     }))
 
 /**

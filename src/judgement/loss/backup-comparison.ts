@@ -92,7 +92,8 @@ export const listLackingRecords = ({ lacking, hasLaterRecords }: BackupCompariso
 export const countLackingRecords = (lacking: readonly LackingRecords[]): number =>
   sumBy(lacking, ({ records }) => records)
 
-const listTopics = (lacking: readonly LackingRecords[]): readonly string[] => unique(lacking.map(({ topic }) => topic))
+const listTopics = (logs: readonly { readonly topic: string }[]): readonly string[] =>
+  unique(logs.map(({ topic }) => topic))
 
 export const describeLackingRecords = (backup: string, lacking: readonly LackingRecords[]): string =>
   `the disks lack ${plural(countLackingRecords(lacking), 'record')} of ${joinTruncated(listTopics(lacking))} that ${backup} has` +
@@ -100,9 +101,12 @@ export const describeLackingRecords = (backup: string, lacking: readonly Lacking
 
 const MAX_TOPIC_FLAGS = 10
 
-/** Advises restoring the lacking records under other topic names, because clients may have reused their offsets. */
-export const adviseRestoringRest = (backup: string, lacking: readonly LackingRecords[]): Message => {
-  const topics = listTopics(lacking)
+/** Returns the command that restores these topics under other names, because clients may have reused their offsets. */
+export const formatRestoreBesideCommand = (backup: string, logs: readonly { readonly topic: string }[]): Message => {
+  const topics = listTopics(logs)
   const flags = topics.length > MAX_TOPIC_FLAGS ? [] : topics.flatMap((topic) => ['--topic', topic])
-  return advise`to restore them into new topics: ${kdr('backup', 'restore', backup, 'all', ...flags, '--no-groups', '--topic-prefix', 'restored.')}`
+  return kdr('backup', 'restore', backup, 'all', ...flags, '--no-groups', '--topic-prefix', 'restored.')
 }
+
+export const adviseRestoringRest = (backup: string, lacking: readonly LackingRecords[]): Message =>
+  advise`to restore them into new topics: ${formatRestoreBesideCommand(backup, lacking)}`

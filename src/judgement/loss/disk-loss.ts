@@ -77,6 +77,8 @@ const countProvenMissing = (baseline: PartitionBaseline): number =>
 export const findDiskLoss = (
   baselines: readonly RecordLossBaseline[],
   isOwnTopic: (topic: string) => boolean,
+  /** The partitions that have started empty. They have lost more than their unflushed records. */
+  emptied: ReadonlySet<string> = new Set(),
 ): LossFinding => {
   const ofClientTopics = [...groupBaselines(baselines)].filter(
     ([name]) => !isOwnTopic(name.slice(0, name.lastIndexOf('-'))),
@@ -84,7 +86,9 @@ export const findDiskLoss = (
   const counts = ofClientTopics
     .map(([name, recorded]) => [name, Math.max(...recorded.map(countProvenMissing))] as const)
     .filter(([, records]) => records > 0)
-  const unflushed = ofClientTopics.flatMap(([name, recorded]) => (recorded.some(haveMachinesFailed) ? name : []))
+  const unflushed = ofClientTopics.flatMap(([name, recorded]) =>
+    recorded.some(haveMachinesFailed) && !emptied.has(name) ? name : [],
+  )
   return buildLossFinding('disks', 'the checkpoints of the brokers', {
     partitions: Object.fromEntries(counts),
     isLowerBound: counts.length > 0,

@@ -142,6 +142,8 @@ export interface LossFacts {
   readonly uncleanSeen: readonly string[]
   /** The unclean elections that kdr has requested in this incident. election-loss.ts has judged what they lose. */
   readonly elections?: readonly ElectedPartition[]
+  /** The partitions that this run has started empty. The journal says what they have lost. */
+  readonly emptied?: readonly string[]
   /** The partitions for which a lost disk of the last known ISR has come back. */
   readonly returned?: readonly string[]
   /** Topics that kdr itself creates and deletes. */
@@ -312,6 +314,7 @@ const measurePartitions = (
   )
   const uncleanTopics = listPossiblyUncleanTopics(table, before, facts.uncleanSeen)
   const isForeignElection = buildForeignElectionCheck(facts)
+  const emptied = new Set(facts.emptied)
   const tiered = new Map(listTieredLogs(now).map((log) => [formatPartition(log), log]))
   const [byPartition, kraft] = [groupBaselines(listAllBaselines(facts)), usesKraft(now)]
 
@@ -336,7 +339,8 @@ const measurePartitions = (
     const counted = recorded
       .map((baseline) => countPartitionLoss(name, baseline, facts.after, { isServed, kraft }))
       .reduce(pickWorseLoss, { lost: 0, isLowerBound: false, doubt: null })
-    const { lost, isLowerBound, doubt } = isServed ? counted : addDiskDoubt(table, row, recorded, counted)
+    const { lost, isLowerBound, doubt } =
+      isServed || emptied.has(name) ? counted : addDiskDoubt(table, row, recorded, counted)
     const doubts = compact([
       !isServed && uncleanTopics.has(row.topic) && `unclean election may have been on for ${row.topic}`,
       doubt ??
@@ -354,7 +358,10 @@ const measurePartitions = (
 export const measureRecordLoss = (now: Survey, facts: LossFacts): LossFinding => {
   const { baselines, isOwnTopic } = facts
   // The `witness` of a finding names its source of evidence.
-  const onDisks: LossFinding = { ...findDiskLoss(listAllBaselines(facts), isOwnTopic), witness: 'leaders' }
+  const onDisks: LossFinding = {
+    ...findDiskLoss(listAllBaselines(facts), isOwnTopic, new Set(facts.emptied)),
+    witness: 'leaders',
+  }
   const [first] = baselines
   const before = baselines.find(({ inSync }) => inSync !== null)?.inSync ?? null
   if (first === undefined || before === null)
@@ -423,11 +430,12 @@ export const listInterruptedLogs = (now: Survey, facts: LossFacts): readonly Int
   const [first] = facts.baselines
   const before = facts.baselines.find(({ inSync }) => inSync !== null)?.inSync ?? null
   if (first === undefined || before === null || !now.partitions.known) return []
+  const emptied = new Set(facts.emptied)
   return measurePartitions(now, now.partitions.value, { first, before }, facts)
     .filter(({ isServed, mayHaveLostEnd }) => !isServed || mayHaveLostEnd)
     .map(({ name, recorded, mayHaveLostEnd }) => ({
       name,
-      end: findLogEnd(name, recorded, facts.after),
+      end: emptied.has(name) ? 0 : findLogEnd(name, recorded, facts.after),
       mayHaveLost: mayHaveLostEnd,
     }))
 }

@@ -7,6 +7,7 @@ import {
   formatPartition,
   getEffectiveMinIsr,
   getTargetReplicas,
+  type OngoingReassignment,
   type PartitionRow,
   PartitionTable,
 } from '../../model/partitions.ts'
@@ -67,9 +68,9 @@ export const placeReplica = (
  * Returns the partition's replicas with a new broker in the position of each lost one, so that the preferred leader
  * stays the same. A position that no broker can take is dropped.
  */
-const replaceLostReplicas = (
+export const replaceLostReplicas = (
   placement: ReplicaPlacement,
-  { replicas }: PartitionRow,
+  { replicas }: Pick<PartitionRow, 'replicas'>,
   gone: readonly number[],
 ): readonly number[] => {
   const hosts = replicas.filter((id) => !gone.includes(id))
@@ -96,8 +97,35 @@ export const listRunningMovesAway = (
     return leaves && hasLeader ? [{ topic: each.topic, partition: each.partition, before: each.replicas, after }] : []
   })
 
-const describeTooFewLeft = (replicas: number, minIsr: number): string =>
-  `${replicas} replicas would be left, but min.insync.replicas is ${minIsr}: add a broker first`
+/** Whether this reassignment leads to live brokers only, from brokers that are all in `gone`. */
+export const leavesOnlyGoneBrokers = ({ replicas, adding, removing }: OngoingReassignment, gone: readonly number[]) =>
+  replicas.every((id) => (gone.includes(id) ? removing.includes(id) : adding.includes(id)))
+
+/** Returns why these replicas are too few for the topic, or null if they are enough. */
+export const findMinIsrObstacle = (
+  table: PartitionTable,
+  { topic, after }: Pick<ReplicaMove, 'topic' | 'after'>,
+): string | null => {
+  const minIsr = getEffectiveMinIsr(table, { topic, replicas: after })
+  if (!minIsr.known) return 'min.insync.replicas could not be read'
+  return after.length < Math.max(1, minIsr.value)
+    ? `${after.length} replicas would be left, but min.insync.replicas is ${minIsr.value}: add a broker first`
+    : null
+}
+
+/** Returns the racks, and the load of the brokers that can take a new replica. */
+export const buildPlacement = (
+  now: SurveyWith<'brokers' | 'partitions'>,
+  gone: readonly number[],
+): ReplicaPlacement => {
+  const brokers = now.brokers.value
+  const live = brokers
+    .filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && isBrokerUp(now, id))
+    .filter((broker) => !isBrokerCordoned(broker))
+  const rows = listAllPartitions(now)
+  const load = new Map(live.map(({ id }) => [id, rows.filter(({ replicas }) => replicas.includes(id)).length]))
+  return { racks: new Map(brokers.map(({ id, rack }) => [id, rack])), load }
+}
 
 /**
  * Plans new brokers for the replicas of brokers that will not come back. The plan respects racks, and never leaves
@@ -107,32 +135,26 @@ export const planReassignment = (
   now: SurveyWith<'brokers' | 'partitions' | 'reassigning'>,
   gone: readonly number[],
 ): ReassignmentPlan => {
-  const brokers = now.brokers.value
-  const live = brokers
-    .filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && isBrokerUp(now, id))
-    .filter((broker) => !isBrokerCordoned(broker))
-  const rows = listAllPartitions(now)
-  const table = now.partitions.value
-  const load = new Map(live.map(({ id }) => [id, rows.filter(({ replicas }) => replicas.includes(id)).length]))
-  const placement: ReplicaPlacement = { racks: new Map(brokers.map(({ id, rack }) => [id, rack])), load }
+  const placement = buildPlacement(now, gone)
+  const emptied = new Set(
+    now.reassigning.value.filter((each) => leavesOnlyGoneBrokers(each, gone)).map(formatPartition),
+  )
   const moves: ReplicaMove[] = []
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
   const stuck: { name: string; because: string }[] = []
   const lost: string[] = []
 
-  for (const row of rows) {
+  for (const row of listAllPartitions(now)) {
     const name = formatPartition(row)
     if (!row.replicas.some((id) => gone.includes(id)) || leaving.has(name)) continue
     if (row.leader < 0) {
-      if (row.replicas.every((id) => gone.includes(id))) lost.push(name)
+      if (emptied.has(name) || row.replicas.every((id) => gone.includes(id))) lost.push(name)
       else stuck.push({ name, because: 'there is no leader to copy from' })
       continue
     }
     const after = replaceLostReplicas(placement, row, gone)
-    const minIsr = getEffectiveMinIsr(table, { topic: row.topic, replicas: after })
-    if (!minIsr.known) stuck.push({ name, because: 'min.insync.replicas could not be read' })
-    else if (after.length < Math.max(1, minIsr.value))
-      stuck.push({ name, because: describeTooFewLeft(after.length, minIsr.value) })
+    const because = findMinIsrObstacle(now.partitions.value, { topic: row.topic, after })
+    if (because !== null) stuck.push({ name, because })
     else moves.push({ topic: row.topic, partition: row.partition, before: row.replicas, after })
   }
   return { moves, stuck, lost }

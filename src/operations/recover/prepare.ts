@@ -6,6 +6,7 @@ import {
   findNewestSurveyedLogs,
   readSurveysBeforeOutage,
 } from '../../backup/choose/newest-logs.ts'
+import { findPartitionBackups } from '../../backup/choose/partition-backups.ts'
 import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { pick } from '../../collections.ts'
 import { hasCode } from '../../errors.ts'
@@ -42,6 +43,7 @@ const buildDiskRecoverySources = (ports: OperationPorts, world: World, began: In
       compareWithStore: compare,
       findNewestBackup: (clusterId, signal) =>
         chosen.use((store) => findNewestBackedUpLogs(store, clusterId, { began, now: clock.now() }, signal)),
+      findPartitionBackups: (...request) => chosen.use((store) => findPartitionBackups(store, ...request)),
       findNewestSurvey: (clusterId, signal) =>
         chosen.use((store) => findNewestSurveyedLogs(store, { cluster, clusterId }, began, signal)),
       findStatesBeforeOutage: (signal) =>
@@ -50,7 +52,11 @@ const buildDiskRecoverySources = (ports: OperationPorts, world: World, began: In
   } catch (error) {
     return {
       ...NO_SCENARIO_SOURCES,
-      ...(!hasCode(error, 'no-store') && { findNewestBackup: () => Promise.reject(error), compareWithStore: compare }),
+      ...(!hasCode(error, 'no-store') && {
+        findNewestBackup: () => Promise.reject(error),
+        findPartitionBackups: () => Promise.reject(error),
+        compareWithStore: compare,
+      }),
     }
   }
 }

@@ -102,8 +102,11 @@ export const writeMultiBrokerPage = (site: PageSite): PageTexts<typeof MULTI_BRO
       why: 'Kafka never replaces the replicas of a lost broker by itself. Skip this step if every broker is back.',
       actions: [
         {
-          text: 'Only kdr plans and throttles these moves. Name the broker that will never come back:',
-          warning: 'A broker that is only unreachable is not gone.',
+          text:
+            'Only kdr plans and throttles these moves, and offers to start a partition empty that has no other replica. ' +
+            'Name the broker that will never come back:',
+          warning:
+            'A broker that is only unreachable is not gone. Delete no topic: its other partitions still have their records.',
           commands: [kdrLine('recover', 'multi-broker', '--gone', 'GONE_ID')],
         },
       ],

@@ -91,7 +91,7 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
     ],
     waitForIsrAgain: waitForLiveReplicas(outage, 'await-rest', priorProblems, disks),
 
-    moveReplicas: moveReplicasOfGoneBrokers(gone, decisions),
+    moveReplicas: moveReplicasOfGoneBrokers(gone, decisions, sources),
 
     relieveFullDisks: fullDisks.moveReplicas,
     undoTemporarySettings: [
@@ -151,7 +151,7 @@ const declareMultiBrokerDecisions = (
   ]
 
   const loss = createLossMeter(disks, {
-    doubt: () => describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
+    doubt: (elected) => describeStaleLeaderRisk((moves.valueOrNull()?.lost ?? []).filter((name) => !elected.has(name))),
     atRisk: () => [...(laterStarts.valueOrNull()?.atRisk ?? []), ...disks.listUncopied()],
     uncleanSeen: listUncleanTopics,
   })

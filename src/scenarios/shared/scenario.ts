@@ -2,6 +2,7 @@
 // help, completion, diagnosis, drills and `kdr show` are all derived from the list of scenarios in ../index.ts.
 
 import type { NewestBackupFinder } from '../../backup/choose/newest-logs.ts'
+import type { PartitionBackupFinder } from '../../backup/choose/partition-backups.ts'
 import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options.ts'
 import { refuseSupersededRun } from '../../backup/restore/past-restores.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
@@ -167,6 +168,8 @@ export interface ScenarioSources {
   readonly sharing?: ShardedLoadSetup
   /** Finds the newest backup in the store. Omitted if there is no store. */
   readonly findNewestBackup?: NewestBackupFinder
+  /** Finds the backups that have the records of lost partitions. */
+  readonly findPartitionBackups?: PartitionBackupFinder
   /** Finds the newest survey that is saved in the store. */
   readonly findNewestSurvey?: NewestBackupFinder
   /** Finds the saved states that show which replicas were in sync. */

@@ -128,7 +128,7 @@ const adviseOnRemainingTopics = ({ options, chosen, kind }: AbandonedRestore, to
     ]
     return compact([
       others.length > 0 && {
-        text: `${text}. To replace them, which deletes what clients have written, stop their clients and run this with your new choices`,
+        text: `${text}. To replace them, which deletes what clients have written, stop their clients, back that up, and run this with your new choices`,
         topics: listTopicNames(others),
         command: kdr('backup', 'restore', backup, 'all', '--existing', 'recreate', ...flags, '--store', store),
       },

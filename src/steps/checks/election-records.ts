@@ -13,9 +13,13 @@ import type { JournalledChange, ReadWorld } from '../../ports/world.ts'
 import { minutes } from '../../units.ts'
 
 export const ELECT_UNCLEAN_STEP = 'elect-unclean'
+export const START_EMPTY_STEP = 'start-empty'
 
 export type JournalledElection = Pick<UncleanElection, 'name' | 'leaderEpoch' | 'acknowledged'> &
-  Omit<JournalledChange, 'target'>
+  Omit<JournalledChange, 'target'> & {
+    /** The partition had no replica left, and has started empty. */
+    readonly isEmptied?: true
+  }
 
 /** Lists the elections of the incident. If kdr has asked again about a partition, the last answer counts. */
 export const listJournalledElections = ({ incident }: ReadWorld): readonly JournalledElection[] => {
@@ -24,7 +28,13 @@ export const listJournalledElections = ({ incident }: ReadWorld): readonly Journ
     const stored = target as UncleanElection | { readonly elections: readonly UncleanElection[] }
     return ('elections' in stored ? stored.elections : [stored]).map((election) => ({ ...election, ...state }))
   })
-  return [...new Map(all.map((each) => [`${each.name} ${each.leaderEpoch}`, each])).values()]
+  const emptied = incident.listChanges(START_EMPTY_STEP).flatMap(({ target, ...state }) => {
+    const { starts } = target as {
+      readonly starts: readonly Pick<UncleanElection, 'name' | 'leaderEpoch' | 'acknowledged'>[]
+    }
+    return starts.map((start) => ({ ...start, ...state, isEmptied: true as const }))
+  })
+  return [...new Map([...all, ...emptied].map((each) => [`${each.name} ${each.leaderEpoch}`, each])).values()]
 }
 
 const nameElections = (elections: readonly JournalledElection[]): string =>
@@ -40,10 +50,12 @@ export const sumElectionLosses = (
   const unbounded = elections.filter(({ isOwn, acknowledged }) => isOwn && acknowledged.atMost === null)
   const made = unbounded.filter(({ isDone }) => isDone)
   const unconfirmed = unbounded.filter(({ isDone }) => !isDone)
-  const least = sumBy(made, ({ acknowledged }) => acknowledged.atLeast)
+  const [emptied, cut] = [made.filter(({ isEmptied }) => isEmptied), made.filter(({ isEmptied }) => !isEmptied)]
+  const least = sumBy(cut, ({ acknowledged }) => acknowledged.atLeast)
   const doubts = compact([
-    made.length > 0 &&
-      `at least ${least} acknowledged records, possibly more, of ${nameElections(made)}: the operator accepted this loss`,
+    cut.length > 0 &&
+      `at least ${least} acknowledged records, possibly more, of ${nameElections(cut)}: the operator accepted this loss`,
+    emptied.length > 0 && `all records of ${nameElections(emptied)}: the operator accepted this loss`,
     unconfirmed.length > 0 && `kdr has requested an unclean election of ${nameElections(unconfirmed)}`,
   ])
   return {

@@ -100,8 +100,8 @@ export const completeBaseline = (disks: ReplicaDisks): Step => {
 
 /** What a scenario knows that the baselines do not. */
 interface ScenarioLossHints {
-  /** Why more may be lost than the logs show. */
-  readonly doubt?: () => string | null
+  /** Why more may be lost than the logs show. `elected` has the partitions whose unclean election kdr has requested. */
+  readonly doubt?: (elected: ReadonlySet<string>) => string | null
   /**
    * Returns the partitions whose leader was started by force, perhaps without its records. The baselines may not show
    * that loss: if a ZooKeeper controller never saw the leader die, the leader keeps its epoch, and new records in that
@@ -130,6 +130,7 @@ export const createLossMeter = (
     earlier,
     after: epochEndsNow,
     elections,
+    emptied: elections.flatMap(({ name, isOwn, isDone, isEmptied }) => (isOwn && isDone && isEmptied ? name : [])),
     returned,
     uncleanSeen: uncleanSeen(),
     isOwnTopic: (topic) => isCanaryTopic(topic) || isRefilled(topic),
@@ -179,7 +180,10 @@ export const createLossMeter = (
       const counted = { ...atEnds, partitions: addLostRecords(atEnds.partitions, lostOldest) }
       const measured = addDoubt(counted, elected.doubt, elected.atLeast)
       const showsNone = measured.doubts.length === 0 && sumLostRecords(measured.partitions) === 0
-      return addDoubt(measured, doubt() ?? (showsNone ? describeStaleLeaderRisk(atRisk()) : null))
+      return addDoubt(
+        measured,
+        doubt(new Set(elections.map(({ name }) => name))) ?? (showsNone ? describeStaleLeaderRisk(atRisk()) : null),
+      )
     },
     listInterruptedLogs: () => {
       const logs = judgedSurvey === null ? [] : listInterruptedLogs(judgedSurvey, getFacts())

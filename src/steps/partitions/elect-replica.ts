@@ -20,7 +20,7 @@ import {
 } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy, sortIds } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -29,6 +29,8 @@ import { countUnacceptedRecords } from '../../judgement/loss/missing-records.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { listLiveReplicas } from '../../judgement/plans/unclean-election.ts'
 import { findUnread, findUnreadForComparison } from '../../judgement/unread-facts.ts'
+import { advise, asNext, kdr, type Message, shellLine } from '../../model/advice.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -41,7 +43,7 @@ import { projectElectedLeaders, projectReplicaOrders } from '../../survey/projec
 import { minutes, plural, seconds } from '../../units.ts'
 import type { BrokerStartInputs } from '../brokers/stop.ts'
 import { surveyUntil } from '../polling.ts'
-import { cancelMovesBeforeElection, noReassignmentGuard } from './reassign.ts'
+import { cancelMovesBeforeElection, MAX_PARTITIONS_PER_REQUEST, noReassignmentGuard } from './reassign.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
 import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
 import { formatLossTable, MAX_EXAMPLES } from './unclean-question.ts'
@@ -54,9 +56,6 @@ interface ChosenLeader extends TopicPartition {
 interface ReplicaOrder extends TopicPartition {
   readonly replicas: readonly number[]
 }
-
-/** The most partitions in one request. A KRaft controller refuses a request that changes more than 10,000. */
-export const MAX_PARTITIONS_PER_REQUEST = 1000
 
 export const findPartitionRow = ({ partitions }: Survey, at: TopicPartition): PartitionRow | undefined =>
   partitions.known ? partitions.value.find(at) : undefined
@@ -82,7 +81,8 @@ const reorderReplicas = async (
 
   const hasNewOrder = async (): Promise<boolean> => {
     const { partitions } = await world.kafka.metadata(signal)
-    return orders.every((order) => partitions.find(order)?.replicas.join() === order.replicas.join())
+    // While a reassignment runs, the replicas that it removes follow the new ones.
+    return orders.every((order) => order.replicas.every((id, at) => partitions.find(order)?.replicas[at] === id))
   }
   if (await poll(world.clock, hasNewOrder, { until: (yes) => yes, every: seconds(0.2), attempts: 50, signal }))
     return refused
@@ -91,6 +91,40 @@ const reorderReplicas = async (
   throw new KdrError(`the replicas of ${names} did not get their new order: kdr has elected no leader`, {
     code: 'not-reordered',
   })
+}
+
+/**
+ * Explains a refusal of orders that have a broker which is not live. KRaft accepts a fenced broker in an assignment,
+ * but none that was unregistered (validateManualPartitionAssignment). The brokers' metadata lists neither.
+ */
+const adviseOnUnregisteredBroker = async (
+  world: WriteWorld,
+  orders: readonly ReplicaOrder[],
+  refused: ReadonlyMap<string, string>,
+  signal: AbortSignal,
+): Promise<{ readonly hint?: Message }> => {
+  const invalid = orders.filter((order) => refused.get(formatPartition(order))?.includes('INVALID_REPLICA_ASSIGNMENT'))
+  if (invalid.length === 0) return {}
+  const { brokers, partitions } = await world.kafka.metadata(signal)
+  const isLive = (id: number) => brokers.some((broker) => broker.id === id)
+  const stuck = invalid.filter((order) =>
+    order.replicas.some((id) => !isLive(id) && partitions.find(order)?.replicas.includes(id)),
+  )
+  if (stuck.length === 0) return {}
+
+  const absent = sortIds(new Set(stuck.flatMap(({ replicas }) => replicas.filter((id) => !isLive(id)))))
+  // A live broker takes the place of each absent one, so that the replication factor stays.
+  const others = stuck.map(({ replicas, ...at }) => {
+    const spare = brokers.flatMap(({ id }) => (replicas.includes(id) ? [] : id))
+    return { ...at, replicas: [...replicas.filter(isLive), ...spare].slice(0, replicas.length) }
+  })
+  const newRun = kdr('recover', 'multi-broker', '--gone', absent.join(','))
+  return {
+    hint: advise`KRaft refuses every assignment with a broker that was unregistered, as ${nameBrokers(absent)} may be. If
+      no disk is left there, assign the partitions to live brokers, in this order:
+      ${shellLine(formatReassignCommand(world.platform.commands, others))}; then start a new run, which elects the first
+      replica: ${asNext(newRun)}`,
+  }
 }
 
 /**
@@ -120,6 +154,7 @@ export const electChosenLeaders = async <Choice extends ChosenLeader>(
   if (unordered.size > 0)
     throw new KdrError(`Kafka refused the new replica order of ${describeKafkaRefusals(unordered)}`, {
       code: 'not-reordered',
+      ...(await adviseOnUnregisteredBroker(world, listReorderings(choices), unordered, signal)),
     })
   if (unelected.size > 0)
     throw new KdrError(`Kafka elected no leader for ${describeKafkaRefusals(unelected)}`, { code: 'not-elected' })

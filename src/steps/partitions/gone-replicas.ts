@@ -1,5 +1,5 @@
 // The steps that take the replicas off the brokers of `--gone`. Each one checks that these brokers are still gone, also
-// after its question and in a resume. reassign.ts and throttle.ts have the changes themselves.
+// after its question and in a resume. reassign.ts, throttle.ts and start-empty.ts have the changes themselves.
 
 import { compact } from '../../collections.ts'
 import { choose, type Decision, type RunbookPart, type Step, type StepResolution } from '../../engine/step.ts'
@@ -14,6 +14,7 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
+import { endCaughtUpMoves } from './end-moves.ts'
 import {
   cancelStuckMoves,
   moveReplicas,
@@ -22,6 +23,7 @@ import {
   surveyStillGone,
   waitForRunningMoves,
 } from './reassign.ts'
+import { type EmptyStartSources, startLostPartitionsEmpty } from './start-empty.ts'
 import { liftCancelledThrottle, setReplicationThrottle } from './throttle.ts'
 
 const listEmptiedBrokers = (moves: readonly ReplicaMove[]): readonly number[] =>
@@ -79,6 +81,7 @@ const describeGoneBrokers = (now: Survey, gone: readonly number[]): string => {
 export const moveReplicasOfGoneBrokers = (
   gone: readonly number[],
   { outage, moves }: { readonly outage: Decision<BrokerOutage>; readonly moves: Decision<ReplicaMovePlan> },
+  sources: EmptyStartSources,
 ): RunbookPart =>
   choose({
     id: 'replace',
@@ -98,6 +101,9 @@ export const moveReplicasOfGoneBrokers = (
           liftCancelledThrottle(gone),
           moves.step,
           ...throttleAndMove(outage, moves),
+          // This comes after the moves, so that an operator who declines the loss still gets the other replicas back.
+          startLostPartitionsEmpty(outage.value, sources),
+          endCaughtUpMoves(outage.value),
           waitForRunningMoves(gone),
         ],
       },

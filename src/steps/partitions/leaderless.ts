@@ -1,8 +1,9 @@
 // The steps for partitions that still have no leader after every broker that can start is back:
 // 1. `judgeLeaderlessPartitions` decides for each partition which broker may lead it.
 // 2. `electUncleanLeaders` in elect-unclean.ts handles the partitions that no broker can lead without losing records.
-// 3. `requirePartitionLeaders` stops the run if a partition is left without a leader.
-// 4. `checkHangingTransactions` looks for transactions that the loss has left open.
+// 3. `startLostPartitionsEmpty` in start-empty.ts handles those that have no replica left.
+// 4. `requirePartitionLeaders` stops the run if a partition is left without a leader.
+// 5. `checkHangingTransactions` looks for transactions that the loss has left open.
 //
 // The brokers in `gone` are those that the operator has given up.
 
@@ -14,6 +15,7 @@ import { listHangingTransactions, listProvenHanging } from '../../judgement/diag
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listIntactCopies } from '../../judgement/loss/baseline.ts'
 import { applyDiskEpochs, compareReplicas, isListedAsTrimmed } from '../../judgement/loss/compare-replicas.ts'
+import { judgeLostPartitions, listLostPartitions } from '../../judgement/plans/lost-partitions.ts'
 import {
   assessLeaderless,
   type LeaderlessVerdict,
@@ -31,6 +33,7 @@ import type { OutageSnapshot } from '../brokers/evidence.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { surveyUntil } from '../polling.ts'
 import { formatContinuation } from '../resume-advice.ts'
+import { adviseOnLostPartitions, describeLostPartitions } from './empty-start-question.ts'
 import { electPreferredLeaders } from './preferred-leaders.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
 import type { SavedReplicaReader } from './saved-replicas.ts'
@@ -53,6 +56,12 @@ export interface LeaderlessInputs {
 }
 
 export const LEADERLESS_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions', 'logs']
+export const LOST_PARTITION_ASPECTS: readonly SurveyAspect[] = [
+  ...LEADERLESS_ASPECTS,
+  'reassigning',
+  'log-dirs',
+  'registry',
+]
 
 /**
  * Returns a verdict for each leaderless partition. Its field `can` says what is possible: to `wait` for a broker, an
@@ -93,8 +102,13 @@ export const readAndJudgePartitions = async (
  * that has just started needs some time before it reports its logs.
  */
 const surveyUntilLogsKnown = (world: ReadWorld, inputs: LeaderlessInputs): Promise<Survey> => {
-  const areLogsKnown = async (now: Survey): Promise<boolean> =>
-    (await readAndJudgePartitions(world, now, inputs)).every(({ can }) => can !== 'nobody')
+  const areLogsKnown = async (now: Survey): Promise<boolean> => {
+    // No broker will report the log of a lost partition.
+    const lost = hasFacts(now, 'partitions') ? findPartitionsLostWith(now, inputs.outage.value()) : new Set()
+    return (await readAndJudgePartitions(world, now, inputs)).every(
+      (each) => each.can !== 'nobody' || lost.has(each.name),
+    )
+  }
   return surveyUntil(world, areLogsKnown, { aspects: LEADERLESS_ASPECTS, attempts: 21 })
 }
 
@@ -146,14 +160,10 @@ const REQUIRE_LEADER_TEXTS = {
   'demand-led': {
     title: 'Check that every partition has a leader',
     why: 'This step lists partitions for which no broker may be elected. All others have a leader.',
-    hint: 'bring back the named brokers with their disks; no other broker may be elected',
   },
   'demand-lost': {
     title: 'Check that no partition was lost with the brokers',
     why: 'A partition that had replicas only on lost brokers has no leader, and no replica to copy from.',
-    hint:
-      'bring back the broker with its disk. ' +
-      'If the disk is lost for good, delete the topic and create it again, or restore it from a backup',
   },
 } as const
 
@@ -161,15 +171,9 @@ const REQUIRE_LEADER_TEXTS = {
 const findPartitionsLostWith = (
   now: SurveyWith<'partitions'>,
   { gone, unrun: withoutNode }: BrokerOutage,
-): ReadonlySet<string> => {
+): ReadonlySet<string> =>
   // Brokers without a node cannot come back in this run either.
-  const lostBrokers = gone.length === 0 ? [] : [...gone, ...withoutNode]
-  return new Set(
-    listAllPartitions(now).flatMap((row) =>
-      row.leader < 0 && row.replicas.every((each) => lostBrokers.includes(each)) ? [formatPartition(row)] : [],
-    ),
-  )
-}
+  new Set(gone.length === 0 ? [] : listLostPartitions(now, [...gone, ...withoutNode]).map(formatPartition))
 
 /**
  * Builds a step that elects the preferred leaders early if some partition is lost for good. Such a run stops before it
@@ -217,7 +221,9 @@ export const requirePartitionLeaders = (
     budget: { expected: seconds(2) },
     resolve: async (world) => {
       if (judged.value().stuck.length === 0) return { nothing: 'every partition has a leader' }
-      const now = await world.survey(LEADERLESS_ASPECTS)
+      const now = await world.survey(
+        inputs.outage.value().gone.length > 0 ? LOST_PARTITION_ASPECTS : LEADERLESS_ASPECTS,
+      )
       if (!now.partitions.known && isProjected(now)) return { nothing: 'kdr reads the leaders once the brokers answer' }
       if (!hasFacts(now, 'partitions', 'members', 'brokers'))
         return explainUnread(now, 'partitions', 'members', 'brokers')
@@ -232,9 +238,21 @@ export const requirePartitionLeaders = (
       // A dry run must not refuse because of a prediction, so it only shows these partitions.
       if (isProjected(now)) return { target: { stuck } }
 
-      const { dead, gone } = inputs.outage.value()
+      const { dead, gone, unrun } = inputs.outage.value()
+      if (id === 'demand-lost') {
+        if (!hasFacts(now, 'reassigning')) return explainUnread(now, 'reassigning')
+        const judgedLost = judgeLostPartitions(now, gone, unrun)
+        const advice = adviseOnLostPartitions(judgedLost, gone, world.platform.commands)
+        return {
+          blocked: describeLostPartitions(judgedLost),
+          hint: advise`${advice}. To continue: ${formatContinuation(world)}`,
+        }
+      }
+
       const awaitedBrokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
-      const repair = adviseOnFailedBroker(now, awaitedBrokers) ?? REQUIRE_LEADER_TEXTS[id].hint
+      const repair =
+        adviseOnFailedBroker(now, awaitedBrokers) ??
+        'bring back the named brokers with their disks; no other broker may be elected'
       if (stuck.length > 0)
         return {
           blocked: `${plural(stuck.length, 'partition has', 'partitions have')} no leader: ${joinTruncated(stuck, 3)}`,

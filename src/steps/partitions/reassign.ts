@@ -30,6 +30,7 @@ import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { createGrowingLagReporter } from '../../judgement/plans/growing-lag.ts'
 import {
   formatReplicaMove,
+  leavesOnlyGoneBrokers,
   listRunningMovesAway,
   planReassignment,
   type ReplicaMove,
@@ -64,13 +65,16 @@ export interface ReplicaMovePlan {
   readonly lost: readonly string[]
 }
 
+/** The most partitions in one request. A KRaft controller refuses a request that changes more than 10,000. */
+export const MAX_PARTITIONS_PER_REQUEST = 1000
+
 const MOVE_ASPECTS = ['members', 'brokers', 'coordination', 'partitions', 'reassigning', 'throttles'] as const
-const RUNNING_MOVE_ASPECTS = MOVE_ASPECTS.filter((aspect) => aspect !== 'throttles')
+export const RUNNING_MOVE_ASPECTS = MOVE_ASPECTS.filter((aspect) => aspect !== 'throttles')
 
 const listMovingPartitions = (running: readonly OngoingReassignment[]): ReadonlySet<string> =>
   new Set(running.map(formatPartition))
 
-const toPlannedAssignment = ({ topic, partition, after }: ReplicaMove) => ({ topic, partition, replicas: after })
+export const toPlannedAssignment = ({ topic, partition, after }: ReplicaMove) => ({ topic, partition, replicas: after })
 
 export const surveyStillGone = async (world: ReadWorld, declared: GoneBrokers) =>
   resolveStillGone(await world.survey(RUNNING_MOVE_ASPECTS), declared)
@@ -131,7 +135,7 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
   })
 
 const describeUnmovable = (lost: readonly string[]): readonly string[] =>
-  lost.length === 0 ? [] : [`${joinTruncated(lost)} had no other replica and cannot be moved`]
+  lost.length === 0 ? [] : [`${joinTruncated(lost)} had no other replica to copy from`]
 
 /** Counts the moves by state. One is done when exactly the planned replicas are in sync and no reassignment runs. */
 const computeMoveProgress = (now: Survey, { moves }: ReplicaMovePlan) => {
@@ -250,7 +254,7 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>, { revise, guards =
   })
 }
 
-const describeRefusedMoves = (refused: ReadonlyMap<string, string>): string =>
+export const describeRefusedMoves = (refused: ReadonlyMap<string, string>): string =>
   `${refused.size} partitions were refused: ${describeKafkaRefusals(refused)}`
 
 /** Returns a function that removes the brokers that are still gone from a survey, so that only the rest is verified. */
@@ -333,7 +337,7 @@ export const waitForRunningMoves = (gone: readonly number[]): Step => {
 
 /**
  * Returns the running reassignments that include a lost broker and so can never end. Those that only move replicas off
- * that broker are left out.
+ * that broker are left out. So are those of a lost partition, which the election of an added replica ends.
  */
 const listStuckReassignments = (
   now: SurveyWith<'partitions' | 'reassigning'>,
@@ -341,7 +345,10 @@ const listStuckReassignments = (
 ): readonly OngoingReassignment[] => {
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
   return now.reassigning.value.filter(
-    (each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)),
+    (each) =>
+      each.replicas.some((id) => gone.includes(id)) &&
+      !leaving.has(formatPartition(each)) &&
+      !leavesOnlyGoneBrokers(each, gone),
   )
 }
 

@@ -24,7 +24,7 @@ const ROWS_ON_SCREEN = 10
 const MAX_TOPIC_COLUMNS = 28
 
 /** `orders-3`, `5 partitions of orders`, or `40 partitions in 3 topics`. */
-export const namePartitions = (elections: Elections): string => {
+export const namePartitions = (elections: readonly Pick<UncleanElection, 'topic' | 'name'>[]): string => {
   const topics = unique(elections.map(({ topic }) => topic))
   if (elections.length === 1) return elections[0]?.name ?? ''
   return `${elections.length} partitions ${topics.length === 1 ? `of ${topics[0]}` : `in ${topics.length} topics`}`

@@ -113,8 +113,8 @@ const hasNestedVolumes = ({ volumes }: ClusterNode): boolean =>
 const findManualWork = ({ platform }: ReadWorld, now: SurveyWith<'members'>, backup: string): Message | null => {
   const nodes = listDataNodes(now)
   if (platform.rebuild === null || nodes.some((node) => node.operator !== undefined || hasNestedVolumes(node)))
-    return advise`kdr cannot build a new cluster on these disks. Stop the clients, start the cluster if it is down, then replace
-        its topics: ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}`
+    return advise`kdr cannot build a new cluster on these disks. Stop the clients, start the cluster if it is down, back up
+        the records that you want to keep, then replace its topics: ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}`
   const running = listUnstoppedNodes(now)
   if (running.length === 0) return null
   const howToStop = nodes.some(({ restartPolicy }) => restartPolicy === 'always')

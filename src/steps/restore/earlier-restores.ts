@@ -120,7 +120,7 @@ export const listEarlierLoadFollowUps = (
     otherChoice.length > 0 && {
       text:
         `to restore ${joinTruncated(otherChoice)} with the new choices too, stop the clients first. ` +
-        'This deletes the records that they have written since',
+        'This deletes the records that they have written since, so back those up first',
       command: formatRestoreOfTopics(options, 'all', otherChoice, '--existing', 'recreate'),
     },
     ...leftovers.map(({ run, topics }) => ({

@@ -126,7 +126,7 @@ const recordsDeletedError = (plan: PartitionRestorePlan, { start }: OffsetExtent
       code: 'restored-deleted',
       hint:
         'stop the application that deletes records or recreates topics, ' +
-        'then restore with --existing recreate or another --topic-prefix',
+        'then restore with another --topic-prefix, or back up its new records and restore with --existing recreate',
     },
   )
 

@@ -170,19 +170,23 @@ describe.each(['zookeeper', 'kraft'] as const)(
     it.runIf(isSampled(mode === 'zookeeper'))(
       'moves the partitions that have other replicas off that broker, and then stops and names a topic whose only replica was there',
       async () => {
-        const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
-        const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 4]] }, once] })
+        const schemas = { name: '_schemas', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
+        const simulation = openSimulation({
+          mode,
+          brokers: 5,
+          topics: [{ ...ORDERS, assignments: [[1, 2, 4]] }, schemas],
+        })
         await simulation.faults.inject('wipe-broker', { broker: 4 }, NO_ABORT)
         await simulation.clock.sleep(30_000)
         const { result, steps } = await run(simulation, { gone: [4] })
         expect(result).toMatchObject({
           exit: 'stopped',
-          why: expect.stringContaining('once-0'),
-          hint: expect.stringContaining('delete the topic'),
+          why: expect.stringContaining('_schemas-0'),
+          hint: expect.stringContaining('kdr does not start _schemas:0 empty'),
         })
         expect(simulation.world.partitions().map(({ replicas }) => replicas.includes(4))).toEqual([false, true])
         expect(steps.some((step) => step.startsWith('lift-throttle'))).toBe(true)
-        await simulation.write.restore.deleteTopics(['once'], NO_ABORT)
+        await simulation.write.restore.deleteTopics(['_schemas'], NO_ABORT)
         const resumed = await executeRun(
           composeRun(simulation, { scenario: multiBrokerRunbook, gone: [4] }).deps,
           result.run,
@@ -190,19 +194,23 @@ describe.each(['zookeeper', 'kraft'] as const)(
         expect(resumed, resumed.why).toMatchObject({
           exit: 'breached',
           rpoRecords: null,
-          why: expect.stringContaining('once-0'),
+          why: expect.stringContaining('_schemas-0'),
         })
       },
     )
 
     it('elects the preferred leaders of the other partitions before it stops because of a partition whose only replica is lost', async () => {
-      const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
-      const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 3]] }, once] })
+      const schemas = { name: '_schemas', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
+      const simulation = openSimulation({
+        mode,
+        brokers: 5,
+        topics: [{ ...ORDERS, assignments: [[1, 2, 3]] }, schemas],
+      })
       await simulation.faults.inject('wipe-broker', { broker: 4 }, NO_ABORT)
       await simulation.faults.inject('kill-broker', { broker: 1 }, NO_ABORT)
       await simulation.clock.sleep(30_000)
       const { result } = await run(simulation, { gone: [4] })
-      expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('once-0') })
+      expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('_schemas-0') })
       expect(simulation.world.partitions().map(({ leader }) => leader)).toEqual([1, -1])
     })
 

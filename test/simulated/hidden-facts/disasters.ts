@@ -1,5 +1,7 @@
 // The disasters in whose states facts are hidden. They come from the lists of the other simulated tests, so a new
 // fault, incident or runbook is included by itself.
+
+import { createDrillApprover } from '../../../src/engine/approval.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { hasCode } from '../../../src/errors.ts'
 import type { ClusterReset, StoreEvidence } from '../../../src/judgement/store-evidence.ts'
@@ -125,6 +127,13 @@ const RETURNING_BROKER = fromRun('a broker of --gone returns after its replicas 
   return composeRun(simulation, given).deps
 })
 
+const LOST_PARTITION = fromRun('a partition had its only replica on the broker of --gone', async () => {
+  const simulation = openSimulation({ mode: 'kraft', topics: [{ name: 'single', partitions: 1, assignments: [[3]] }] })
+  await simulation.faults.inject('wipe-broker', { broker: 3 }, NO_ABORT)
+  await simulation.clock.sleep(seconds(30))
+  return composeRun(simulation, { scenario: multiBrokerRunbook, gone: [3], approver: createDrillApprover(true) }).deps
+})
+
 const fromStore = (name: string, found: Partial<StoreEvidence>): Disaster => ({
   name,
   judge: async (search) =>
@@ -237,6 +246,7 @@ export const DISASTERS: readonly Disaster[] = [
   ...listFaults('kraft'),
   ...INCIDENTS,
   RETURNING_BROKER,
+  LOST_PARTITION,
   ...VANISHING_CAUSES.map(({ name, open }) =>
     fromRun(`before ${name}`, () => open().then(({ compose, simulation }) => compose(simulation))),
   ),

@@ -23,7 +23,7 @@ const REPAIRS = `
   cancel-moves clear-leftovers commit-groups compact-schemas-topic
   confirm-connect-stopped copy-longer-replicas copy-replicas copy-schemas
   copy-topic-settings create-empty-topics create-uncopied-topics delete-returned-filler elect-beside-lost elect-preferred
-  empty-foreign-member first-commit-groups first-delete-returned-filler first-restore-unknown-configs
+  empty-foreign-member end-moves first-commit-groups first-delete-returned-filler first-restore-unknown-configs
   grow-volume import-schemas
   install-metadata-log leave-damaged-copies leave-out-stranded lift-cancelled-throttle lift-leftover-throttle
   move-files-aside move-replicas
@@ -32,7 +32,7 @@ const REPAIRS = `
   replay-schemas replay-stranded reset-early-groups restart-operator restore-acls restore-broker-settings
   restore-client-settings restore-quotas restore-schemas restore-unknown-configs
   restore-users seed-mirror seed-outgoing-mirror set-data-aside
-  set-groups set-offsets set-old-disks-aside start-on-kept-volumes start-other-services written-commit-groups
+  set-groups set-offsets set-old-disks-aside start-empty start-on-kept-volumes start-other-services written-commit-groups
   written-delete-returned-filler written-restore-unknown-configs
 `
   .trim()

@@ -1,0 +1,231 @@
+// Starts lost partitions empty on live brokers, if the operator accepts the loss of their records. kdr reassigns each
+// partition, elects its first new replica in an unclean election, and ends the reassignment. The topic and its other
+// partitions stay as they are.
+//
+// judgement/plans/lost-partitions.ts decides which partitions these are, and empty-start-question.ts has the words.
+
+import type { PartitionBackupFinder, PartitionBackupMatch } from '../../backup/choose/partition-backups.ts'
+import { joinTruncatedBy } from '../../collections.ts'
+import { OutdatedGuardsError } from '../../engine/expired-lock.ts'
+import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { errorMessage, onCode } from '../../errors.ts'
+import {
+  type GoneBrokers,
+  listStillGone,
+  resolveStillGone,
+  stillGoneGuard,
+} from '../../judgement/brokers/gone-brokers.ts'
+import { findUnknownStatus } from '../../judgement/brokers/status.ts'
+import { buildRefusal } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { indexSavedReplicas, type StateBeforeOutage } from '../../judgement/loss/election-loss.ts'
+import { type EmptyStart, judgeLostPartitions } from '../../judgement/plans/lost-partitions.ts'
+import { isDataProvenLost } from '../../judgement/plans/unclean-election.ts'
+import { kdr } from '../../model/advice.ts'
+import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
+import { isKnownAs, type Known, known, unknown, valueForDisplay } from '../../model/known.ts'
+import type { PartitionTable } from '../../model/partitions.ts'
+import { KAFKA_STATE_TOPICS } from '../../model/saved-survey.ts'
+import type { Survey } from '../../model/survey.ts'
+import { callWithin } from '../../ports/async.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { projectElectedLeaders, projectEndedMoves } from '../../survey/projection.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { START_EMPTY_STEP } from '../checks/election-records.ts'
+import { electChosenLeaders, findPartitionRow } from './elect-replica.ts'
+import {
+  describeEmptyStartLosses,
+  type EmptyStartTarget,
+  formatEmptyStartCommands,
+  listEmptyStartFollowUps,
+  type OfferedEmptyStart,
+  previewEmptyStarts,
+} from './empty-start-question.ts'
+import { requestMovesAgain } from './end-moves.ts'
+import { LOST_PARTITION_ASPECTS } from './leaderless.ts'
+import type { SavedStateFinder } from './saved-replicas.ts'
+import { namePartitions } from './unclean-question.ts'
+
+export interface EmptyStartSources {
+  readonly findPartitionBackups?: PartitionBackupFinder
+  readonly findStatesBeforeOutage?: SavedStateFinder
+}
+
+/** What the store knows about the lost partitions. */
+interface LostPartitionEvidence {
+  readonly backups: Known<ReadonlyMap<string, PartitionBackupMatch>>
+  readonly states: readonly StateBeforeOutage[]
+}
+
+/** A store that does not answer must not keep the partitions offline for long. */
+const STORE_TIMEOUT_MS = seconds(20)
+
+const readLostPartitionEvidence = async (
+  { clock }: ReadWorld,
+  { clusterId, partitions }: SurveyWith<'partitions'>,
+  starts: readonly EmptyStart[],
+  { findPartitionBackups = async () => new Map(), findStatesBeforeOutage = async () => [] }: EmptyStartSources,
+): Promise<LostPartitionEvidence> => {
+  const wanted = starts
+    .filter(({ topic }) => !KAFKA_STATE_TOPICS.has(topic))
+    .map(({ topic, partition }) => ({ topic, partition, topicId: partitions.value.topic(topic)?.id ?? null }))
+  const search = (id: string) =>
+    callWithin(clock, STORE_TIMEOUT_MS, (signal) =>
+      findPartitionBackups(id, wanted, signal).catch(onCode(new Map(), 'no-such-store')),
+    ).then(
+      (found) => known(found, 'backup'),
+      (error: unknown) => unknown(errorMessage(error), 'backup'),
+    )
+  // Without the states, the lower limit of the loss is only smaller.
+  const [backups, states] = await Promise.all([
+    clusterId.known ? search(clusterId.value) : clusterId,
+    callWithin(clock, STORE_TIMEOUT_MS, findStatesBeforeOutage).catch(() => []),
+  ])
+  return { backups, states }
+}
+
+/** Adds to each start what it loses, and where those records or offsets are saved. */
+const addEvidence = (
+  table: PartitionTable,
+  starts: readonly EmptyStart[],
+  { backups, states }: LostPartitionEvidence,
+): readonly OfferedEmptyStart[] => {
+  const savedByName = indexSavedReplicas(states)
+  const savedGroups = [...new Set(states.flatMap(({ survey }) => (survey.groups ?? []).map(({ group }) => group)))]
+  const coordinators = [...table.rowsOf(OFFSETS_TOPIC)].length
+  return starts.map((start) => {
+    const info = table.topic(start.topic)
+    const match = valueForDisplay(backups, new Map()).get(start.name)
+    const saved = savedByName.get(start.name)?.find(({ topicId }) => topicId !== null && topicId === info?.id)
+    const offsets = saved === undefined ? (match?.offsets ?? 0) : saved.highWatermark - saved.logStart
+    // In a compacted log, the offsets say nothing about the number of records.
+    const isCountable = info !== undefined && isKnownAs(info.cleanupPolicy, 'delete')
+    const isStoredHere = (group: string) => computeCoordinatorPartition(group, coordinators) === start.partition
+    return {
+      ...start,
+      acknowledged: { atLeast: isCountable ? Math.max(offsets, match?.offsets ?? 0) : 0, atMost: null },
+      backup: match?.backup ?? null,
+      groups: start.topic === OFFSETS_TOPIC ? savedGroups.filter(isStoredHere) : [],
+    }
+  })
+}
+
+/** Refuses unless every partition is still lost. --force cannot override that. */
+const stillLostGuard = (getDeclared: () => GoneBrokers): Guard<EmptyStartTarget> =>
+  defineGuard({
+    name: BLANK_DISK_GUARD,
+    needs: ['brokers', 'partitions', 'members'],
+    protects: ({ starts }) => starts.map(({ name }) => name),
+    check: (now, { starts }) => {
+      const isStillLost = ({ topic, partition, before, leaderEpoch }: EmptyStart): boolean => {
+        const row = now.partitions.value.find({ topic, partition })
+        const isUnchanged = row !== undefined && row.leader < 0 && row.leaderEpoch === leaderEpoch
+        return isUnchanged && before.every((id) => isDataProvenLost(now, id, getDeclared().gone))
+      }
+      const others = starts.flatMap((start) => (isStillLost(start) ? [] : start.name))
+      if (others.length === 0) return null
+      return buildRefusal(
+        BLANK_DISK_GUARD,
+        'they have had a leader since, or have a disk again',
+        others,
+        kdr('diagnose'),
+      )
+    },
+  })
+
+const checkStartedEmpty = (now: Survey, { starts }: EmptyStartTarget): StepProgress => {
+  if (!now.partitions.known)
+    return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+  const left = starts.filter((start) => {
+    const row = findPartitionRow(now, start)
+    return row === undefined || row.leader < 0 || row.leaderEpoch <= start.leaderEpoch
+  })
+  // Report `not-started` even if some have a leader, so that kdr offers the step again for the rest after a crash.
+  return left.length > 0
+    ? { state: 'not-started', detail: `no leader yet: ${joinTruncatedBy(left, ({ name }) => name)}` }
+    : { state: 'done', detail: `started ${namePartitions(starts)} empty` }
+}
+
+/** Builds the step that starts those partitions empty whose replicas were all on the brokers of `--gone`. */
+export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources: EmptyStartSources): Step => {
+  const guards = [
+    hasQuorumGuard<EmptyStartTarget>(),
+    stillGoneGuard<EmptyStartTarget>(getDeclared, ({ starts }) => starts.flatMap(({ before }) => before)),
+    stillLostGuard(getDeclared),
+  ]
+  // The store is read once for these partitions, so that the question does not change between two surveys.
+  let read: { readonly names: ReadonlySet<string>; readonly evidence: LostPartitionEvidence } | undefined
+
+  return act<EmptyStartTarget>({
+    id: START_EMPTY_STEP,
+    title: 'Start the lost partitions empty and lose their records',
+    brief: true,
+    why: 'Every replica of these partitions was on a lost broker. Until they start empty, clients cannot use them.',
+    effect: 'lose-data',
+    aspects: ['partitions'],
+    budget: { expected: seconds(5), deadline: minutes(20) },
+    guards,
+    losses: describeEmptyStartLosses,
+    followUps: listEmptyStartFollowUps,
+    inParts: {
+      postpone: (target, names) => ({
+        ...target,
+        starts: target.starts.filter(({ name }) => !names.includes(name)),
+        postponed: [...target.postponed, ...names],
+      }),
+      hasRest: ({ postponed }) => postponed.length > 0,
+    },
+    resolve: async (world) => {
+      if (getDeclared().gone.length === 0) return { nothing: 'no broker is given up' }
+      const now = await world.survey(LOST_PARTITION_ASPECTS)
+      const needed = ['partitions', 'members', 'brokers', 'reassigning'] as const
+      if (!hasFacts(now, ...needed)) return explainUnread(now, ...needed)
+      const gone = listStillGone(now, getDeclared().gone)
+      const starts = judgeLostPartitions(now, gone).flatMap(({ can, start }) => (can === 'start-empty' ? start : []))
+      if (starts.length === 0) return { nothing: 'kdr has no lost partition to start empty' }
+      const stillGone = resolveStillGone(now, getDeclared())
+      if (!('target' in stillGone)) return stillGone
+      // A live broker that the plan leaves out could cost a partition a replica.
+      const others = listAllBrokerIds(now).filter((id) => !gone.includes(id))
+      const unread = findUnknownStatus(now, others)
+      if (unread !== null) return unread
+
+      if (read === undefined || starts.some(({ name }) => !read?.names.has(name))) {
+        const evidence = await readLostPartitionEvidence(world, now, starts, sources)
+        read = { names: new Set(starts.map(({ name }) => name)), evidence }
+      }
+      const { backups } = read.evidence
+      const offered = addEvidence(now.partitions.value, starts, read.evidence)
+      return { target: { starts: offered, postponed: [], storeProblem: backups.known ? null : backups.why } }
+    },
+    preview: (target, commands) => ({
+      ...previewEmptyStarts(target),
+      commands: formatEmptyStartCommands(commands, target.starts),
+    }),
+    act: async (world, target, signal) => {
+      const choices = target.starts.map((start) => ({ ...start, reordered: start.after }))
+      // The engine has just checked the first batch.
+      await electChosenLeaders(world, choices, signal, async (starts, elected) => {
+        const now = await world.survey(LOST_PARTITION_ASPECTS)
+        if (guards.every((guard) => guard.check(now, { ...target, starts }).length === 0)) return
+        const done = `kdr has started ${plural(elected.length, 'partition')} empty`
+        throw new OutdatedGuardsError(`${done}. The others have changed, so kdr judges them again`, {
+          code: 'partly-done',
+        })
+      })
+      await requestMovesAgain(world, target.starts, signal)
+    },
+    expect: (now, { starts }) =>
+      projectEndedMoves(
+        projectElectedLeaders(
+          now,
+          starts.map((start) => ({ ...start, leader: start.after[0] ?? -1 })),
+        ),
+        starts,
+      ),
+    done: checkStartedEmpty,
+  })
+}

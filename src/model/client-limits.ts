@@ -7,6 +7,8 @@ export interface ClientLimit {
   /** What a default client needs: a value of at least `min` and at most `max`, which may be the number of brokers. */
   readonly min?: number
   readonly max?: number | 'brokers'
+  /** The least value to advise, if `min` is still tight. */
+  readonly advised?: number
   /** What fails otherwise. */
   readonly effect: string
   /**
@@ -20,6 +22,8 @@ export interface ClientLimit {
 
 /** The default of batch.size in Java. */
 export const BATCH_BYTES = 16_384
+/** Few batches are smaller, and not those of Kafka's own coordinators. */
+export const SMALLEST_USUAL_BATCH_BYTES = 1024
 /** The default of max.request.size in Java, and about that of message.max.bytes in librdkafka. */
 const REQUEST_BYTES = 1_000_000
 const CONSUMER_SESSION_TIMEOUT_MS = 45_000
@@ -36,6 +40,7 @@ const REFUSED_JOIN = 'consumers with the default session.timeout.ms cannot join 
 const REFUSED_TRANSACTION = 'producers with the default transaction.timeout.ms cannot begin a transaction'
 const REFUSED_CONNECTION = 'further connections are refused'
 const ENDED_CONNECTION = 'a larger request ends its connection'
+export const REFUSED_BATCH = 'a larger batch of records is refused'
 const REFUSED_TOPIC = 'no topic can be created with the default'
 
 /** Of several rows with one key, the first that a value violates counts. */
@@ -43,6 +48,9 @@ const REFUSED_TOPIC = 'no topic can be created with the default'
 export const CLIENT_LIMITS: readonly ClientLimit[] = [
   { key: 'socket.request.max.bytes', min: BATCH_BYTES, excuse: 'nothing', locksOut: true, effect: ENDED_CONNECTION },
   { key: 'socket.request.max.bytes', min: REQUEST_BYTES, excuse: 'assumed', effect: ENDED_CONNECTION },
+  // A topic shows these two only as the broker has them that kdr has asked for its settings.
+  { key: 'message.max.bytes', min: SMALLEST_USUAL_BATCH_BYTES + 1, advised: BATCH_BYTES, excuse: 'nothing', effect: REFUSED_BATCH },
+  { key: 'log.segment.bytes', min: SMALLEST_USUAL_BATCH_BYTES + 1, advised: BATCH_BYTES, excuse: 'nothing', effect: REFUSED_BATCH },
   { key: 'max.connections', min: MIN_CONNECTIONS, excuse: 'groups', locksOut: true, effect: REFUSED_CONNECTION },
   { key: PER_ADDRESS_LIMIT_KEY, min: MIN_CONNECTIONS, excuse: 'groups', locksOut: true, effect: REFUSED_CONNECTION },
   { key: 'max.connection.creation.rate', min: 3, excuse: 'groups', locksOut: true, effect: 'new connections wait for seconds' },

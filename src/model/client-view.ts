@@ -5,6 +5,7 @@ import type { BrokerSetting } from './client-limits.ts'
 import { type ClientQuota, OFFSETS_TOPIC } from './contents.ts'
 import type { ProgressSample, WatchedPosition } from './group-progress.ts'
 import type { Known } from './known.ts'
+import type { PartitionMapKey } from './partitions.ts'
 
 export const SHARE_STATE_TOPIC = '__share_group_state'
 
@@ -60,8 +61,8 @@ export interface LimitView {
   readonly quotas: readonly ClientQuota[]
   /** The size of the newest batch in each topic with a small limit for batches. */
   readonly newestBatchBytes: ReadonlyMap<string, number>
-  /** The suspect topics that have a record from after the first refusal, or after the start of the limit's brokers. */
-  readonly writtenTopics: readonly string[]
+  /** The partitions of suspect topics with a record from after the first refusal, or after the brokers' start. */
+  readonly written: readonly PartitionMapKey[]
 }
 
 export const UNREAD_LIMITS: LimitView = {
@@ -69,7 +70,7 @@ export const UNREAD_LIMITS: LimitView = {
   topicSettings: [],
   quotas: [],
   newestBatchBytes: new Map(),
-  writtenTopics: [],
+  written: [],
 }
 
 export interface ClientView {

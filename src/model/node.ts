@@ -442,7 +442,7 @@ export interface ClusterNode {
   readonly isUnready?: true | undefined
   /** Set if its pod is ready, but must stay so for this long before the next pod is created (minReadySeconds). */
   readonly minReadyLeft?: Millis | undefined
-  /** The records and connections that a serving broker keeps refusing because of a setting. */
+  /** The records and connections that a running broker keeps refusing because of a setting. */
   readonly refusals?: readonly LoggedRefusal[]
   /** The limits that were set on a running broker at run time, as far as its log shows them. */
   readonly dynamicSettings?: NodeSettings

@@ -358,7 +358,7 @@ export const listElectableReplicas = (row: PartitionRow): readonly number[] | nu
 // The following map holds one value for each partition. It nests maps by topic and number, because a string key for
 // each of 50,000 partitions would take more memory than the values.
 
-interface PartitionMapKey {
+export interface PartitionMapKey {
   readonly topic: string
   readonly partition: number
 }

@@ -84,14 +84,16 @@ const measureLimitedTopics = async (scope: LimitScope, survey: LimitSurvey): Pro
   return new Map(compact(sizes))
 }
 
-/** Lists the topics that have a record from after their given time. */
-const listWrittenTopics = async (scope: LimitScope, survey: LimitSurvey, times: ReadonlyMap<string, Instant>) => {
+/** Lists the partitions that have a record from after the time given for their topic. */
+const listWrittenPartitions = async (scope: LimitScope, survey: LimitSurvey, times: ReadonlyMap<string, Instant>) => {
   const asked = [...times].flatMap(([topic, time]) => listPartitionsOf(survey, topic).map((at) => ({ at, time })))
   if (asked.length === 0) return []
   const query = { kind: 'since-each', times: asked.map(({ time }) => time) } as const
   const partitions = asked.map(({ at }) => at)
   const found = await readOrEmpty(scope, 'ListOffsets', (signal) => scope.kafka.offsets(query, partitions, signal))
-  return unique(found.flatMap(({ topic, offset }) => (offset.known && offset.value >= 0n ? [topic] : [])))
+  return found.flatMap(({ topic, partition, offset }) =>
+    offset.known && offset.value >= 0n ? [{ topic, partition }] : [],
+  )
 }
 
 /** A broker reads the limits of groups and transactions at its start. If that time is unknown, any record counts. */
@@ -132,6 +134,6 @@ export const readClientLimits = async (scope: LimitScope, survey: Survey): Promi
   ])
   const brokerSettings = ofBrokers.map(({ name, key, value }) => ({ broker: Number(name), key, value }))
   const times = new Map([...refusalTimes, ...listCoordinatorTimes(survey, brokerSettings)])
-  const writtenTopics = await listWrittenTopics(scope, survey, times)
-  return { brokerSettings, topicSettings, quotas, newestBatchBytes, writtenTopics }
+  const written = await listWrittenPartitions(scope, survey, times)
+  return { brokerSettings, topicSettings, quotas, newestBatchBytes, written }
 }

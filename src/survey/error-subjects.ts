@@ -22,11 +22,13 @@ const SETTING_PATTERN =
 /** These errors come from the machine or from another node, whichever part of Kafka meets them. */
 const EXPLAINED_PATTERN = /Timeout|Timed out|NodeExists|IOException|OutOfMemory|Corrupt|Cancellation/
 
+const AUTHORIZER_SETTINGS = 'authorizer.class.name or super.users'
+
 /** The settings of each part of Kafka, by the classes in a stack trace. The frame nearest to the error decides. */
 const SETTINGS_BY_CLASS: readonly (readonly [RegExp, string])[] = [
   [/\.security\.(?:Jaas|authenticator|kerberos|oauthbearer|plain|scram)/, 'sasl.* or listener.security.protocol.map'],
   [/\.security\.ssl\./, 'ssl.*'],
-  [/Authorizer/, 'authorizer.class.name or super.users'],
+  [/Authorizer/, AUTHORIZER_SETTINGS],
   [/\.log\.remote\./, 'remote.log.*'],
   [/Metrics?Reporter/, 'metric.reporters'],
   [/\.LogCleaner|\.SkimpyOffsetMap/, 'log.cleaner.*'],
@@ -100,7 +102,11 @@ export const listErrorSubjects = (
   const messages = error.filter((line) => !isStackFrame(line) && /Exception|Error|ERROR|FATAL/.test(line))
   const named = unique(messages.flatMap((line) => listSubjectsOfLine(shortenLogLine(line)))).slice(0, MAX_SUBJECTS)
   const text = messages.map((line) => shortenLogLine(line)).join('\n')
-  const mentioned = [...matchKeysByValue(ownKeys, text, lines), ...matchKeysByName(ownKeys, text)]
+  const mentioned = [
+    ...matchKeysByValue(ownKeys, text, lines),
+    ...matchKeysByName(ownKeys, text),
+    ...(/Authoriz/i.test(text) ? matchKeysOfPart(ownKeys, AUTHORIZER_SETTINGS) : []),
+  ]
   // An error that names a setting needs no guess.
   const suspects = ownKeys.some((key) => key.includes('.') && text.includes(key)) ? [] : mentioned
   // A property of the JVM says nothing about the setting of Kafka that has made it necessary.

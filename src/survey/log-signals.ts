@@ -426,7 +426,7 @@ export const readLogSignals = async (
       const readAt = context.clock.now()
       const lines = await readLastStart(context, node)
       const errors = lines.known && findLoggedErrors(lines.value, node, readAt, context.clock.now())
-      const limits = lines.known && (await readDynamicSettings(context, node, lines.value))
+      const limits = lines.known && (await readLoggedLimits(context, node, lines.value))
       return { ...withoutLoggedErrors(node), signals: mapKnown(lines, parseLogSignals), ...errors, ...limits }
     }
 
@@ -476,12 +476,12 @@ const readServingLogs = (context: SurveyContext, { name }: ClusterNode) => {
 }
 
 /** Looks further back than `end` for a diagnosis, because Kafka logs all its settings after a change of one. */
-const readDynamicSettings = async (context: SurveyContext, node: ClusterNode, end: readonly string[]) => {
+const readLoggedLimits = async (context: SurveyContext, node: ClusterNode, end: readonly string[]) => {
   if (!isKnownAs(node.state, 'running') || !context.wants('all-signals')) return {}
   const more = end.length < RUNNING_TAIL_LINES ? null : await readNodeLog(context, node, SERVING_TAIL_LINES)
   const lines = more?.known ? more.value : end
   const start = lines.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
-  return omitUndefined({ dynamicSettings: findDynamicSettings(lines.slice(start + 1)) })
+  return findLoggedLimits(lines.slice(start + 1), node, context.clock.now())
 }
 
 /** Reads the end of a node's log, and further back if that shows a failed start without its beginning. */

@@ -8,7 +8,8 @@ import {
   PER_ADDRESS_OVERRIDES_KEY,
 } from '../../model/client-limits.ts'
 import { valueForDisplay } from '../../model/known.ts'
-import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 
 /** Lists the values that lock clients out. A dynamic setting takes precedence over the file. */
 export const listNodeLimits = (survey: Survey, broker: number): readonly BrokerSetting[] => {
@@ -22,11 +23,13 @@ export const listNodeLimits = (survey: Survey, broker: number): readonly BrokerS
 }
 
 /** Words the value that a default client needs, as in "max.connections to at least 10". */
-export const adviseOnLimit = (key: string, value: string, { min, max }: { min: number; max: number }): string =>
-  `${key} to ${Number(value) < min ? `at least ${min}` : `at most ${max}`}`
+export const adviseOnLimit = (
+  key: string,
+  value: string,
+  { min, max, advised = min }: { min: number; max: number; advised?: number },
+): string => `${key} to ${Number(value) < min ? `at least ${advised}` : `at most ${max}`}`
 
-/** Names the limit that may be why a running broker does not serve, with its cure. Returns null if it has none. */
-export const explainLockOut = (survey: Survey, broker: number) => {
+const explainTightLimit = (survey: Survey, broker: number) => {
   const [setting] = listNodeLimits(survey, broker)
   const limit = setting && findViolatedLimit(setting)
   if (setting === undefined || limit === undefined) return null
@@ -40,3 +43,28 @@ export const explainLockOut = (survey: Survey, broker: number) => {
         : `${correction} with kafka-configs, through a listener that still answers`,
   }
 }
+
+const explainRejectedAddress = ({ refusals = [] }: ClusterNode) => {
+  const refusal = refusals.find((each) => each.kind === 'connection')
+  if (refusal?.kind !== 'connection') return null
+  return {
+    because: `it keeps refusing connections from ${refusal.address}, for which its limit is ${refusal.limit}`,
+    advice: `end the client that leaks connections, or raise ${PER_ADDRESS_LIMIT_KEY} or ${PER_ADDRESS_OVERRIDES_KEY}`,
+  }
+}
+
+/** An authorizer refuses the brokers' own requests too, unless they are super users or have ACLs. */
+const explainAuthorizer = (survey: Survey, broker: number, { settingKeys = [], repeatedErrors = [] }: ClusterNode) => {
+  const isOpen = settingKeys.includes('super.users') || settingKeys.includes('allow.everyone.if.no.acl.found')
+  const isRefused =
+    findBrokerById(survey, broker)?.uninformed === true || repeatedErrors.some(({ text }) => /Authoriz/i.test(text))
+  if (!settingKeys.includes('authorizer.class.name') || isOpen || !isRefused) return null
+  return {
+    because: 'it has authorizer.class.name without super.users, so requests between the servers need ACLs',
+    advice: 'unless they have those, add the principal of the brokers to super.users, and restart it',
+  }
+}
+
+/** Names the setting that may be why a running broker does not serve, with its cure. Returns null if there is none. */
+export const explainLockOut = (survey: Survey, broker: number, node: ClusterNode) =>
+  explainTightLimit(survey, broker) ?? explainRejectedAddress(node) ?? explainAuthorizer(survey, broker, node)

@@ -122,7 +122,7 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
   // An empty disk does not make a broker exit, so its log may show a second cause.
   const logged = classified === null || classified.kind === 'blank-disk' ? findCauseInLog(now, node) : null
   const repeated = areVotersMissing(now) ? null : describeRepeatedError(node)
-  const lockOut = broker !== null && isKnownAs(node.state, 'running') && explainLockOut(now, broker)
+  const lockOut = broker !== null && isKnownAs(node.state, 'running') && explainLockOut(now, broker, node)
   const causes = compact<Cause>([
     findCutOff(now, broker),
     findCrashLoop(node, findExitCause(node) !== undefined),

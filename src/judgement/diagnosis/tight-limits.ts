@@ -19,12 +19,15 @@ import {
   MIN_QUOTAS,
   PER_ADDRESS_LIMIT_KEY,
   PER_ADDRESS_OVERRIDES_KEY,
+  REFUSED_BATCH,
+  SMALLEST_USUAL_BATCH_BYTES,
   TOPIC_BATCH_LIMITS,
   WRITE_REFUSALS,
 } from '../../model/client-limits.ts'
 import { type ClientView, COORDINATOR_TOPIC_BY_EXCUSE, COORDINATOR_TOPICS } from '../../model/client-view.ts'
+import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents.ts'
 import { valueForDisplay } from '../../model/known.ts'
-import type { TopicInfo } from '../../model/partitions.ts'
+import type { PartitionMapKey, TopicInfo } from '../../model/partitions.ts'
 import { buildQuotaArgs, describeQuota, splitQuotas } from '../../model/quotas.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
@@ -34,6 +37,8 @@ import { isBrokerUp } from '../brokers/status.ts'
 
 interface LimitFinding {
   readonly kind: 'refusing-setting' | 'tight-limit'
+  /** The setting that the finding is about. */
+  readonly key: string
   readonly names: readonly string[]
   readonly text: string
   readonly advice: Message
@@ -45,8 +50,6 @@ interface LimitFacts extends Pick<ClientView, 'groups' | 'limits'> {
   readonly commands: Pick<PlatformCommands, 'kafka'>
 }
 
-/** Few batches are smaller, and not those of Kafka's own coordinators. */
-const SMALLEST_USUAL_BATCH_BYTES = KIB
 /** After a broker's start, the members from before stay in their groups until their sessions expire. */
 const OLD_SESSIONS_MS = minutes(1)
 /** Kafka's value for "no limit" of a timestamp is the largest 64-bit number. */
@@ -56,29 +59,43 @@ const RESTART_NOTE = 'A change in the file of a broker needs its restart:'
 
 const toKind = (isRefusing: boolean): LimitFinding['kind'] => (isRefusing ? 'refusing-setting' : 'tight-limit')
 
+const pickWorst = (findings: readonly LimitFinding[]): readonly LimitFinding[] =>
+  compact([findings.find(({ kind }) => kind === 'refusing-setting') ?? findings[0]])
+
 const adviseRestartOf = (broker: number): Message => kdr('recover', 'single-broker', '--broker', broker)
 
 const listBrokerIds = ({ brokers }: Survey): readonly number[] => valueForDisplay(brokers, []).map(({ id }) => id)
 
-/** Whether a group has members that have joined or committed since these brokers started. */
-const doGroupsWork = ({ survey, groups, limits }: LimitFacts, brokers: readonly number[]): boolean => {
+/** The brokers of a cluster may differ in a setting, so only what these brokers lead says anything about theirs. */
+const isLedBy = ({ partitions }: Survey, at: PartitionMapKey, brokers: readonly number[]): boolean =>
+  partitions.known && brokers.includes(partitions.value.find(at)?.leader ?? -1)
+
+const isWrittenOn = ({ survey, limits }: LimitFacts, topic: string, brokers: readonly number[]): boolean =>
+  limits.written.some((at) => at.topic === topic && isLedBy(survey, at, brokers))
+
+/** Whether these brokers coordinate a group with members that have joined or committed since their start. */
+const doGroupsWork = (facts: LimitFacts, brokers: readonly number[], partitionCount: number): boolean => {
+  const { survey, groups } = facts
   const hasRunLong = (broker: number): boolean => {
     const startedAt = findBrokerNode(survey, broker)?.startedAt
     return survey.takenAt - ((startedAt && valueForDisplay(startedAt, 0)) ?? 0) > OLD_SESSIONS_MS
   }
-  const hasStableGroup = groups.known && groups.value.groups.some(({ state }) => state === 'Stable')
-  return (
-    hasStableGroup && (brokers.some(hasRunLong) || limits.writtenTopics.includes(COORDINATOR_TOPIC_BY_EXCUSE.groups))
-  )
+  const isCoordinated = (group: string) =>
+    isLedBy(survey, { topic: OFFSETS_TOPIC, partition: computeCoordinatorPartition(group, partitionCount) }, brokers)
+  const hasStableGroup =
+    groups.known && groups.value.groups.some(({ group, state }) => state === 'Stable' && isCoordinated(group))
+  return hasStableGroup && (brokers.some(hasRunLong) || isWrittenOn(facts, OFFSETS_TOPIC, brokers))
 }
 
 const isExcused = (facts: LimitFacts, { excuse, locksOut }: ClientLimit, brokers: readonly number[]): boolean => {
   if (excuse === 'assumed' || excuse === 'nothing') return excuse === 'assumed'
   const { partitions } = facts.survey
+  if (!partitions.known) return false
   const topic = COORDINATOR_TOPIC_BY_EXCUSE[excuse]
+  const rows = [...partitions.value.rowsOf(topic)]
   // Kafka creates the topic at the first attempt of a client, even if it then refuses that client.
-  if (!locksOut && partitions.known && !partitions.value.topic(topic)) return true
-  return excuse === 'groups' ? doGroupsWork(facts, brokers) : facts.limits.writtenTopics.includes(topic)
+  if (!locksOut && rows.length === 0) return true
+  return excuse === 'groups' ? doGroupsWork(facts, brokers, rows.length) : isWrittenOn(facts, topic, brokers)
 }
 
 /** Adds to what the brokers have answered the limits of their listeners, and those of a broker that has not answered. */
@@ -104,6 +121,7 @@ const judgeBrokerLimits = (facts: LimitFacts): readonly LimitFinding[] => {
       const isRefusing = !isExcused(facts, limit, brokers)
       return {
         kind: toKind(isRefusing),
+        key,
         names: brokers.map(String),
         text: `${key} is ${value} on ${nameBrokers(brokers)}, so ${limit.effect}`,
         advice: `${isRefusing ? 'Set' : 'Unless that is intended, set'} ${adviseOnLimit(key, value, limit)}. ${RESTART_NOTE}`,
@@ -124,12 +142,14 @@ const traceTopicSetting = ({ limits, commands }: LimitFacts, topics: readonly st
   const [origin] = origins
   if (origin !== undefined)
     return {
+      key: origin.key,
       setting: `${origin.key} is ${value} on ${nameBrokers(origins.map(({ broker }) => broker))}`,
       advice: `correct ${origin.key} of the brokers. ${RESTART_NOTE}`,
       command: adviseRestartOf(origin.broker),
     }
   const entity = ['--entity-type', 'topics', '--entity-name', topics[0] ?? '']
   return {
+    key,
     setting: `${key} is ${value} for ${joinTruncated(topics)}`,
     advice: `correct ${key} of the topic. This gives it the value of the brokers:`,
     command: commands.kafka('kafka-configs', ['--alter', ...entity, '--delete-config', key]),
@@ -159,18 +179,28 @@ const judgeBatchLimits = (facts: LimitFacts): readonly LimitFinding[] =>
 
     const same = tight.filter(({ bytes }) => bytes === first.bytes).map(({ name }) => name)
     const names = unique([first.name, ...same])
-    const { setting, advice, command } = traceTopicSetting(facts, names, key, String(first.bytes))
-    const text = `${setting}, so a larger batch of records is refused`
+    const { setting, advice, ...cure } = traceTopicSetting(facts, names, key, String(first.bytes))
+    const text = `${setting}, so ${REFUSED_BATCH}`
     const condition = first.isRefusing
       ? `A default producer needs ${BATCH_BYTES} bytes, so`
       : 'Unless that is intended,'
-    return [{ kind: toKind(first.isRefusing), names, text, advice: `${condition} ${advice}`, command }]
+    return [{ kind: toKind(first.isRefusing), names, text, advice: `${condition} ${advice}`, ...cure }]
   })
 
 /** Whether the setting has a value that can refuse a record. */
 const canRefuseRecords = (key: string, value: string): boolean => {
   if (key === 'cleanup.policy') return value.includes('compact')
   return Number(value) < (key === 'segment.index.bytes' ? KIB : NO_TIME_LIMIT_MS)
+}
+
+/** Another broker may have answered for the topic, so the default of this broker counts too if the brokers differ. */
+const listPossibleValues = ({ limits }: LimitFacts, broker: number, topic: string, key: string): readonly string[] => {
+  const defaults = limits.brokerSettings.filter((each) => each.key === BROKER_KEY_BY_TOPIC_KEY[key])
+  const differ = unique(defaults.map(({ value }) => value)).length > 1
+  return [
+    ...limits.topicSettings.filter((each) => each.name === topic && each.key === key),
+    ...defaults.filter((each) => differ && each.broker === broker),
+  ].map(({ value }) => value)
 }
 
 type BrokerRefusal = LoggedRefusal & { readonly broker: number }
@@ -180,16 +210,16 @@ const judgeRefusedRecords = (facts: LimitFacts, refusal: Exclude<BrokerRefusal, 
   const { keys, what } = WRITE_REFUSALS[refusal.kind]
   // The tightest limit is the likely one. There is none if the setting has been corrected since.
   const [cause] = keys
-    .flatMap((key) => facts.limits.topicSettings.filter((each) => each.name === topic && each.key === key))
+    .flatMap((key) => listPossibleValues(facts, broker, topic, key).map((value) => ({ key, value })))
     .filter(({ key, value }) => canRefuseRecords(key, value))
     .sort((a, b) => Number(a.value) - Number(b.value))
   if (cause === undefined) return null
 
-  const { setting, advice, command } = traceTopicSetting(facts, [topic], cause.key, cause.value)
-  const isRefusing = !facts.limits.writtenTopics.includes(topic)
+  const { setting, advice, ...cure } = traceTopicSetting(facts, [topic], cause.key, cause.value)
+  const isRefusing = !isWrittenOn(facts, topic, [broker])
   const outcome = isRefusing ? 'kdr sees no newer record there' : 'Other records still arrive'
   const text = `broker ${broker} keeps refusing ${what} in ${topic}: ${setting}. ${outcome}`
-  return { kind: toKind(isRefusing), names: [topic], text, advice: `Correct the producers, or ${advice}`, command }
+  return { kind: toKind(isRefusing), names: [topic], text, advice: `Correct the producers, or ${advice}`, ...cure }
 }
 
 const judgeRefusedConnections = (facts: LimitFacts, refusal: Extract<BrokerRefusal, { kind: 'connection' }>) => {
@@ -203,6 +233,7 @@ const judgeRefusedConnections = (facts: LimitFacts, refusal: Extract<BrokerRefus
   const isRefusing = limit < MIN_CONNECTIONS && (limit > 0 || key === PER_ADDRESS_LIMIT_KEY)
   return {
     kind: toKind(isRefusing),
+    key,
     names: [String(broker)],
     text: `broker ${broker} keeps refusing connections from ${address}: ${key} allows ${limit}`,
     advice: `Unless a client there leaks connections, raise ${key}. ${RESTART_NOTE}`,
@@ -210,7 +241,7 @@ const judgeRefusedConnections = (facts: LimitFacts, refusal: Extract<BrokerRefus
   }
 }
 
-/** Reports one finding for each kind of refusal, and prefers one that fails the cluster. */
+/** Reports one finding for each kind of refusal. */
 const judgeLoggedRefusals = (facts: LimitFacts): readonly LimitFinding[] => {
   const refusals = listBrokerIds(facts.survey).flatMap((broker) =>
     (findBrokerNode(facts.survey, broker)?.refusals ?? []).map((refusal): BrokerRefusal => ({ ...refusal, broker })),
@@ -221,7 +252,7 @@ const judgeLoggedRefusals = (facts: LimitFacts): readonly LimitFinding[] => {
         it.kind === 'connection' ? judgeRefusedConnections(facts, it) : judgeRefusedRecords(facts, it),
       ),
     )
-    return findings.find(({ kind }) => kind === 'refusing-setting') ?? findings.slice(0, 1)
+    return pickWorst(findings)
   })
 }
 
@@ -235,6 +266,7 @@ const judgeQuotas = ({ limits, commands }: LimitFacts): readonly LimitFinding[] 
     if (quota === undefined) return []
     return {
       kind: toKind(same.every(isTiny)),
+      key,
       names: [],
       text: `the quota ${describeQuota(quota)} is ${quota.values[key]}, so clients without a quota of their own stall`,
       advice: 'Unless that is intended, raise the quota or remove it:',
@@ -243,10 +275,8 @@ const judgeQuotas = ({ limits, commands }: LimitFacts): readonly LimitFinding[] 
   })
 }
 
-export const judgeLimits = (facts: LimitFacts): readonly LimitFinding[] => {
-  const logged = judgeLoggedRefusals(facts)
-  const isLogged = ({ text }: LimitFinding) =>
-    text.startsWith(`${PER_ADDRESS_LIMIT_KEY} `) && logged.some((each) => each.text.includes(PER_ADDRESS_LIMIT_KEY))
-  const ofBrokers = judgeBrokerLimits(facts).filter((finding) => !isLogged(finding))
-  return [...logged, ...judgeBatchLimits(facts), ...ofBrokers, ...judgeQuotas(facts)]
+/** Returns one finding for each setting. Of several, that is the first that fails the cluster. */
+export const judgeLimits = (facts: LimitFacts): readonly Omit<LimitFinding, 'key'>[] => {
+  const all = [judgeLoggedRefusals, judgeBatchLimits, judgeBrokerLimits, judgeQuotas].flatMap((judge) => judge(facts))
+  return [...groupBy(all, ({ key }) => key).values()].flatMap(pickWorst).map(({ key: _, ...finding }) => finding)
 }

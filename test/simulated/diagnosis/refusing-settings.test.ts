@@ -11,8 +11,13 @@ import type { Simulation } from '../simulation.ts'
 
 const TOPICS = ['orders', '__consumer_offsets', '__transaction_state']
 
+/** Broker 2 leads every partition. */
 const openCluster = (topics = TOPICS) =>
-  openSimulation({ mode: 'kraft', registries: 0, topics: topics.map((name) => ({ name, partitions: 1 })) })
+  openSimulation({
+    mode: 'kraft',
+    registries: 0,
+    topics: topics.map((name) => ({ name, partitions: 1, assignments: [[2, 1, 3]] })),
+  })
 
 const write = (simulation: Simulation, topic: string, bytes = 10) =>
   simulation.write.kafka.append({ topic, partition: 0 }, [{ key: null, value: Buffer.alloc(bytes) }], NO_ABORT)
@@ -20,7 +25,8 @@ const write = (simulation: Simulation, topic: string, bytes = 10) =>
 const setOnTopic = ({ state }: Simulation, topic: string, key: string, value: string) =>
   state.topics.get(topic)?.configs.set(key, value)
 
-const setOnBroker = ({ state }: Simulation, key: string, value: string) => state.getBrokerConfigs('2')?.set(key, value)
+const setOnBroker = ({ state }: Simulation, key: string, value: string, broker = '2') =>
+  state.getBrokerConfigs(broker)?.set(key, value)
 
 const log = ({ state }: Simulation, ...lines: readonly string[]) =>
   appendLog(state, getSimNode(state, state.broker(2)?.name ?? ''), lines)
@@ -39,6 +45,7 @@ it.each([
   ['connections.max.idle.ms', '-1', /^healthy$/],
   ['socket.request.max.bytes', '500000', /^healthy: socket.request.max.bytes is 500000/],
   ['socket.request.max.bytes', '1000', /^at-risk: socket.request.max.bytes is 1000 on broker 2/],
+  ['message.max.bytes', '300', /^at-risk: message.max.bytes is 300 on broker 2/],
   ['default.replication.factor', '4', /^at-risk: .* no topic can be created/],
   ['transaction.max.timeout.ms', '900', /^at-risk: .* cannot begin a transaction/],
   ['group.min.session.timeout.ms', '60000', /^at-risk: .* cannot join a group/],
@@ -57,6 +64,9 @@ it('only notes the limits under which groups and transactions work', async () =>
   expect(await judge(simulation)).toMatch(/^at-risk: group.max/)
   simulation.state.groups.set('billing', { protocolType: 'consumer', offsets: new Map(), state: 'Stable', topics: [] })
   expect(await judge(simulation)).toMatch(/^healthy: group.max.*: transaction.max/)
+  // The clients of broker 2 say nothing about another value on broker 1.
+  setOnBroker(simulation, 'transaction.max.timeout.ms', '900', '1')
+  expect(await judge(simulation)).toMatch(/^at-risk: transaction.max.timeout.ms is 900 on broker 1/)
 })
 
 it('only notes a limit of transactions if no client has ever tried one', async () => {
@@ -115,6 +125,18 @@ it.each([
   await simulation.clock.sleep(seconds(2))
   await write(simulation, 'orders')
   expect(await judge(simulation)).toMatch(new RegExp(`^healthy: .* ${key} is ${value} for orders. Other records`))
+})
+
+it('names the default of the one broker that refuses records', async () => {
+  const simulation = openCluster()
+  setOnBroker(simulation, 'log.cleanup.policy', 'delete', '')
+  setOnBroker(simulation, 'log.cleanup.policy', 'compact')
+  const entry = [
+    'ERROR [ReplicaManager broker=2] Error processing append operation on partition orders-0 (x.Y)',
+    'org.apache.kafka.common.InvalidRecordException: Compacted topic cannot accept message without key',
+  ]
+  log(simulation, ...entry, ...entry)
+  expect(await judge(simulation)).toMatch(/^at-risk: .* in orders: log.cleanup.policy is compact on broker 2\./)
 })
 
 it.each([

@@ -146,6 +146,22 @@ describe('a running broker that refuses kdr', () => {
     expect(diagnose(changeNode(silent, 'kafka2', { dynamicSettings })).instead).toMatch(advice)
   })
 
+  it.each<[Partial<ClusterNode>, string]>([
+    [
+      { refusals: [{ kind: 'connection', address: '10.0.0.7', limit: 0, since: 0 }] },
+      'max.connections.per.ip.overrides',
+    ],
+    [
+      {
+        settingKeys: ['authorizer.class.name'],
+        repeatedErrors: [{ text: 'CLUSTER_AUTHORIZATION_FAILED', leader: null }],
+      },
+      'add the principal of the brokers to super.users',
+    ],
+  ])('has the refusals in its log traced to a setting: %j', (change, advice) => {
+    expect(diagnose(changeNode(refuse('read ECONNRESET'), 'kafka2', change)).instead).toContain(advice)
+  })
+
   it('has the settings of its listener named after those of kdr', () => {
     const { instead } = diagnose(refuse('it requires a client certificate that it trusts'))
     expect(instead).toMatch(new RegExp(`^Set kafka.tls. If clients fail too, check ssl.client.auth.*${RESTART}$`))

@@ -249,7 +249,14 @@ export const getFullLine = ({ line, fullLine }: LogSignal): string => fullLine ?
 
 /** What the log of a running broker says about one of its replicas, or about its log cleaner. */
 export interface ReplicaLogEvent {
-  readonly kind: 'invalid-fetch' | 'fetch-error' | 'fetcher-failed' | 'other-topic-id' | 'uncleanable' | 'cleaner-died'
+  readonly kind:
+    | 'invalid-fetch'
+    | 'fetch-error'
+    | 'fetcher-failed'
+    | 'other-topic-id'
+    | 'uncleanable'
+    | 'cleaner-died'
+    | 'load-failed'
   /** `orders-3`; null: the event is about all partitions. */
   readonly partition: string | null
   /** The broker that the fetcher read from, and the offset that it asked for; null: the event names none. */
@@ -268,6 +275,9 @@ export interface RepeatedError {
   /** The broker that the fetcher reads from; null: no fetcher has logged the error. */
   readonly leader: number | null
 }
+
+export const isFetcherEvent = (event: ReplicaLogEvent): boolean =>
+  !isCleanerEvent(event) && event.kind !== 'load-failed'
 
 export const isCleanerEvent = ({ kind }: ReplicaLogEvent): boolean => kind === 'uncleanable' || kind === 'cleaner-died'
 

@@ -8,6 +8,7 @@ import type { Instant, Millis } from '../units.ts'
 import type { Message } from './advice.ts'
 import { type ClusterCapabilities, findLack } from './capabilities.ts'
 import type { AccessAndGroups, ClusterContents, DeclaredTopics, GroupProgress, RunningClients } from './contents.ts'
+import type { CoordinatorReport } from './coordinators.ts'
 import type { FullDiskUsage, TopicSize } from './disk-usage.ts'
 import type { GoodNews } from './evidence.ts'
 import { isKnownTrue, isUnknownBecause, type Known, type ValueSource, valueForDisplay } from './known.ts'
@@ -268,6 +269,8 @@ export interface Survey {
   readonly transactions: Known<readonly OpenTransaction[]>
   /** Set if such partitions are the reason why `transactions` is unknown. */
   readonly deniedPartitions?: readonly DeniedPartition[]
+  /** The answers of the coordinators of groups and transactions. Omitted if not asked for, or without Metadata. */
+  readonly coordinators?: CoordinatorReport
   /** The Schema Registry, or null if none is expected. */
   readonly registry: Known<RegistryView | null>
   /** The result of kdr's own test of the Schema Registry. */
@@ -400,6 +403,8 @@ export type SurveyAspect =
   | 'restore-signs'
   /** Compares the metadata of each broker with that of the quorum and the other brokers. */
   | 'agreement'
+  /** Asks the coordinators of groups and transactions. Needs `brokers` and `partitions` in the same survey. */
+  | 'coordinators'
   | 'refusal'
   | 'throttles'
   | 'transactions'
@@ -455,18 +460,19 @@ export const DIAGNOSIS_ASPECTS: readonly SurveyAspect[] = [
   'declarations',
   'restore-signs',
   'agreement',
+  'coordinators',
 ]
 
 // The lookups return undefined for what kdr has not seen. That never proves that the broker or node is absent.
 
-export const findBrokerById = ({ brokers }: Survey, id: number): SurveyedBroker | undefined =>
+export const findBrokerById = ({ brokers }: Pick<Survey, 'brokers'>, id: number): SurveyedBroker | undefined =>
   brokers.known ? brokers.value.find((broker) => broker.id === id) : undefined
 
-export const findNodeByName = ({ members }: Survey, name: string): ClusterNode | undefined =>
+export const findNodeByName = ({ members }: Pick<Survey, 'members'>, name: string): ClusterNode | undefined =>
   members.known ? members.value.find((node) => node.name === name) : undefined
 
 /** The node that runs broker `id`, as observed. */
-export const findBrokerNode = (survey: Survey, id: number): ClusterNode | undefined => {
+export const findBrokerNode = (survey: Pick<Survey, 'members' | 'brokers'>, id: number): ClusterNode | undefined => {
   const broker = findBrokerById(survey, id)
   return broker?.member.known ? findNodeByName(survey, broker.member.value) : undefined
 }

@@ -1,8 +1,10 @@
 // Defines the interfaces through which kdr sends requests to Kafka. A partition without a leader or a hung broker never
 // makes a call fail. Instead, the result for that partition or broker is an unknown `Known` value, which has the
 // reason.
+
 import type { ClusterCapabilities } from '../model/capabilities.ts'
 import type { AclBinding, GroupDescription } from '../model/contents.ts'
+import type { CoordinatorKind } from '../model/coordinators.ts'
 import type { Known } from '../model/known.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from '../model/partitions.ts'
 import type { QuorumVoter } from '../model/quorum.ts'
@@ -292,6 +294,17 @@ export interface KafkaReader {
     groups: readonly string[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<string, Known<readonly CommittedOffset[]>>>
+  /**
+   * Asks this broker about groups (OffsetFetch) or transactional ids (DescribeTransactions), without a retry. Returns
+   * Kafka's error name for each id, or null if the broker coordinates it. Creates no topic. Throws if the broker does
+   * not answer, and `api-not-offered` for transactions before Kafka 3.0.
+   */
+  coordinatorErrors(
+    endpoint: string,
+    kind: CoordinatorKind,
+    ids: readonly string[],
+    signal: AbortSignal,
+  ): Promise<readonly (string | null)[]>
   /** Reads the release and the certificate of each registered broker, by its id. Throws `no-broker-answered`. */
   servers?(signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>>
   /**

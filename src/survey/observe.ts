@@ -16,6 +16,7 @@ import type { ReadPorts } from '../ports/world.ts'
 import { readDisagreements } from './broker-agreement.ts'
 import { readRunningClients } from './clients.ts'
 import { readAccessAndGroups, readClusterContents, readGroupProgress } from './contents.ts'
+import { confirmCoordinators, probeAllCoordinators } from './coordinators.ts'
 import { findCutOffBrokers } from './cut-off-brokers.ts'
 import { readDeniedPartitions } from './denied-partitions.ts'
 import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
@@ -201,7 +202,8 @@ const createBudgetFactory = (clock: ReadPorts['clock'], settings: SurveySettings
  * again and copies everything else. Values that were never read are unknown. It throws only if `signal` is aborted.
  *
  * A survey may exceed its deadline in five cases: the cluster is large, Metadata is slow but the brokers answer pings,
- * Metadata has come late, all schemas are to be read, or a hang or a disagreement of servers has to be confirmed.
+ * Metadata has come late, all schemas are to be read, or a hang, a disagreement of servers or a refusal of a
+ * coordinator has to be confirmed.
  */
 export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) => {
   const nextBudget = createBudgetFactory(ports.clock, settings)
@@ -245,6 +247,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       pendingDetails.then(async ({ transactions }) => readDeniedPartitions(context, await metadata, transactions)),
     )
     const restoreSigns = suppressUnhandledRejection(readRestoreSigns(context, metadata))
+    const coordinatorProbes = suppressUnhandledRejection(probeAllCoordinators(context, metadata))
     const refusal = suppressUnhandledRejection(readRefusal(context))
     const discovered = await discoverCluster(context, metadata)
 
@@ -291,6 +294,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...(await readMetadataVersion(context, { members: nodes, brokers, coordination })),
       ...(await stuckDeletions),
       ...(await denied),
+      ...(await confirmCoordinators(context, await coordinatorProbes, { members: nodes, brokers: checkedBrokers })),
       ...(await restoreSigns),
       ...(await refusal),
       ...(await contents),

@@ -1,6 +1,6 @@
 // Collects evidence of why a replica does not catch up, or is not compacted: the log of its running broker, the
 // throttles, and the records that it has to fetch next. src/judgement/plans/stalled-replicas.ts judges that evidence.
-// The log patterns come from AbstractFetcherThread, LogCleaner and ReplicaManager.
+// The log patterns come from AbstractFetcherThread, LogCleaner, ReplicaManager and the coordinators.
 import { omitUndefined, unique } from '../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../errors.ts'
 import { corruptBatchError, hasValidBatchCrc, walkBatches } from '../model/batches/batch.ts'
@@ -19,6 +19,7 @@ import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
 // character of a message.
 const FETCHER = String.raw`\[ReplicaFetcher replicaId=\d+, leaderId=(?<leader>\d+), fetcherId=\d+\]:? `
 const CLEANER = String.raw`\[kafka-log-cleaner-thread-\d+\]:? `
+const COORDINATOR = String.raw`\[(?:GroupCoordinator id=|GroupMetadataManager brokerId=|Transaction State Manager )\d+\]:? `
 const PARTITION = String.raw`(?<partition>[\w.-]+)`
 const POSITION = String.raw`for partition ${PARTITION} (?:at )?offset (?<offset>\d+)`
 
@@ -36,6 +37,10 @@ const EVENT_PATTERNS = (
       String.raw`(?:${CLEANER})?Unexpected exception thrown .* partition \(${PARTITION}\) as uncleanable`,
     ],
     ['cleaner-died', `${CLEANER}Error due to`],
+    [
+      'load-failed',
+      `${COORDINATOR}(?:Failed to load metadata from|Error loading (?:offsets from|transactions from transaction log)) ${PARTITION}`,
+    ],
   ] as const
 ).map(([kind, text]) => [kind, new RegExp(String.raw`^(?:\[[\w-]+\] )?${text}`)] as const)
 /** Matches a log line up to its level, and then its thread and logger if the layout has them next. */
@@ -45,6 +50,9 @@ const EXCEPTION_PATTERN = /\b([A-Z]\w*(?:Exception|Error))\b(?:: (.{1,120}))?/
 /** Matches a line of the stack trace that follows an event. */
 export const TRACE_PATTERN = /^(?:\s|Caused by: |(?:[a-z][\w$]*\.)+[A-Z])/
 const FOLDER_REPLACED_PATTERN = /(?:Created log|Log) for partition ([\w.-]+) (?:in|is renamed to) /
+const LOAD_STARTED_PATTERN = new RegExp(
+  `${COORDINATOR}(?:Scheduling loading of (?:offsets and group )?|Loading transaction )metadata from ${PARTITION}`,
+)
 const FETCHER_ADDED_PATTERN = /Added fetcher to broker \d+ for partitions /
 /** From Kafka 3.5 to 3.9 the thread logs its start and its death to the main log, and the rest to the cleaner's. */
 const CLEANER_STARTED_PATTERN = /Starting the log cleaner|\[kafka-log-cleaner-thread-0\]:? Starting/
@@ -110,13 +118,17 @@ export const mergeCleanerLog = (
 
 /**
  * Returns the errors that still apply at the end of these log lines, which must be from one process. For each
- * partition, these are the last error of its fetcher and that of the log cleaner. An error no longer applies once the
- * log shows a new folder, a new fetcher or a restarted cleaner.
+ * partition, these are the last errors of its fetcher, the log cleaner and its coordinator. An error no longer applies
+ * once the log shows a new folder, a new fetcher, a restarted cleaner or a new load.
  */
 export const parseReplicaEvents = (lines: readonly string[]): readonly ReplicaLogEvent[] => {
   const fetcherEvents = new Map<string | null, ReplicaLogEvent>()
   const cleanerEvents = new Map<string | null, ReplicaLogEvent>()
-  const selectEvents = (event: ReplicaLogEvent) => (isCleanerEvent(event) ? cleanerEvents : fetcherEvents)
+  const loadEvents = new Map<string | null, ReplicaLogEvent>()
+  const selectEvents = (event: ReplicaLogEvent) => {
+    if (event.kind === 'load-failed') return loadEvents
+    return isCleanerEvent(event) ? cleanerEvents : fetcherEvents
+  }
   let wasCleanerRevived = false
   // This is the last event, to which the following lines of a stack trace belong.
   let lastEvent: ReplicaLogEvent | null = null
@@ -145,14 +157,17 @@ export const parseReplicaEvents = (lines: readonly string[]): readonly ReplicaLo
       continue
     }
 
+    const loadedPartition = LOAD_STARTED_PATTERN.exec(line)?.[1]
+    if (loadedPartition !== undefined) loadEvents.delete(loadedPartition)
+
     const replacedPartition = FOLDER_REPLACED_PATTERN.exec(line)?.[1]
     if (replacedPartition !== undefined)
-      for (const events of [fetcherEvents, cleanerEvents]) events.delete(replacedPartition)
+      for (const events of [fetcherEvents, cleanerEvents, loadEvents]) events.delete(replacedPartition)
     else if (FETCHER_ADDED_PATTERN.test(line)) for (const name of line.split(/[\s(),]+/)) fetcherEvents.delete(name)
     // The death of the cleaner concerns no single partition, so its key is null.
     else if (CLEANER_STARTED_PATTERN.test(line) && cleanerEvents.delete(null)) wasCleanerRevived = true
   }
-  return [...fetcherEvents.values(), ...cleanerEvents.values()]
+  return [...fetcherEvents.values(), ...cleanerEvents.values(), ...loadEvents.values()]
 }
 
 /** The default of replica.fetch.max.bytes. A follower refuses the whole answer if one batch in it is damaged. */

@@ -1,8 +1,11 @@
 // Every contract on the simulation, in both modes: it is only worth what this shows.
+
+import { toCoordinatorSubject } from '../simulated/coordinator-subject.ts'
 import { getDisasters } from '../simulated/disasters.ts'
 import { createSimulation } from '../simulated/simulation.ts'
 import { describeClockContract } from './clock.contract.ts'
 import { describeCoordinationContract } from './coordination.contract.ts'
+import { describeCoordinatorsContract } from './coordinators.contract.ts'
 import { describeElectionsContract } from './elections.contract.ts'
 import { describeFaultsContract } from './faults.contract.ts'
 import { describeKafkaContract } from './kafka.contract.ts'
@@ -33,6 +36,9 @@ for (const mode of ['zookeeper', 'kraft'] as const) {
     const stallDisk = (isStalled: boolean) => getDisasters(simulation).stallDisk('kafka2', isStalled)
     return { mode, ...simulation, stallDisk, openProducer: () => simulation.write.probe }
   })
+  describeCoordinatorsContract(name, async () =>
+    toCoordinatorSubject(createSimulation({ seed: 7, mode, registries: 0, topics: [] })),
+  )
   if (mode === 'zookeeper') describeCoordinationContract(name, setUp)
   const applications = [{ name: 'billing', topic: 'bills', replicas: 2 }]
   describeRebuildContract(name, async () => ({

@@ -22,6 +22,7 @@ const OPTIONAL_FIELDS: Record<OptionalField, { aspects: SurveyAspect[]; isKept: 
   disagreements: { aspects: ['agreement'], isKept: false },
   stuckDeletions: { aspects: ['agreement'], isKept: false },
   uncomparedPartitions: { aspects: ['agreement'], isKept: false },
+  coordinators: { aspects: ['coordinators'], isKept: false },
   writeTest: null,
   capabilities: null,
   isAnonymous: null,

@@ -51,6 +51,8 @@ const FACTS: Readonly<Record<keyof typeof warnings, ((cluster: SimCluster) => bo
     ),
   NO_USELESS_RESTART: (cluster) =>
     cluster.hanging.size > 0 || listPartitions(cluster).some((each) => each.replicas.length < getSimMinIsr(each)),
+  KEEP_COORDINATOR_TOPICS: ({ brokers }) => brokers.some(({ log }) => /Error loading|Failed to load/.test(log.join())),
+  KEEP_LOADING_COORDINATOR: null,
   KEEP_SEGMENTS: ({ brokers }) => brokers.some(hasLoggedNoSpace),
   KEEP_FULL_BROKER_RUNNING: null,
   KEEP_FILES_OF_RUNNING_BROKERS: ({ brokers }) =>

@@ -1,5 +1,6 @@
 // The entry point of the Kafka adapter. It implements all interfaces through which kdr reads and changes a cluster (see
 // `src/ports`), over one set of connections that are opened when first needed.
+
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
 import { describeLogDirs, pingBrokers, readAllBrokerFacts, readPartitionSizes } from './admin/brokers.ts'
@@ -23,6 +24,7 @@ import {
   removeRaftVoter,
   requestLeaderElection,
 } from './admin/controller.ts'
+import { readCoordinatorErrors } from './admin/coordinators.ts'
 import { readFeatures } from './admin/features.ts'
 import { fetchCoordinatorOffsets, listCoordinatorGroups } from './admin/group-sample.ts'
 import {
@@ -121,6 +123,7 @@ export const openKafka = (
     groups: (signal) => listConsumerGroups(cluster, signal),
     coordinatorGroups: (endpoint, signal) => listCoordinatorGroups(cluster, endpoint, signal),
     committedOffsets: (endpoint, groups, signal) => fetchCoordinatorOffsets(cluster, endpoint, groups, signal),
+    coordinatorErrors: (endpoint, kind, ids, signal) => readCoordinatorErrors(cluster, endpoint, kind, ids, signal),
     servers: (signal) => readAllBrokerFacts(cluster, signal),
     describeGroup: (group, signal) => describeConsumerGroup(cluster, group, signal),
     close: async () => {

@@ -3,6 +3,7 @@
 // `call` and its variants (port-calls.ts) run one request of kdr, under a name by which a test can make it hang.
 // `record` notes a change that kdr has made, for tests to check. An answer is wrapped in `known` together with its
 // source, which the code calls `by`.
+
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import {
@@ -35,6 +36,7 @@ import {
   replicateToIsr,
   simKafkaError,
 } from './controller.ts'
+import { refusesSimGroups } from './coordinators.ts'
 import { applyConfigChanges } from './kafka.ts'
 import {
   connectToBroker,
@@ -354,6 +356,10 @@ const readSimGroupOffsets = async (
       partition.leader < 0 ? 'the partition has no leader' : await findConnectError(cluster, partition.leader, signal)
     if (why !== null)
       throw new KdrError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition.index}: ${why}`, {
+        code: 'groups-incomplete',
+      })
+    if (refusesSimGroups(cluster, partition))
+      throw new KdrError('some group coordinators are still missing or loading after 30 s', {
         code: 'groups-incomplete',
       })
   }

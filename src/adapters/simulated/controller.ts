@@ -4,10 +4,12 @@
 //
 // A leader of -1 means that the partition has none. A broker is "up" if it answers requests, and "live" if the
 // controller has its registration. It "hosts" a partition if it is live and its copy of that partition is usable.
+
 import { KdrError } from '../../errors.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import { UNCLEAN_ELECTION_KEY } from '../../model/partitions.ts'
 import type { SimCluster } from './cluster.ts'
+import { loadSimCoordinator } from './coordinators.ts'
 import { formatInvalidFetchLog, formatReplicaRemovedLog } from './log-lines.ts'
 import type { SimNode, SimPartition, SimRecord, SimRecordInput, SimTopic } from './state.ts'
 
@@ -62,6 +64,7 @@ const applyLeaderChange = (cluster: SimCluster, partition: SimPartition, change:
 
   if (isNewLeader && change.leader >= 0) {
     cluster.getLog(change.leader, partition).recreatedAt = null
+    loadSimCoordinator(cluster, partition)
     cluster.hooks.onElection(partition, change.unclean === true)
   }
   replicateToIsr(cluster, partition)

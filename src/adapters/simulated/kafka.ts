@@ -56,6 +56,7 @@ import {
   reconcileCluster,
   simKafkaError,
 } from './controller.ts'
+import { findSimCoordinatorError } from './coordinators.ts'
 import { SIM_DISK_BYTES } from './disks.ts'
 import {
   connectToAnyBroker,
@@ -471,6 +472,15 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
       const readOffsets = (group: string) => [...(cluster.groups.get(group)?.offsets.values() ?? [])]
       return new Map(groups.map((group) => [group, known(readOffsets(group), `OffsetFetch from ${endpoint}`)]))
     }),
+  coordinatorErrors: (endpoint, kind, ids, signal) => {
+    const ask = async () => {
+      const id = cluster.brokers.find((node) => getAdvertisedAddress(node) === endpoint)?.id ?? -1
+      const problem = await findConnectError(cluster, id, signal)
+      if (problem !== null) throw new KdrError(problem, { code: 'broker-unreachable' })
+      return ids.map((each) => findSimCoordinatorError(cluster, id, kind, each))
+    }
+    return call('kafka.coordinatorErrors', signal, ask, 0)
+  },
   describeGroup: (group, signal) => callBroker('kafka.describeGroup', signal, () => describeSimGroup(cluster, group)),
   fetch: (at, offset, options, signal) =>
     call('kafka.fetch', signal, () => handleFetch(cluster, at, offset, options, signal)),

@@ -330,6 +330,8 @@ export class ReplicaLog {
 
   /** The offset of a batch that is damaged in this copy only: no follower gets past it. */
   corruptAt: number | null = null
+  /** Set if the broker could not load this copy as a coordinator, when it last became the leader. */
+  hasFailedToLoad = false
   /**
    * Set if the broker's fetcher has marked this partition as failed. That lasts while the broker's `boot` and the
    * leader epoch stay the same.

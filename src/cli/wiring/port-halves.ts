@@ -70,6 +70,7 @@ export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
     'fenceMarkers',
     'coordinatorGroups',
     'committedOffsets',
+    'coordinatorErrors',
   ]),
   ...pick(kafka, ['offsets', 'endOfEpoch', 'fetch', 'producers', 'transactions', 'groups', 'describeGroup', 'close']),
 })

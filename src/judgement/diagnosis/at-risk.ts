@@ -1,7 +1,7 @@
 // The diagnosis rule for a cluster whose brokers are all up, but whose clients are at risk. `RISK_CHECKS` lists the
 // problems that it looks for, in order: tiered logs without leader epochs, an advertised address that does not answer,
-// a failed log directory, partitions that have no leader, refuse writes or lag, hanging transactions, and a Kubernetes
-// operator that does not run or that kdr has left paused.
+// a failed log directory, partitions that have no leader, refuse writes or lag, failed coordinators, hanging
+// transactions, and a Kubernetes operator that does not run or that kdr has left paused.
 
 import { compact, unique } from '../../collections.ts'
 import { advise, asNext, kdr, kdrNext, type Message, shellLine } from '../../model/advice.ts'
@@ -36,6 +36,7 @@ import {
   type ReplicaStall,
 } from '../plans/stalled-replicas.ts'
 import { isMisadvertised, listDistinctTopics, listOutOfSync } from '../survey-views.ts'
+import { checkCoordinators } from './coordinators.ts'
 import { describeHangingTransactions, listHangingTransactions, listProvenHanging } from './hanging-transactions.ts'
 import { describeUnelectedPartitions, listUnelectedPartitions } from './leaderless.ts'
 import {
@@ -426,6 +427,7 @@ const RISK_CHECKS = [
   checkUnelected,
   checkTooFewReplicas,
   checkUnderReplicated,
+  checkCoordinators,
   diagnoseHangingTransactions,
   checkOperator,
 ]

@@ -30,6 +30,7 @@ import { type Diagnosis, findBrokerById, isKafkaFailing, type Survey } from '../
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { formatDuration, formatInstant, type Millis, minutes, plural } from '../../units.ts'
 import { evidenceFor, joinTruncated, sortIds } from '../findings.ts'
+import { hasLoadedGroups } from './coordinators.ts'
 import { listHangingTransactions } from './hanging-transactions.ts'
 import { refusesWrites } from './rules.ts'
 import { describeServingErrors } from './serving-errors.ts'
@@ -140,7 +141,7 @@ const findUncreatableTopics = (
   })
 }
 
-const findLoadingCoordinators = ({ loading }: GroupSample): ClientFinding | null =>
+const findLoadingCoordinators = (loading: readonly number[]): ClientFinding | null =>
   loading.length === 0
     ? null
     : {
@@ -467,7 +468,7 @@ export const judgeClients = (
     ...uncreatable.filter(({ kind }) => kind === 'refusing-setting'),
     outside && findStuckGroups(outside.stuck, commands),
     findSlowBroker(survey, diagnosis, view, hasPlatform),
-    sample && findLoadingCoordinators(sample),
+    sample && findLoadingCoordinators(sample.loading.filter((id) => !hasLoadedGroups(survey, id))),
     hasFacts(survey, 'brokers') && findBrokerErrors(survey, diagnosis),
     hasFacts(survey, 'transactions') && findLongTransactions(survey, commands),
     hasFacts(survey, 'transactions') && findUnnamedTransactions(survey),

@@ -22,6 +22,7 @@ import { describeOperator } from '../operator.ts'
 import { findMigrationLeftover } from '../quorum/migration.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { applyCauses } from './apply-causes.ts'
+import { listUncheckedCoordinators } from './coordinators.ts'
 import { buildProblemDiagnosis, type EvaluatedRule, listOpenQuestions } from './incidents.ts'
 import { explainMissingSetting } from './missing-settings.ts'
 import { buildDiagnosisFacts, type DiagnosisContext, type DiagnosisFacts, type DiagnosisTableRule } from './rules.ts'
@@ -108,6 +109,7 @@ export const listNotChecked = (survey: Survey): readonly string[] => [
       !survey.transactions.known && 'transactions',
     ]),
   ),
+  ...listUncheckedCoordinators(survey),
   ...listSizeOmissions(survey).map(({ what, why }) => `${what}: ${why}`),
 ]
 

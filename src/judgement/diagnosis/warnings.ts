@@ -97,6 +97,14 @@ export const NO_PREFERRED_ELECTION: DiagnosisWarning = {
 
 export const NO_USELESS_RESTART: DiagnosisWarning = { text: 'do not restart brokers: a restart does not repair this' }
 
+export const KEEP_COORDINATOR_TOPICS: DiagnosisWarning = {
+  text: 'do not delete __consumer_offsets or __transaction_state: all offsets or transactions would be lost',
+}
+
+export const KEEP_LOADING_COORDINATOR: DiagnosisWarning = {
+  text: 'do not restart a broker that loads, or move its leadership: the load would begin again',
+}
+
 export const KEEP_SEGMENTS: DiagnosisWarning = {
   text: 'do not delete segments by hand: Kafka treats missing segments as damage, and records may be lost',
 }

@@ -10,11 +10,16 @@
 //    carry records.
 // 3. It deletes one copy first, and no other until that one receives records, which proves that its link works. Each
 //    further link is tried with one copy too.
+//
+// A copy that a coordinator could not load is deleted only after the new coordinator was seen to serve.
+
 import { compact, groupBy, unique } from '../../collections.ts'
+import { findCoordinatorKind } from '../../model/coordinators.ts'
 import { hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
+import { doesCoordinatorServe } from './failed-coordinators.ts'
 import {
   explainLaggingReplicas,
   findRow,
@@ -62,6 +67,10 @@ export interface ReplicaRepairPlan {
   readonly postponed: number
 }
 
+/** Whether the move replaces a coordinator for a fault of its own, and not for the sake of a stuck follower. */
+export const movesCoordinator = ({ topic, offset }: LeaderMove): boolean =>
+  offset === null && findCoordinatorKind(topic) !== undefined
+
 export const hasRepairs = ({ throttled, moves, refetches }: ReplicaRepairPlan): boolean =>
   throttled.length + moves.length + refetches.length > 0
 
@@ -81,7 +90,7 @@ const planPartitionRepair = (
   const isNotRefetchedYet = (broker: number) => !earlier.refetches.some(({ brokers }) => brokers.includes(broker))
   const damaged = [
     ...earlier.moves.map(({ from, because }) => ({ broker: from, because })),
-    ...stalls.filter(({ cause }) => cause === 'uncleanable'),
+    ...stalls.filter(({ cause }) => cause === 'uncleanable' || cause === 'unloadable'),
   ].filter(({ broker }) => isNotRefetchedYet(broker) && row.replicas.includes(broker))
   const undamagedFollowers = listOtherCopies(now, row, [leader, ...damaged.map(({ broker }) => broker)])
 
@@ -107,6 +116,11 @@ const planPartitionRepair = (
   if (first === undefined || !row.replicas.every((id) => brokers.includes(id) || row.isr.includes(id))) return null
 
   const isUncleanable = stalls.some(({ cause, broker }) => cause === 'uncleanable' && brokers.includes(broker))
+  // A refusal leaves no stall once the leadership has moved, so only the earlier move shows it.
+  const isUnloadable =
+    stalls.some(({ cause }) => cause === 'unloadable') || (!isUncleanable && earlier.moves.some(movesCoordinator))
+  if (isUnloadable && !(hasFacts(now, 'brokers') && doesCoordinatorServe(now, row))) return null
+
   const damage = isUncleanable ? 'uncleanable' : 'damaged'
   const cause = failedFetchers.length > 0 ? 'behind' : damage
 

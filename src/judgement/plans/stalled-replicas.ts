@@ -13,7 +13,7 @@ import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
-import { isCleanerEvent, type ReplicaLogEvent } from '../../model/node.ts'
+import { isFetcherEvent, type ReplicaLogEvent } from '../../model/node.ts'
 import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
 import { findBrokerNode, type LaggingReplica, type ReplicationThrottle, type Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -34,6 +34,7 @@ export interface ReplicaStall {
    * - `other-topic-id`: like `unopened`, and the broker has logged that the folder has the id of another topic.
    * - `unexplained`: kdr finds no cause.
    * - `uncleanable`: the log cleaner has stopped compacting this copy after an error.
+   * - `unloadable`: the broker cannot load this copy as a coordinator (failed-coordinators.ts).
    */
   readonly cause:
     | 'damaged-leader'
@@ -44,6 +45,7 @@ export interface ReplicaStall {
     | 'other-topic-id'
     | 'unexplained'
     | 'uncleanable'
+    | 'unloadable'
   readonly row: PartitionRow
   readonly broker: number
   /** The log end offset of the replica, or null if it is not known. */
@@ -64,7 +66,7 @@ export interface ReplicaStall {
   readonly timedOutAfter?: Millis
 }
 
-const DAMAGE_PATTERN = /^(?:CorruptRecord|InvalidRecord|BufferUnderflow|Zip)Exception/
+export const DAMAGE_PATTERN = /^(?:CorruptRecord|InvalidRecord|BufferUnderflow|Zip)Exception/
 
 /**
  * Matches the errors of a follower's append that come from its own copy: from its offsets, indexes or producer state.
@@ -96,7 +98,7 @@ export const toReplicaKey = ({ row, broker }: Pick<ReplicaStall, 'row' | 'broker
   `${formatPartition(row)} ${broker}`
 
 /** Only the advice depends on this list: a guard refuses to change replicas while the reassignments are unread. */
-const listReassigningPartitions = ({ reassigning }: Survey): ReadonlySet<string> =>
+export const listReassigningPartitions = ({ reassigning }: Survey): ReadonlySet<string> =>
   new Set(valueForDisplay(reassigning, []).map(formatPartition))
 
 /**
@@ -122,7 +124,7 @@ const adviseOnDamagedLeader = (now: Survey, row: PartitionRow, isMoving: boolean
 }
 
 /** Advises the repair by hand of a follower's copy. Returns null if kdr can repair it. */
-const adviseOnFollower = (now: Survey, row: PartitionRow, broker: number, isMoving: boolean): string | null => {
+export const adviseOnFollower = (now: Survey, row: PartitionRow, broker: number, isMoving: boolean): string | null => {
   if (isMoving) return `${formatPartition(row)}: ${CANCEL_ADVICE}, and start it again`
   const down = row.replicas.filter((id) => !isBrokerUp(now, id))
   return down.length === 0 ? null : `bring ${nameBrokers(down)} back, or restart broker ${broker}`
@@ -277,7 +279,7 @@ export const explainLaggingReplicas = (now: SurveyWith<'lagging' | 'partitions'>
   const lagging = [...groupBy(now.lagging.value, ({ broker }) => broker)].flatMap(([broker, replicas]) => {
     if (listFailedLogDirs(now, broker).length > 0) return []
     const events = new Map(
-      listEvents(now, broker).flatMap((each) => (isCleanerEvent(each) ? [] : [[each.partition, each]])),
+      listEvents(now, broker).flatMap((each) => (isFetcherEvent(each) ? [[each.partition, each]] : [])),
     )
     return replicas.flatMap((each) => {
       const row = findRow(now, parsePartition(each.partition))

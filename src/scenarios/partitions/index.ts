@@ -1,5 +1,5 @@
 // Defines the scenario in which every broker serves, but partitions are stuck: a replica does not catch up, a
-// transaction hangs, or a log cleaner has stopped.
+// transaction hangs, a log cleaner has stopped, or a coordinator cannot load its partition.
 
 import { unique } from '../../collections.ts'
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
@@ -59,7 +59,7 @@ export const partitionsScenario: Scenario = {
   example: projectThrottleLeft,
   // kdr needs only read permissions on the platform, because it makes every repair through Kafka.
   need: () => 'look',
-  aspects: ['lagging', 'stalls', 'throttles', 'transactions', 'all-signals'],
+  aspects: ['lagging', 'stalls', 'throttles', 'transactions', 'all-signals', 'coordinators'],
   // On Kubernetes, kdr can cause only the fault in `revived`.
   drill: {
     faults: {

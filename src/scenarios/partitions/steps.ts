@@ -16,7 +16,11 @@ export const PARTITIONS_STEPS = [
   ]),
   step('abort-transactions', 'Abort hanging transactions', REPAIR, (t) => [t.abortTransactions]),
   step('restart-cleaners', 'Restart dead log cleaners', REPAIR, (t) => [t.restartCleaners]),
-  step('repair-replicas', 'Repair stuck replicas', REPAIR, (t) => [t.repairReplicas, t.requireCleanersWork]),
+  step('repair-replicas', 'Repair stuck replicas', REPAIR, (t) => [
+    t.repairReplicas,
+    t.requireCleanersWork,
+    t.requireCoordinatorsServe,
+  ]),
   step('verify', 'Verify the recovery', VERIFY, (t) => [
     t.sendCanary,
     t.verify,

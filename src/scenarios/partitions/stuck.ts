@@ -1,5 +1,6 @@
 // Decides from a survey whether any partition is stuck. The diagnosis and the first task of `kdr recover partitions`
 // both use this.
+
 import { compact } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { isBrokerUp, isLockedOut } from '../../judgement/brokers/status.ts'
@@ -9,6 +10,7 @@ import {
   listProvenHanging,
 } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { describeUnelectedPartitions, listUnelectedPartitions } from '../../judgement/diagnosis/leaderless.ts'
+import { listUnloadableReplicas } from '../../judgement/plans/failed-coordinators.ts'
 import {
   describeStallFindings,
   explainLaggingReplicas,
@@ -50,6 +52,7 @@ export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResol
   const lagging = explainLaggingReplicas(now)
   const findings = [
     ...lagging.filter(({ isProven }) => isProven),
+    ...listUnloadableReplicas(now),
     ...listDeadCleaners(now),
     ...listUncleanableReplicas(now),
   ]

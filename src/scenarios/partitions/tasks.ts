@@ -1,5 +1,6 @@
 // Builds the tasks that repair stuck partitions, which steps.ts arranges into numbered steps. The tasks that find and
 // abort hanging transactions are defined here too.
+
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { findMissedFact } from '../../judgement/brokers/status.ts'
 import {
@@ -10,18 +11,21 @@ import {
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
+import { listUnloadableReplicas } from '../../judgement/plans/failed-coordinators.ts'
 import {
   describeStallFindings,
   listDeadCleaners,
   listUncleanableReplicas,
 } from '../../judgement/plans/stalled-replicas.ts'
 import { kdr } from '../../model/advice.ts'
+import { TOPIC_BY_COORDINATOR } from '../../model/coordinators.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import type { OpenTransaction } from '../../model/survey.ts'
 import { createLossMeter, requireFullBaseline } from '../../steps/checks/loss-meter.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
+import { requireCoordinatorsServe } from '../../steps/partitions/coordinators.ts'
 import { TRANSACTION_RECHECK_DELAY_MS } from '../../steps/partitions/leaderless.ts'
 import { restartDeadCleaners } from '../../steps/partitions/repair-replicas.ts'
 import { createReplicaDisks, readLeaderEpochEndOffsets } from '../../steps/partitions/replica-disks.ts'
@@ -47,7 +51,7 @@ const identifyStuckPartitions = (ifNeeded?: boolean) =>
 interface HangingTransaction extends Pick<OpenTransaction, 'partition' | 'producerId' | 'openSince'> {
   /**
    * True if the producer may have committed, and only the commit marker is lost. That is possible if the leader has
-   * changed since the transaction began, or if its coordinator reports a later state.
+   * changed since the transaction began, or if its coordinator reports a later state or has failed to load.
    */
   readonly mayBeCommitted: boolean
 }
@@ -85,6 +89,14 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
       await world.clock.sleep(TRANSACTION_RECHECK_DELAY_MS)
       const now = await world.survey()
       if (!now.transactions.known) return { unknown: `the transactions could not be read: ${now.transactions.why}` }
+      if (!hasFacts(now, 'brokers', 'partitions')) return explainUnread(now, 'brokers', 'partitions')
+
+      // A coordinator that has loaded only a part of its log has forgotten transactions, which then seem to hang. Its
+      // successor knows them and ends them, perhaps with a commit.
+      const forgetful = listUnloadableReplicas(now).filter(
+        ({ row, broker }) => row.topic === TOPIC_BY_COORDINATOR.transaction && row.leader === broker,
+      )
+      if (forgetful.some(({ instead }) => instead === null)) return { target: { transactions: [] } }
       const hanging = listProvenHanging(now.transactions.value).filter((each) =>
         suspects.some((one) => isSameTransaction(each, one)),
       )
@@ -104,7 +116,8 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
         const { epoch = -2 } = queries[at] ?? {}
         // The first leader epoch began at offset 0. If the start is not known (-1), assume that the leader has changed.
         const epochStart = epoch === -1 ? 0 : (epochEnds.get(toEpochKey(partition, epoch))?.end ?? -1)
-        const mayBeCommitted = epochStart < 0 || openSince < epochStart || !UNCOMMITTED_STATES.has(state)
+        const mayBeCommitted =
+          forgetful.length > 0 || epochStart < 0 || openSince < epochStart || !UNCOMMITTED_STATES.has(state)
         return { partition, producerId, openSince, mayBeCommitted }
       })
       return { target: { transactions } }
@@ -239,6 +252,7 @@ export const wirePartitions = ({ thresholds, stability, ifNeeded }: RecoveryOpti
     restartCleaners: restartDeadCleaners(),
     repairReplicas: repairStuckReplicas(priorProblems, disks),
     requireCleanersWork: requireCleanersWork(),
+    requireCoordinatorsServe: requireCoordinatorsServe(),
     ...watchNodes({ brokers: () => [], priorProblems }, verification),
   }
 }

@@ -3,9 +3,11 @@
 //
 // Earlier steps have already asked the health URLs and sent the test event. `problems` has what they found wrong, and
 // `probeFailures` says why such a step could not run.
+
 import { topicGlobToRegExp } from '../../backup/topic-selection.ts'
 import type { Decision } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
+import { describeFailedGroupCoordinators } from '../../judgement/diagnosis/coordinators.ts'
 import { buildDiagnosisFacts, toCheckOutcome } from '../../judgement/diagnosis/rules.ts'
 import { applicationFailureRule } from '../../judgement/diagnosis/services.ts'
 import {
@@ -64,6 +66,21 @@ const MAX_GROUP_OFFSET_ATTEMPTS = 3
 const GROUP_OFFSETS_RETRY_INTERVAL_MS = seconds(2)
 const APPLICATION_METADATA_TIMEOUT_MS = minutes(1)
 const APPLICATION_FETCH_TIMEOUT_MS = seconds(15)
+
+const COORDINATOR_ASPECTS = [
+  'members',
+  'brokers',
+  'coordination',
+  'partitions',
+  'reassigning',
+  'all-signals',
+  'coordinators',
+] as const
+const COORDINATORS_CHECK = {
+  id: 'group-coordinators',
+  title: 'Every group coordinator serves',
+  source: 'OffsetFetch, logs of the brokers',
+}
 
 type ApplicationToVerify = Pick<KafkaApplication, 'name' | 'role' | 'selectedBy'>
 
@@ -264,7 +281,9 @@ export const verifyApplications = (
     },
     judge: async (world) => {
       const now = await world.survey(['members', 'applications'])
-      const samples = await sampleLag(world, options)
+      // A failed coordinator does not list its groups, so a sample would lack them.
+      const failed = describeFailedGroupCoordinators(await world.survey(COORDINATOR_ASPECTS))
+      const samples = failed === null ? await sampleLag(world, options) : { why: 'a group coordinator has failed' }
       const taken = 'why' in samples ? [] : samples
       const watched = {
         ...(await watchGroups(world, taken)),
@@ -272,6 +291,7 @@ export const verifyApplications = (
       }
       const found = mergeVerifyChecks(
         checkServices(now, options),
+        failed === null ? toVerifyChecks() : toVerifyChecks({ ...COORDINATORS_CHECK, ...failCheck(failed) }),
         verifyApplicationHealth(now, options, problems, probeFailures.get('ask-applications')),
         checkTestEvent(options, problems, probeFailures.get('send-event')),
         toVerifyChecks(...(await downgradeIfTopicsHidden(kafka, world, checkConsumerLag(samples, watched)))),

@@ -192,6 +192,7 @@ const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
   applications: ({ options }) => options.applications.flatMap(({ health }) => health).map(formatCurl),
   event: ({ options: { event } }) =>
     event === null ? [] : [`curl -i -H 'content-type: application/json' -d '{"id":"test-1"}' ${shellQuote(event.url)}`],
+  'group-coordinators': groupsCheck,
   'group-offsets': groupsCheck,
   'group-state': groupToolCheck('--list', '--state'),
   lag: groupsCheck,

@@ -14,6 +14,7 @@ import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
 import { describeTrimmedReplica } from '../../judgement/loss/removed-segments.ts'
+import { doesCoordinatorServe, findCoordinatorState } from '../../judgement/plans/failed-coordinators.ts'
 import { createLinkWatch } from '../../judgement/plans/link-progress.ts'
 import {
   createDeletionCheck,
@@ -31,6 +32,7 @@ import {
 import { findUnreadLog } from '../../judgement/unread-facts.ts'
 import { kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { findCoordinatorKind } from '../../model/coordinators.ts'
 import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
@@ -422,6 +424,9 @@ const listUnmoved = async (world: ReadWorld, first: Survey, throttled: readonly 
 
 const describeRefetch = (each: PlannedRefetch): string => `${formatPartition(each)} on ${nameBrokers(each.brokers)}`
 
+const isCoordinatorCopy = ({ topic, cause }: ReplicaRefetch): boolean =>
+  cause !== 'behind' && findCoordinatorKind(topic) !== undefined
+
 const describePostponed = (count: number): readonly string[] =>
   count === 0 ? [] : [`kdr deletes ${plural(count, 'more copy', 'more copies')} only after records have arrived here`]
 
@@ -429,7 +434,8 @@ const describePostponed = (count: number): readonly string[] =>
  * Builds the step that deletes replicas and has their brokers fetch them again. Before it deletes one, it checks that:
  * 1. a broker's log still shows that the problem lies in that replica itself;
  * 2. the broker can copy from the leader, so that the replica will come back;
- * 3. the leader has all records of that replica, and that the leader's copy is intact if it is the only other one.
+ * 3. the leader has all records of that replica, and that the leader's copy is intact if it is the only other one;
+ * 4. the new coordinator answers, if the damaged copy is that of a former one.
  *
  * The same step removes the replica and adds it back, so that kdr never waits for an answer in between. The assignment
  * is the same before and after, so it cannot show whether the step has run. After a crash, kdr therefore offers the
@@ -451,7 +457,8 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
     guards: [hasQuorumGuard(), noReassignmentGuard(({ refetches }) => refetches.map(formatPartition)), keptCopiesGuard],
     resolve: async (world) => {
       if (plan.value().refetches.length === 0) return { nothing: 'no replica has to be fetched again' }
-      const now = await world.survey([...STANDARD_ASPECTS, 'lagging', 'stalls', 'all-signals'])
+      const coordinators = plan.value().refetches.some(isCoordinatorCopy) ? (['coordinators'] as const) : []
+      const now = await world.survey([...STANDARD_ASPECTS, 'lagging', 'stalls', 'all-signals', ...coordinators])
       if (!hasFacts(now, 'partitions', 'reassigning', 'members', 'brokers'))
         return explainUnread(now, 'partitions', 'reassigning', 'members', 'brokers')
 
@@ -493,6 +500,13 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
         const row = findRow(now, each)
         // An interrupted run has already removed this replica, so there is nothing left to protect.
         if (row?.replicas.length === each.kept.length) continue
+        // If kdr may not ask the coordinator, the plan has this copy only for a cause that needs no answer.
+        const needsAnswer = isCoordinatorCopy(each) && findCoordinatorState(now, each)?.status !== 'not-checked'
+        if (needsAnswer && !doesCoordinatorServe(now, each))
+          return {
+            unknown: `kdr keeps ${describeRefetch(each)} until the new coordinator answers`,
+            hint: kdr('diagnose'),
+          }
         const { stalled } = checkDeletion(each)
         if (stalled.length > 0)
           return {

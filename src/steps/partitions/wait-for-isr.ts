@@ -29,9 +29,11 @@ import {
   listUnconnectableBrokers,
 } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { listAwaitedCoordinators, listUnloadableReplicas } from '../../judgement/plans/failed-coordinators.ts'
 import { createGrowingLagReporter } from '../../judgement/plans/growing-lag.ts'
 import {
   hasRepairs,
+  movesCoordinator,
   planReplicaRepairs,
   type ReplicaRefetch,
   type ReplicaRepairPlan,
@@ -167,9 +169,18 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       const progress = includeRefetched(now, wait.check(now), refetched())
       if (progress.state === 'unknown' || progress.fatalReason !== undefined) return { progress, repairs: null }
 
+      const moved = earlierPlans().flatMap(({ moves }) => moves.filter(movesCoordinator))
+      const loading = moved.length === 0 ? [] : listAwaitedCoordinators(now, moved)
+      if (loading.length > 0) {
+        const detail = `the new coordinator of ${joinTruncated(loading)} does not answer yet`
+        return { progress: { state: 'under-way', detail }, repairs: null }
+      }
+
       const stalls = progress.state === 'done' ? [] : detectStalls(now).filter(isAwaited)
-      // A replica that the log cleaner has given up does not lag. kdr repairs it only in a run for stuck replicas.
-      const repairable = isSuspected ? [...stalls, ...listUncleanableReplicas(now)] : stalls
+      // A copy that cannot be cleaned or loaded does not lag. kdr repairs it only in a run for stuck replicas.
+      const repairable = isSuspected
+        ? [...stalls, ...listUncleanableReplicas(now), ...listUnloadableReplicas(now)]
+        : stalls
       const leaderless = planElections(now, earlierPlans(), isSuspected)
       const plan = { ...planReplicaRepairs(now, repairable, earlierPlans()), leaderless }
       const repairs = (hasRepairs(plan) || leaderless.length > 0) && round < MAX_REPAIR_ROUNDS ? plan : null
@@ -204,7 +215,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
         'reassigning',
         'lagging',
         'stalls',
-        ...compact([isSuspected && ('all-signals' as const)]),
+        ...(isSuspected ? (['all-signals', 'coordinators'] as const) : []),
       ],
       awaitsIsr: true,
       waitsFor: round === 0 ? wait.waitsFor : undefined,

@@ -257,10 +257,14 @@ describe('diagnosis of consumer groups', () => {
 })
 
 describe('diagnosis of internal topics', () => {
-  it('names a coordinator that is still loading', async () => {
+  it('does not name a coordinator that loads only for a moment', async () => {
     const simulation = await openCluster()
     const coordinatorGroups = async () => known({ groups: [], isLoading: true }, 'test')
-    expect(summarize(await diagnose(simulation, { kafka: { coordinatorGroups } }))).toEqual([
+    expect(summarize(await diagnose(simulation, { kafka: { coordinatorGroups } }))).toEqual(['healthy'])
+
+    // If kdr may not ask the coordinators, it cannot tell for how long.
+    const changeSurvey = ({ coordinators: _, ...survey }: Survey) => survey
+    expect(summarize(await diagnose(simulation, { kafka: { coordinatorGroups }, changeSurvey }))).toEqual([
       'healthy',
       'coordinator-loading: 1,2,3',
     ])

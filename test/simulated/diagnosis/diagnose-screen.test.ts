@@ -1,6 +1,7 @@
 // After every fault of the simulation, `kdr diagnose` fits 24 rows of 80 columns, ends with `Next:`, and each of its
 // warnings is true of the simulation's own state. Of the pairs of faults, a test run plays every 20th, and
 // KDR_PAIRS=all every one.
+
 import { describe, expect, it } from 'vitest'
 import { compact, sumBy } from '../../../src/collections.ts'
 import { KdrError } from '../../../src/errors.ts'
@@ -8,7 +9,9 @@ import type { DiagnosisView } from '../../../src/operations/diagnose/view.ts'
 import { FAULTS_BY_PLATFORM, type Fault, getFaultRecipe } from '../../../src/ports/faults.ts'
 import { ALL_SCENARIOS } from '../../../src/scenarios/index.ts'
 import { seconds } from '../../../src/units.ts'
+import { electDamagedCopy } from '../../contract/coordinators.contract.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { toCoordinatorSubject } from '../coordinator-subject.ts'
 import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
 import { openSimulation } from '../harness.ts'
 import { drawIncidentPlan, injectIncidents } from '../incidents.ts'
@@ -170,6 +173,12 @@ describe('the screen of kdr diagnose', () => {
       expect(await checkScreen('a trimmed replica', simulation, 22)).toEqual([])
     },
   )
+
+  it('fits the terminal with a coordinator that cannot load its copy', async () => {
+    const simulation = open({ mode: 'kraft' })
+    await electDamagedCopy(toCoordinatorSubject(simulation), 'group', 0)
+    expect(await checkScreen('a failed coordinator', simulation, 17)).toEqual([])
+  })
 
   it('has shown, in the earlier tests of this file, every warning whose truth the simulation can check', () => {
     expect(JUDGED_WARNINGS.filter((text) => !warned.has(text))).toEqual([])

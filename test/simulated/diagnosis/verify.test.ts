@@ -1,4 +1,5 @@
 // kdr verify in the simulated cluster: it passes on a healthy one, and each problem alone makes it fail by name.
+
 import { describe, expect, it } from 'vitest'
 import { kafkaResponseError } from '../../../src/adapters/kafka/protocol/error-codes.ts'
 import { findMemberlessGroups } from '../../../src/backup/memberless-groups.ts'
@@ -21,8 +22,10 @@ import { buildVerifyRunbook } from '../../../src/scenarios/verify/runbook.ts'
 import { createSurveyTaker } from '../../../src/survey/observe.ts'
 import { takeSavedSurvey } from '../../../src/survey/saved-survey.ts'
 import { hours, seconds } from '../../../src/units.ts'
+import { electDamagedCopy } from '../../contract/coordinators.contract.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { toCoordinatorSubject } from '../coordinator-subject.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, findEffectsWithoutIntent, openSimulation } from '../harness.ts'
 import { diagnoseComposed } from '../operations.ts'
@@ -128,6 +131,17 @@ describe('kdr verify', () => {
     ])
     expect(parts.flatMap(({ checks }) => checks).filter(({ commands }) => commands.length === 0)).toEqual([])
     expect(findEffectsWithoutIntent(simulation)).toEqual([])
+  })
+
+  it('fails if a group coordinator refuses, and does not take its groups for none', async () => {
+    const simulation = await stage({ mode: 'kraft' })
+    await electDamagedCopy(toCoordinatorSubject(simulation), 'group', 0)
+    const { having, detailOf } = await verify(simulation, { options: { parts: ['application'] } })
+    expect([having('FAIL'), having('UNKNOWN')]).toEqual([
+      ['group-coordinators'],
+      ['group-offsets', 'group-state', 'lag'],
+    ])
+    expect(detailOf('group-coordinators')).toContain('could not load __consumer_offsets-0')
   })
 
   it('says on how many partitions of a large cluster it has not compared the brokers', async () => {

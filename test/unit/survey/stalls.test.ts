@@ -37,6 +37,31 @@ describe('the parser of replica events in a broker log', () => {
       },
     ]))
 
+  it.each([
+    [
+      '[GroupCoordinator id=2] Failed to load metadata from __consumer_offsets-7 with epoch 2 due to Invalid record size.',
+      '[GroupCoordinator id=2] Scheduling loading of metadata from __consumer_offsets-7 with epoch 3',
+    ],
+    [
+      '[GroupMetadataManager brokerId=2] Error loading offsets from __consumer_offsets-7',
+      '[GroupMetadataManager brokerId=2] Scheduling loading of offsets and group metadata from __consumer_offsets-7 for epoch 1',
+    ],
+    [
+      '[Transaction State Manager 2]: Error loading transactions from transaction log __transaction_state-7',
+      '[Transaction State Manager 2]: Loading transaction metadata from __transaction_state-7 at epoch 3',
+    ],
+  ])('keeps the failed load of a coordinator until the next load: %s', (failure, load) => {
+    const lines = [`ERROR ${failure}`, 'org.apache.kafka.common.InvalidRecordException: Invalid record size']
+    expect(parseReplicaEvents([`INFO ${load}`, ...lines])).toMatchObject([
+      {
+        kind: 'load-failed',
+        partition: expect.stringMatching(/^__\w+-7$/),
+        error: expect.stringMatching(/^InvalidRecord/),
+      },
+    ])
+    expect(parseReplicaEvents([...lines, `INFO ${load}`])).toEqual([])
+  })
+
   it('does not blame a follower for the damage of its leader', () => {
     const damage = 'org.apache.kafka.common.errors.CorruptRecordException: Record is corrupt'
     const lines = [`${FETCHER} Found invalid messages during fetch for partition pay-0 offset 3`, damage]

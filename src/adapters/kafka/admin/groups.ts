@@ -17,6 +17,7 @@ import {
   findGroupCoordinator,
   findGroupRoutes,
   listRefusedRows,
+  listUncoordinatedPartitions,
   probeCoordinators,
   readCoordinatorView,
 } from '../connection/routing.ts'
@@ -179,8 +180,11 @@ const locateAllGroups = async (
     throw groupsIncompleteError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition}: ${leader.why}`)
   })
   const endpoints = leaders ?? view.brokers
-  const lists = await listGroupsByBroker(cluster, endpoints, signal)
-  if (lists === RETRY) return RETRY
+  const [lists, uncoordinated] = await Promise.all([
+    listGroupsByBroker(cluster, endpoints, signal),
+    listUncoordinatedPartitions(cluster, view, signal),
+  ])
+  if (lists === RETRY || uncoordinated.length > 0) return RETRY
 
   // If the topic is not shown, test whether 'all', only 'some' or 'none' of the possible groups have a coordinator.
   // With 'some', the lists may be incomplete. With 'none' and empty lists, the cluster has never had a group.

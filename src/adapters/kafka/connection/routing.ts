@@ -1,8 +1,10 @@
 // Sends each request to the broker that can answer it: a partition's leader, the controller, or a group's coordinator.
+
 import { isDeepStrictEqual } from 'node:util'
 import { groupBy, inChunks } from '../../../collections.ts'
 import { errorMessage, KdrError, unlessAborted } from '../../../errors.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../../model/contents.ts'
+import { buildProbeIds } from '../../../model/coordinators.ts'
 import { toUnknownCode, type UnknownCode } from '../../../model/known.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
@@ -344,6 +346,29 @@ export const probeCoordinators = async (
   const { endpoints, failures } = await lookUpAtEveryBroker(cluster, view, PROBE_GROUP_IDS, signal)
   if (endpoints.size === PROBE_GROUP_IDS.length) return 'all'
   return endpoints.size === 0 && failures.length === 0 ? 'none' : 'some'
+}
+
+/**
+ * Returns the partitions of `__consumer_offsets` whose groups no broker serves. A leader that has failed to load its
+ * partition lists its other groups without an error, and refuses only requests about a group of that partition.
+ */
+export const listUncoordinatedPartitions = async (
+  cluster: ClusterClient,
+  view: CoordinatorView,
+  signal: AbortSignal,
+): Promise<readonly number[]> => {
+  const leaders = view.leaders ?? []
+  const ids = buildProbeIds(leaders.length)
+  const requests = groupByRoute(ids, leaders).map(([endpoint, own]) =>
+    cluster.request(endpoint, 'read', OffsetFetch, own, signal),
+  )
+  // A leader that does not answer fails the listing of its groups.
+  const { values } = await settleAll(requests, signal)
+  const refused = values.flat().flatMap(({ group, error }) => (error === NOT_COORDINATOR ? [group] : []))
+  if (refused.length === 0) return []
+  // Another broker may coordinate them: a managed service has its own rule, and partitions may have been added.
+  const { endpoints } = await lookUpAtEveryBroker(cluster, view, refused, signal)
+  return refused.filter((id) => !endpoints.has(id)).map((id) => ids.indexOf(id))
 }
 
 /** The coordinator of each group, in the given order, or why it has none. */

@@ -79,6 +79,8 @@ const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> 
   coordinatorGroups: [['DESCRIBE', 'cluster']],
   // This permission is optional: the diagnosis names the groups that it could not read, and goes on.
   committedOffsets: [],
+  // This one is optional too: the diagnosis says that it has not checked the coordinators.
+  coordinatorErrors: [],
   // A broker answers this before authentication.
   servers: [],
   describeGroup: [['DESCRIBE', 'group']],

@@ -31,6 +31,7 @@ import type { AskedGate, JournalEntry, RunStarted, TransientEntry } from './even
 import { type IncidentRun, LossLedger, openIncidentLog, toRehearsalIncidentLog } from './incident.ts'
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunDeps } from './interaction.ts'
 import { type Journal, readJournal } from './journal.ts'
+import { encodeJournalValue } from './journal-values.ts'
 import { toOutlineField } from './outline.ts'
 import { buildPreview } from './preview.ts'
 import { redactManifest } from './redact-manifest.ts'
@@ -486,6 +487,8 @@ export class RunContext {
       schemaIdStores: deps.schemaIdStores,
       journalSchemaIds: ({ highestId, contexts }) =>
         journal.record({ type: 'schema-ids.reserved', highestId, contexts }),
+      journalConfirmedChange: (task, target) =>
+        journal.record({ type: 'change.confirmed', task, target: encodeJournalValue(target, deps.selection) }),
       interruptSignal: deps.interrupt.signal,
     }
   }

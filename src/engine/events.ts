@@ -275,6 +275,8 @@ type DurableEntry<Word> =
   | { readonly type: 'baseline.kept'; readonly target: unknown }
   /** Written before the run raises a registry's id counter to this id, or restores schemas with ids up to it. */
   | { readonly type: 'schema-ids.reserved'; readonly highestId: number; readonly contexts: readonly string[] }
+  /** A part of the target of a task that Kafka has accepted, while the rest may still fail. */
+  | { readonly type: 'change.confirmed'; readonly task: string; readonly target: unknown }
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }
   /** `routine`: every run of its kind has this note. */
   | { readonly type: 'note'; readonly text: string; readonly kind?: 'patience' | 'no-survey'; readonly routine?: true }

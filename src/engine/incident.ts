@@ -292,8 +292,9 @@ export const openIncidentLog = (
   listChanges: (step) =>
     [...earlier, { run: own.run, lines: readOwnLines() }].flatMap(({ run, lines }) =>
       lines.flatMap((line) =>
-        (line.type === 'step.intent' || line.type === 'step.settled') && line.step === step
-          ? [{ target: line.target, isDone: line.type === 'step.settled', isOwn: run === own.run }]
+        ((line.type === 'step.intent' || line.type === 'step.settled') && line.step === step) ||
+        (line.type === 'change.confirmed' && line.task === step)
+          ? [{ target: line.target, isDone: line.type !== 'step.intent', isOwn: run === own.run }]
           : [],
       ),
     ),

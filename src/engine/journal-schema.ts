@@ -158,6 +158,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], v.ObjectEntries>> = 
   'loss.found': { loss: lossFindingSchema },
   'baseline.kept': { target: plainObject },
   'schema-ids.reserved': { highestId: number, contexts: v.array(text) },
+  'change.confirmed': { task: text, target: plainObject },
   'evidence.kept': { file: text, sha256: text },
   note: { text: text },
   'cluster.sampled': {

@@ -170,6 +170,8 @@ export interface WriteWorld extends ReadWorld {
   readonly schemaIdStores?: SchemaIdStores | undefined
   /** Journals the schema ids that the run is about to reserve. */
   readonly journalSchemaIds: (ids: GivenSchemaIds) => void
+  /** Journals a part of a step's target that Kafka has accepted. `listChanges` then lists that part as done. */
+  readonly journalConfirmedChange: (step: string, target: object) => void
   /**
    * For a single call of `change` that waits and then changes more. Throws if the lock is lost, or if it had expired, so
    * that the guards must run again. Only an `act` has it.

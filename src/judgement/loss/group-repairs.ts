@@ -3,7 +3,8 @@
 // A "finding" is a committed offset that a recovery or `kdr assess` has seen beyond a "cut", the offset at which a log
 // lost its end. A "repair" sets the group back to that cut. Time has passed since the finding, so kdr judges it again:
 // - A finding that a repair has settled never counts again.
-// - A group is certain to skip records if it has not committed since a certain finding, or if the leader proves it now.
+// - A group is certain to skip records if it has not committed since a certain finding, or if the leader proves it now
+//   for this very cut. An offset that a later loss has left beyond the end proves nothing about an earlier cut.
 // - Any other group beyond a cut is only suspected: it may have been set back by hand, and have read on from there.
 import { maxOffset } from '../../backup/offsets.ts'
 import { groupBy, unique } from '../../collections.ts'
@@ -26,6 +27,8 @@ export interface GroupFinding extends GroupPartition {
   /** A commit with a higher leader epoch was made after the finding. Null if that epoch is not known. */
   readonly leaderEpoch: number | null
   readonly cut: bigint
+  /** Set if `cut` is only where the log ended when kdr looked. New records may have come before it. */
+  readonly isUpperBound?: boolean
   readonly isCertain: boolean
   /** The run, saved state or backup that shows the cut. */
   readonly source: string
@@ -102,30 +105,40 @@ const judgeFinding = (finding: GroupFinding, now: PresentOffset, isRecent: boole
   const { group, topic, partition, source } = finding
   const { topicId, committed, logStart, highWatermark, epochEnd } = now
   const name = formatPartition(finding)
-  const leave = (why: string): JudgedOffset | null =>
-    isRecent ? { finding, isCertain: false, repair: null, warning: `group ${group} is not set back: ${why}` } : null
+  const leave = (why: string, isCertain = false): JudgedOffset | null =>
+    isRecent ? { finding, isCertain, repair: null, warning: `group ${group} is not set back: ${why}` } : null
   if (!mayBeSameTopic(finding.topicId, topicId))
     return leave(`${topic} was recreated or recovered after ${source}, so the old cut may lead to other records`)
 
   const isPastEpoch = epochEnd !== null && committed.offset > epochEnd
-  const cut = isPastEpoch && epochEnd < finding.cut ? epochEnd : finding.cut
+  const isCutAtEpochEnd = isPastEpoch && epochEnd <= finding.cut
+  const cut = isCutAtEpochEnd ? epochEnd : finding.cut
   const offset = maxOffset(cut, logStart)
   if (cut > highWatermark && committed.offset > highWatermark)
     return leave(`${name} has lost more records since ${source}, and ends at ${highWatermark} now`)
-  if (committed.offset <= offset) return null
+  if (committed.offset <= cut) return null
 
   const isUnchanged =
     committed.offset === finding.committed && committed.leaderEpoch <= (finding.leaderEpoch ?? committed.leaderEpoch)
-  const isProvenNow = isPastEpoch || committed.offset > highWatermark
+  const isProvenNow = isCutAtEpochEnd || (isUnchanged && (isPastEpoch || committed.offset > highWatermark))
   // Without the old id, the topic may be another one.
   const isCertain = finding.topicId === topicId && ((finding.isCertain && isUnchanged) || (isRecent && isProvenNow))
+  if (finding.isUpperBound && !isCutAtEpochEnd)
+    return isUnchanged || committed.offset > highWatermark
+      ? leave(`${name} was cut at or before offset ${cut}, and kdr does not know where. Set it back by hand`, isCertain)
+      : null
+  const describeExpiry = (end: bigint) =>
+    `the records ${cut} to ${end - 1n} of ${name} have expired, so ${group} misses them`
+  if (committed.offset <= offset)
+    return isCertain && isRecent
+      ? { finding, isCertain, repair: null, warning: describeExpiry(committed.offset) }
+      : null
   if (!isCertain && !isRecent) return null
   return {
     finding,
     isCertain,
     repair: { group, topic, partition, topicId, before: committed.offset, cut, offset, metadata: committed.metadata },
-    warning:
-      offset > cut ? `the records ${cut} to ${offset - 1n} of ${name} have expired, so ${group} misses them` : null,
+    warning: offset > cut ? describeExpiry(offset) : null,
   }
 }
 

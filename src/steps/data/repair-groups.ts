@@ -68,6 +68,15 @@ const checkOffsets = (
       }
 }
 
+/** Lists the offsets that the journal of this run shows as set, by `toGroupPartitionKey`. */
+const listJournalledOffsets = ({ incident }: ReadWorld): ReadonlySet<string> =>
+  new Set(
+    incident
+      .listChanges(SET_BACK_STEP_ID)
+      .filter(({ isDone, isOwn }) => isDone && isOwn)
+      .flatMap(({ target }) => (decodeJournalValue(target) as SetBackTarget).offsets.map(toGroupPartitionKey)),
+  )
+
 export const setGroupsBack = (plan: RepairPlan): Step =>
   act<SetBackTarget>({
     id: SET_BACK_STEP_ID,
@@ -87,14 +96,16 @@ export const setGroupsBack = (plan: RepairPlan): Step =>
     ],
     budget: { expected: seconds(5) },
     resolve: async (world) => {
-      const planned = listPlanned(plan)
+      const set = listJournalledOffsets(world)
+      const planned = listPlanned(plan).filter((at) => !set.has(toGroupPartitionKey(at)))
+      if (planned.length === 0) return { nothing: 'kdr has already set every group back' }
       const present = refreshOffsetRepairs(await world.survey(), planned)
       if (present === null) return { unknown: UNREAD_GROUPS, hint: kdr('doctor') }
       const { topics, hidden } = await readTopicIds(world, planned, world.clock.deadline(seconds(30)))
       if (hidden !== undefined)
         return { unknown: `kdr could not describe ${hidden.topic}: ${hidden.error}`, hint: kdr('doctor') }
 
-      // The target also has the offsets that were set before a resume, because it is the record of the repair.
+      // The target also has the offsets that are in place without a journal entry, because it records the repair.
       const offsets = present.filter(
         ({ topic, topicId, before, offset }, index) =>
           topics.get(topic)?.id === topicId && (before === offset || before === planned[index]?.before),
@@ -120,6 +131,8 @@ export const setGroupsBack = (plan: RepairPlan): Step =>
         // A leader epoch of -1 means that the offset is committed without one.
         const commits = own.map((at) => ({ ...at, metadata: at.metadata ?? '', leaderEpoch: -1 }))
         await world.change.restore.commitOffsets(group, commits, signal)
+        // The next group may fail, and this one may have read on before a resume.
+        world.journalConfirmedChange(SET_BACK_STEP_ID, { offsets: own } satisfies SetBackTarget)
       }
     },
     expect: (now, { offsets }) =>
@@ -129,12 +142,12 @@ export const setGroupsBack = (plan: RepairPlan): Step =>
 
 /** Returns the planned offsets that this run has seen in place. A dry run has only its predicted survey for that. */
 const listSetOffsets = async (world: ReadWorld, plan: RepairPlan): Promise<readonly OffsetRepair[]> => {
-  const change = world.incident.listChanges(SET_BACK_STEP_ID).findLast(({ isDone, isOwn }) => isDone && isOwn)
-  const set =
-    change === undefined
-      ? refreshOffsetRepairs(await world.survey(), listPlanned(plan))?.filter(({ before, offset }) => before === offset)
-      : (decodeJournalValue(change.target) as SetBackTarget).offsets
-  const keys = new Set(set?.map(toGroupPartitionKey))
+  const journalled = listJournalledOffsets(world)
+  const inPlace = journalled.size > 0 ? [] : refreshOffsetRepairs(await world.survey(), listPlanned(plan))
+  const keys = new Set([
+    ...journalled,
+    ...(inPlace ?? []).filter(({ before, offset }) => before === offset).map(toGroupPartitionKey),
+  ])
   return listPlanned(plan).filter((at) => keys.has(toGroupPartitionKey(at)))
 }
 

@@ -72,7 +72,7 @@ const selectNamingLines = (lines: readonly JournalLine[]) => {
     : lines.flatMap((line) => (line.type === 'run.finished' ? { at: line.at, named: line.verdict?.followUps } : []))
 }
 
-/** Lists the offsets that a recovery has named beyond a known cut. */
+/** Lists the offsets that a recovery has named beyond a cut. */
 export const listJournalledFindings = ({ run, lines }: JournalledRun): readonly GroupFinding[] => {
   const [started] = lines
   // An abandoning run only repeats the ending of another.
@@ -85,12 +85,13 @@ export const listJournalledFindings = ({ run, lines }: JournalledRun): readonly 
     named.flatMap(({ groups: [group] = [], offsets = [] }) =>
       offsets.flatMap(
         ({ topic, partition, committed, logEnd, topicId = null, leaderEpoch = null, certain, cutKnown }) =>
-          group === undefined || cutKnown === false
+          group === undefined
             ? []
             : {
                 ...{ group, topic, partition, topicId, leaderEpoch },
                 committed: BigInt(committed),
                 cut: BigInt(logEnd),
+                isUpperBound: cutKnown === false,
                 isCertain: certain === true,
                 source: `run ${run}`,
                 at: certain ? parseInstant(at) : incidentAt,
@@ -100,10 +101,11 @@ export const listJournalledFindings = ({ run, lines }: JournalledRun): readonly 
   )
 }
 
-/** Lists the offsets that a run has set back, and has seen in place. */
+/** Lists the offsets that a run has set back: those of each group that Kafka has accepted, and those seen in place. */
 export const listPastRepairs = ({ run, lines }: JournalledRun): readonly PastRepair[] =>
   lines.flatMap((line) =>
-    line.type === 'step.settled' && line.step === SET_BACK_STEP_ID
+    (line.type === 'step.settled' && line.step === SET_BACK_STEP_ID) ||
+    (line.type === 'change.confirmed' && line.task === SET_BACK_STEP_ID)
       ? (decodeJournalValue(line.target) as SetBackTarget).offsets.map((at) => ({
           ...at,
           run,

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest'
 import { writeSavedSurvey } from '../../../src/backup/saved-surveys.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
+import type { OperationPorts } from '../../../src/operations/ports.ts'
 import { recover as runRecovery } from '../../../src/operations/recover/recover.ts'
 import { offsetsScenario } from '../../../src/scenarios/offsets/index.ts'
 import { loadRunbook, type RecoveryOptions } from '../../../src/scenarios/shared/scenario.ts'
@@ -21,16 +22,18 @@ interface Request extends Partial<RunDeps<RecoveryOptions>> {
   readonly against?: { readonly name: string; readonly backups: MemoryStore }
   readonly dryRun?: true
   readonly resumed?: string
+  readonly wrapPorts?: (ports: OperationPorts) => OperationPorts
 }
 
-const repair = async (simulation: Simulation, { group = '', against, dryRun, resumed, ...given }: Request = {}) => {
+const repair = async (simulation: Simulation, request: Request = {}) => {
+  const { group = '', against, dryRun, resumed, wrapPorts = (ports) => ports, ...given } = request
   const events: RunEvent[] = []
   const scenario = withSurroundings(await loadRunbook(offsetsScenario), against ?? {})
   const deps = composeRealRun(simulation, { scenario, events: (event) => void events.push(event), ...given })
   const afterLoss = { baselines: against ? [against.name] : [] }
   const choices = { data: { store: '', name: group, backup: null, toTime: null, afterLoss } }
   const result = await (resumed === undefined
-    ? runRecovery({ scenario: offsetsScenario, choices, dryRun }, openPorts(deps))
+    ? runRecovery({ scenario: offsetsScenario, choices, dryRun }, wrapPorts(openPorts(deps)))
     : operate(deps, resumed))
   const questions = events.flatMap((event) => (event.type === 'gate.asked' ? [event.gate.text.join('\n')] : []))
   const report = events.flatMap((event) =>
@@ -146,6 +149,75 @@ it('sets a group to the log start offset if the records at the cut have expired,
   expect(readOffsets(simulation)['audit']).toBe(12)
 })
 
+it('names a group whose skipped records have all expired', async () => {
+  const simulation = await openRecovered()
+  await write(simulation, 30)
+  await simulation.write.restore.deleteRecords([{ ...AT, before: 17n }], NO_ABORT)
+  const missed = expect.stringContaining('10 to 14 of orders-0 have expired, so audit misses them')
+  expect(await repair(simulation, { group: 'audit' })).toMatchObject({ exit: 'refused', why: missed })
+  expect((await repair(simulation)).report).toMatchObject({ warnings: expect.arrayContaining([missed]) })
+  expect(readOffsets(simulation)).toEqual({ reports: 2, billing: 17, audit: 15 })
+})
+
+it('does not repeat a repair by hand because a later loss has left the group beyond the end', async () => {
+  const simulation = await openRecovered()
+  // Both groups were set back by hand, and have read on.
+  await write(simulation, 20)
+  await LOSSES['an emptied disk'](simulation)
+  readOn(simulation, 'billing', 40)
+  commit(simulation, 'audit', 38)
+  await recover(simulation)
+  await repair(simulation)
+  expect(readOffsets(simulation)).toEqual({ reports: 2, billing: 30, audit: 30 })
+})
+
+it('names a group that it leaves beyond a cut whose offset is not known', async () => {
+  const simulation = await openRecovered()
+  await write(simulation, 30)
+  // A recovery writes this if it has seen neither the old log nor the end of a leader epoch.
+  const wrapPorts = (given: OperationPorts): OperationPorts => ({
+    ...given,
+    openHistory: async (world) => {
+      const runs = await given.openHistory(world)
+      const find: typeof runs.find = (run) => {
+        const [folder, { lines, ...rest }] = [runs.find(run), runs.find(run).read()]
+        const edited = lines.map((line) => line.replaceAll('"cutKnown":true', '"cutKnown":false'))
+        return { ...folder, read: () => ({ ...rest, lines: edited }) }
+      }
+      return { ...runs, find }
+    },
+  })
+  expect((await repair(simulation, { wrapPorts })).report).toMatchObject({
+    status: 'incomplete',
+    warnings: [expect.stringContaining('group audit is not set back: orders-0 was cut at or before offset 10')],
+  })
+  expect(readOffsets(simulation)).toEqual({ reports: 2, billing: 10, audit: 15 })
+})
+
+it('records the repair of a group although Kafka refuses that of the next one', async () => {
+  const simulation = await openRecovered()
+  await write(simulation, 30)
+  const { restore } = simulation.write
+  const { commitOffsets } = restore
+  const committed: string[] = []
+  Object.assign(restore, {
+    commitOffsets: async (...request: Parameters<typeof commitOffsets>) => {
+      if (committed.length > 0) throw new Error('the group has members')
+      committed.push(request[0])
+      return commitOffsets(...request)
+    },
+  })
+  const { run, exit } = await repair(simulation)
+  Object.assign(restore, { commitOffsets })
+  const [group = ''] = committed
+  expect([exit, readOffsets(simulation)[group]]).toEqual(['failed', 10])
+
+  readOn(simulation, group, 40)
+  expect((await repair(simulation, { group, takeOver: run })).why).toContain(`run ${run} has already set back`)
+  expect(await repair(simulation, { resumed: run })).toMatchObject({ exit: 'ok', report: { repairs: [{}, {}] } })
+  expect(readOffsets(simulation)).toEqual({ reports: 2, billing: 10, audit: 10, [group]: 40 })
+})
+
 it('leaves the offsets in a topic that was recreated since the loss', async () => {
   const simulation = await openRecovered()
   await simulation.faults.inject('recreate-topic', { topic: 'orders' }, NO_ABORT)
@@ -216,7 +288,7 @@ it.each(['before', 'after'])(
   },
 )
 
-it.each(['step.intent', 'commit', 'step.settled'])(
+it.each(['step.intent', 'commit', 'change.confirmed', 'step.settled'])(
   'resumes after a kill at the %s of its change, and leaves a group alone that has read on since',
   async (point) => {
     const first = await openRecovered()
@@ -224,18 +296,18 @@ it.each(['step.intent', 'commit', 'step.settled'])(
     const reference = await openRecovered()
     const { lines } = reference.store.find((await repair(reference)).run).read()
     const findLine = (type: string) =>
-      1 + lines.findIndex((line) => line.includes(`"${type}"`) && line.includes('"step":"set-groups-back"'))
-    if (point === 'commit') first.crashBeforeLine(findLine('step.settled'))
+      1 + lines.findIndex((line) => line.includes(`"${type}"`) && line.includes(':"set-groups-back"'))
+    if (point === 'commit') first.crashBeforeLine(findLine('change.confirmed'))
     else first.crashAfterLine(findLine(point))
     await repair(first).catch(() => {})
 
     const second = first.reboot()
     const resumed = second.store.list().find((run) => run.includes('offsets')) ?? ''
     const isSet = point !== 'step.intent'
-    expect(readOffsets(second)['billing']).toBe(isSet ? 10 : 20)
-    if (isSet) readOn(second, 'billing', 25)
+    expect(readOffsets(second)['audit']).toBe(isSet ? 10 : 15)
+    if (isSet) readOn(second, 'audit', 25)
     const { verdict } = await repair(second, { resumed, takeOver: resumed })
     expect(verdict.cause).toBe(point === 'commit' ? 'incomplete' : null)
-    expect(readOffsets(second)).toEqual({ reports: 2, billing: isSet ? 25 : 10, audit: 10 })
+    expect(readOffsets(second)).toEqual({ reports: 2, billing: 10, audit: isSet ? 25 : 10 })
   },
 )

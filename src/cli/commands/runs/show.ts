@@ -123,6 +123,8 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
       return describeFoundLoss(line)
     case 'schema-ids.reserved':
       return `reserved the schema ids up to ${line.highestId}`
+    case 'change.confirmed':
+      return `${line.task}: Kafka has accepted a part of the change`
     case 'evidence.kept':
       return `kept ${line.file}`
     case 'note':

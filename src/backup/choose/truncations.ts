@@ -2,7 +2,7 @@
 // keeps its id, and later backups have only the shorter log. So the backup before the truncation is the last copy of
 // those records.
 
-import { groupBy } from '../../collections.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -137,6 +137,41 @@ export const listBackupsToCompare = (backups: readonly BackupManifest[], within:
 }
 
 /**
+ * Lists the backups that stand in for a `full` one in the logs that it could not read: the next one, and the first
+ * complete one, or else the newest. All backups between them may lack those logs too, and there may be thousands.
+ */
+const listLaterReads = (backups: readonly BackupManifest[], full: BackupManifest): readonly BackupManifest[] => {
+  const history = orderBackups(backups.filter((one) => !isSavedCopy(one))).map(({ backup }) => backup)
+  const later = history
+    .slice(history.indexOf(full) + 1)
+    .filter((one) => getGeneration(one) > 0 || getGeneration(full) === 0)
+  return unique(compact([later[0], later.find(({ status }) => status === 'complete') ?? later.at(-1)]))
+}
+
+/** Lists the shorter logs since the backup `last`, each group with the backup that shows it: `next`, or a later one. */
+const findShorterLogs = async (
+  backups: readonly BackupManifest[],
+  { last, next }: Readonly<Record<'last' | 'next', BackupManifest>>,
+  read: (backup: BackupManifest) => Promise<ArchiveManifest | null>,
+) => {
+  const after = await read(next)
+  if (after === null) return []
+  const before = next.type === 'full' ? await read(last) : null
+  if (before === null) return [{ next, rows: listRestartedPartitions(after) }]
+
+  const found = [{ next, rows: listShorterPartitions(before, after) }]
+  const unread = after.partitions.filter(({ gaps }) => gaps.some(isGapBackupFault))
+  const findUnread = createPartitionFinder(unread)
+  for (const later of unread.length === 0 ? [] : listLaterReads(backups, next)) {
+    const manifest = await read(later)
+    const rows = manifest === null ? [] : listShorterPartitions(before, manifest).filter((row) => findUnread(row))
+    found.push({ next: later, rows })
+  }
+  // The first backup that shows a topic's loss counts, and the caller keeps the last entry.
+  return found.reverse()
+}
+
+/**
  * Finds the truncations in the backups of one cluster, newest first. It searches the period `within` before the last
  * backup. With a `limit` it compares only that many backups, so an empty result proves nothing. It skips unreadable
  * backups. Throws the store's errors.
@@ -149,17 +184,16 @@ export const findTruncatedTopics = async (
   limit = Number.POSITIVE_INFINITY,
 ): Promise<readonly TruncatedTopic[]> => {
   const found = new Map<string, TruncatedTopic>()
-  for (const { last, next } of listBackupsToCompare(backups, within).slice(-limit).reverse()) {
+  const read = (backup: BackupManifest) => tryReadManifest(store, backup, signal)
+  for (const { last, next: suspect } of listBackupsToCompare(backups, within).slice(-limit).reverse()) {
     if (last === undefined) continue
-    const after = await tryReadManifest(store, next, signal)
-    if (after === null) continue
-    const before = next.type === 'full' ? await tryReadManifest(store, last, signal) : null
-    const rows = before === null ? listRestartedPartitions(after) : listShorterPartitions(before, after)
-    const incomplete = rows.length > 0 && last.status !== 'complete' ? await tryReadManifest(store, last, signal) : null
-    const oldestReads = incomplete && mapOldestReads(incomplete)
-    for (const { topic, topicId } of rows) {
-      const readAt = oldestReads?.get(topic) ?? parseInstant(last.date)
-      found.set(`${topic} ${last.name}`, { topic, topicId, last, next, readAt })
+    for (const { next, rows } of await findShorterLogs(backups, { last, next: suspect }, read)) {
+      const incomplete = rows.length > 0 && last.status !== 'complete' ? await read(last) : null
+      const oldestReads = incomplete && mapOldestReads(incomplete)
+      for (const { topic, topicId } of rows) {
+        const readAt = oldestReads?.get(topic) ?? parseInstant(last.date)
+        found.set(`${topic} ${last.name}`, { topic, topicId, last, next, readAt })
+      }
     }
   }
   return [...found.values()]

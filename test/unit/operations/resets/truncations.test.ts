@@ -282,6 +282,31 @@ describe('the backups with which kdr compares', () => {
     expect(await lab.listHeld()).toEqual([])
   })
 
+  it.each([
+    ['full', 1],
+    ['auto', 1],
+    ['full', 2],
+  ] as const)(
+    'include the one before an unnoted loss that a backup of the type %s shows, after %i full ones without that log',
+    async (type, missing) => {
+      const { lab, first } = await openLosingCluster()
+      for (let count = 0; count < missing; count += 1) await lab.saveWithout('orders-0')
+      lab.cut('orders-0', 6)
+      await lab.save(type)
+      expect(await lab.listHeld()).toContain(first)
+      expect([await count(lab), await lab.listHeld()]).toEqual(['up to 4', [first]])
+      await lab.look('acceptance')
+      expect(await lab.listHeld()).toEqual([])
+    },
+  )
+
+  it('show no loss in a log that a full backup could not read, and that is whole', async () => {
+    const { lab } = await openLosingCluster()
+    await lab.saveWithout('orders-0')
+    await lab.save()
+    expect([(await lab.look()).smallLoss, await lab.listHeld()]).toEqual([null, []])
+  })
+
   it.each(['backup', 'failure'])('include the one before a log has regrown, after a %s', async (after) => {
     const { lab, first } = await openLosingCluster()
     lab.cut('orders-0', 6)

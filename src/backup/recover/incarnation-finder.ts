@@ -1,6 +1,6 @@
 // Opens the incarnations of one topic for a recovery, and compares them: the live topic, those in backups, and those of
 // which only the note of a load knows. topic-sources.ts defines these terms, and chooses among the incarnations.
-import { compact } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { formatInstant, hours, type Instant, parseInstant } from '../../units.ts'
 import { findRemainder } from '../choose/latest.ts'
@@ -22,7 +22,7 @@ import {
 } from './incarnations.ts'
 import { listStoredExtents } from './purged-records.ts'
 import { hadAnyRecord, listTopicChains, type TopicChain } from './topic-history.ts'
-import type { NotedLoad, StoreWithLoads } from './topic-loads.ts'
+import { countLoadedRecords, type NotedLoad, type StoreWithLoads } from './topic-loads.ts'
 
 export interface TopicSearch {
   readonly topic: string
@@ -175,7 +175,9 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
   const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
   /** The opened backups that have only the settings of the topic. They show that it still existed then. */
   const excluding = new Set<BackupManifest>()
-  const lookup = createKeyLookup(opened.store, new Set([topic]), onDamage, signal, (one) => excluding.add(one))
+  const lookupInManifest = createKeyLookup(opened.store, new Set([topic]), onDamage, signal, (one) =>
+    excluding.add(one),
+  )
 
   const open = async ({ key, last }: StoredIncarnation): Promise<Candidate> => {
     const stored = await openStoredTopic(opened, last.name, topic, signal)
@@ -208,6 +210,23 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
   const loads = opened.loads.filter(({ clusterId }) => clusterIds.has(clusterId))
   const findLoad = (key: string): NotedLoad | undefined => loads.find(({ id }) => id === key)
   const unrepeated = new Set<NotedLoad>()
+
+  /** Whether this backup ran while the topic was being loaded, and has no record that the finished load lacks. */
+  const isPartOfLoad = async (last: BackupManifest, load: NotedLoad): Promise<boolean> => {
+    if (isSavedCopy(last) || last.name === search.backup || load.former?.id === load.id) return false
+    const { interrupted, stored } = await open({ key: load.id, last })
+    return interrupted && sumBy(stored?.partitions ?? [], ({ records }) => records) <= countLoadedRecords(load)
+  }
+
+  /** A backup that has only a part of a load counts as lacking the topic, so that the load stands in for it. */
+  const lookup: typeof lookupInManifest = async (backup, name) => {
+    const key = await lookupInManifest(backup, name)
+    const load = key === undefined ? undefined : findLoad(key)
+    if (load === undefined || !(await isPartOfLoad(backup, load))) return key
+    if ((await opened.tryOpenLoad(load.name, signal)) !== null) return undefined
+    unrepeated.add(load)
+    return key
+  }
 
   /**
    * Opens the load of this incarnation like a backup of that time. Returns null if there is none that kdr can repeat.

@@ -75,7 +75,7 @@ const collectIncident = async (finder: IncarnationFinder, topic: string, usesLoa
   // A load is of no use once a later one has replaced its topic, or if it belongs to another incident.
   const isWanted = (load: NotedLoad) =>
     usesLoad?.(load) === true &&
-    parts.every(({ key }) => finder.findLoad(key) === undefined) &&
+    parts.every(({ key, interrupted }) => interrupted || finder.findLoad(key) === undefined) &&
     (lost === undefined || lost.at - load.at <= INCIDENT_WINDOW_MS)
   for await (const earlier of finder.listCandidates(isWanted)) {
     for (const [at, later] of parts.entries())
@@ -225,7 +225,7 @@ const chooseSourcesAtTime = async (
   let original = incarnations[0] as Candidate
   let appended: Candidate[] = []
   for (const next of incarnations.slice(1)) {
-    const load = finder.findLoad(next.key)
+    const load = next.interrupted ? undefined : finder.findLoad(next.key)
     if (load && (load.at <= toTime || (await hasPurgedRecordsOf(finder, load, original, lastBeforeTime)))) {
       original = next
       appended = []

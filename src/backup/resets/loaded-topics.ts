@@ -20,6 +20,8 @@ export interface TopicLoad {
   /** The former topic of each loaded one, by name. */
   readonly formers?: ReadonlyMap<string, FormerTopic>
   readonly recipe?: RecoveryRecipe
+  /** Set right after the load, while the run has other work left. kdr then notes only new topics, and ends no loss. */
+  readonly isEarly?: true
 }
 
 export type LoadedLogs = NonNullable<ResetNote['topics'][number]['logs']>

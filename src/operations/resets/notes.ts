@@ -144,6 +144,8 @@ const listLoadNotes = (
     const topic = table.topic(name)
     if (topic === undefined || !isUserTopic(name)) return []
     const former = loaded?.formers?.get(name)
+    // Under the old id, the note would replace the backups as the baseline before kdr has compared the logs with them.
+    if (loaded?.isEarly && (topic.id === null || topic.id === former?.id)) return []
     return { name, id: topic.id, ...describeLoadedLogs(partitions, table), ...omitUndefined({ former }) }
   })
   if (loaded === undefined || topics.length === 0) return []
@@ -195,6 +197,7 @@ export const noteLosses = (
     }
     // The next recovery and the prune depend on the note of a load, so it must not wait for a comparison that may fail.
     await write(listLoadNotes(target, clusterId, table, at))
+    if (target.loaded?.isEarly) return { reset: null, smallLoss: null, unread: null }
     if (!complete.known)
       throw new KdrError(`kdr cannot see all topics: ${complete.why}`, {
         code: 'cluster-not-seen',

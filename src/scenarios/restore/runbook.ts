@@ -34,7 +34,7 @@ import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { restoreLiveSettings, verifyAclsAndQuotas } from '../../steps/restore/metadata-only.ts'
 import { noteCopiedTopics } from '../../steps/restore/note-copies.ts'
 import { noteFinishedRestore } from '../../steps/restore/note-restore.ts'
-import { noteTopicRestore, type TopicRestoreNoter } from '../../steps/restore/note-topic-restore.ts'
+import { noteLoadedRecords, noteTopicRestore, type TopicRestoreNoter } from '../../steps/restore/note-topic-restore.ts'
 import { openTopics } from '../../steps/restore/opening.ts'
 import { decideRestoreOrder } from '../../steps/restore/order.ts'
 import { findRestoreOutage } from '../../steps/restore/outage.ts'
@@ -195,7 +195,7 @@ const wireRestore = (
       liftLeftoverFence('first-lift-fence', (world) => stages.next(world).usable),
       openTopics(stage, stages.next),
     ]),
-    loadRecords: [preserveOffsets(main), loadRecords(main)],
+    loadRecords: [preserveOffsets(main), loadRecords(main), ...noteLoadedRecords(restore, noteLosses)],
     compareRecords: compareRestoredRecords(main),
 
     restoreTopicSettings: restoresData(restore)

@@ -22,7 +22,7 @@ import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { noteTopicIds } from '../../steps/restore/earlier-restores.ts'
 import { liftLeftoverFence } from '../../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
-import { noteTopicRestore } from '../../steps/restore/note-topic-restore.ts'
+import { noteLoadedRecords, noteTopicRestore } from '../../steps/restore/note-topic-restore.ts'
 import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
 import { planSchemaIdSkip } from '../../steps/restore/schema-ids.ts'
@@ -81,7 +81,11 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
 
       deleteTopic: [unmanageTopics(guarded), replaceLiveTopic(guarded, incident, records, data.toTime, openStore)],
       createTopic: [createRestoredTopics(guarded), enterLoadMode(guarded), noteTopicIds(restore)],
-      loadRecords: [preserveOffsets(guarded), loadRecords(guarded)],
+      loadRecords: [
+        preserveOffsets(guarded),
+        loadRecords(guarded),
+        ...noteLoadedRecords(restore, noteLoad, data.toTime),
+      ],
       compareRecords: compareRestoredRecords(restore),
 
       restoreSettings: [restoreTopicConfigs(restore), schemaIds.skip(restore), restoreUnknownConfigs(restore)],

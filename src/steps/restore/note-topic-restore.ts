@@ -1,4 +1,5 @@
-// The step that ends a restore of only some topics, data or metadata, which may have brought back the last part of a
+// The steps that note a restore of only some topics, data or metadata in the store. The first names the sources right
+// after the load, in case the run never ends. The second ends the run, which may have brought back the last part of a
 // loss. It tells other machines if so, and the operator if only the records are back.
 import { describeFormerTopics, type TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
@@ -7,7 +8,8 @@ import { createReceipt, perform, type Step } from '../../engine/step.ts'
 import { type ClusterReset, formatAccessRestore } from '../../judgement/store-evidence.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { type FollowUp, shortfall } from '../../model/verdict.ts'
-import { minutes, seconds } from '../../units.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { type Instant, minutes, seconds } from '../../units.ts'
 import type { RestoreComparison } from './comparison.ts'
 import { openChosenChain, type RestoreContext, restoresData } from './context.ts'
 
@@ -35,8 +37,56 @@ const listTopicNoteFollowUps = (
   return [{ text, command: formatAccessRestore(backup) }]
 }
 
+const NOTE_LOAD_STEP_ID = 'note-load'
+
+/** A whole restore has a note of its own, and so has one with a prefix. */
+const needsLoadNote = ({ options: { topics, topicPrefix, what } }: RestoreContext): boolean =>
+  topicPrefix === null && (topics.length > 0 || what !== 'all')
+
+const describeTopicLoad = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  toTime: Instant | null,
+  signal: AbortSignal,
+): Promise<TopicLoad> => {
+  const partitions = restoresData(restore) ? restore.plan.value().partitions : []
+  const { archives } = await openChosenChain(restore, world, signal)
+  const sources = listStoredPartitions(archives, unique(partitions.map(({ topic }) => topic)))
+  return { backup: restore.chosen.value().name, partitions, formers: describeFormerTopics(partitions, sources, toTime) }
+}
+
+/** Builds the step that follows the load. A topic looks finished to a later recovery once it has its settings. */
+export const noteLoadedRecords = (
+  restore: RestoreContext,
+  note: TopicRestoreNoter | undefined,
+  toTime = restore.options.toTime,
+): readonly Step[] => {
+  if (note === undefined || !needsLoadNote(restore) || !restoresData(restore)) return []
+  const step = perform<{ readonly store: string }, boolean>({
+    id: NOTE_LOAD_STEP_ID,
+    title: 'Note where the loaded records come from',
+    why: 'Until a backup has the new topic, the prune must keep its sources, and a second recovery needs them.',
+    effect: 'probe',
+    guards: [],
+    brief: true,
+    budget: { expected: seconds(1), deadline: minutes(10) },
+    // The last step of the run tries again, and reports a failure.
+    isRoutine: () => true,
+    // By the time of a resume, another topic may have this name.
+    resolve: async ({ incident }) =>
+      incident.listChanges(NOTE_LOAD_STEP_ID).some(({ isOwn, isDone }) => isOwn && isDone)
+        ? { nothing: 'this run has already noted its load' }
+        : { target: { store: restore.options.store } },
+    preview: () => 'note the sources of the loaded records in the backup store',
+    act: async (world, _, signal) =>
+      (await note({ ...(await describeTopicLoad(restore, world, toTime, signal)), isEarly: true })) !== null,
+    summary: (isNoted) => (isNoted ? 'the backup store has the note' : 'kdr could not write the note'),
+  })
+  return [step]
+}
+
 /**
- * Builds the step. It must come before that of note-restore.ts, whose note ends a reset by the records alone. A
+ * Builds the last step. It must come before that of note-restore.ts, whose note ends a reset by the records alone. A
  * recovery passes its `toTime`, because it has cut the records before the restore gets them.
  */
 export const noteTopicRestore = (
@@ -45,8 +95,8 @@ export const noteTopicRestore = (
   note: TopicRestoreNoter | undefined,
   toTime = restore.options.toTime,
 ): readonly Step[] => {
-  const { topics, topicPrefix, store, what, isTopicRecovery } = restore.options
-  if (note === undefined || topicPrefix !== null || (topics.length === 0 && what === 'all')) return []
+  const { store, isTopicRecovery } = restore.options
+  if (note === undefined || !needsLoadNote(restore)) return []
 
   const receipt = createReceipt<NoteResult>()
   const step = perform<{ readonly store: string }, NoteResult>({
@@ -66,11 +116,7 @@ export const noteTopicRestore = (
         : { target: { store } },
     preview: () => 'note in the backup store which losses are over',
     act: async (world, _, signal) => {
-      const partitions = restoresData(restore) ? restore.plan.value().partitions : []
-      const { archives } = await openChosenChain(restore, world, signal)
-      const sources = listStoredPartitions(archives, unique(partitions.map(({ topic }) => topic)))
-      const formers = describeFormerTopics(partitions, sources, toTime)
-      const reset = (await note({ backup: restore.chosen.value().name, partitions, formers }))?.reset
+      const reset = (await note(await describeTopicLoad(restore, world, toTime, signal)))?.reset
       return {
         isCompared: reset !== undefined,
         remainder: reset?.lacks ? { backup: reset.name, lacks: reset.lacks } : null,

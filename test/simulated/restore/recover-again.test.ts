@@ -104,6 +104,43 @@ describe('a second recovery', () => {
     expect(await shop.listKeys()).toEqual(sorted(OLD, NEW))
   })
 
+  it.each(['note-load', 'restore-configs', 'commit-groups'])(
+    'has the purged records although the first one was killed at %s, and never resumed',
+    async (step) => {
+      const { shop } = await openBackedUp()
+      await shop.purge()
+      await shop.send(NEW)
+      await shop.consume('billing', 1)
+      await expect(shop.recoverTopic(PURGED, { killAfter: step })).rejects.toThrow('killed')
+      shop.simulation = shop.simulation.reboot()
+      const [takeOver] = shop.simulation.store.list()
+      if (step === 'note-load') await shop.backUp()
+      await shop.break('delete-topic')
+      await shop.beginChain()
+      expect(await shop.listPrunable()).toEqual([])
+      const { exit, why } = await shop.recoverTopic({}, { takeOver })
+      expect([exit, await shop.listKeys()], why).toEqual(['ok', sorted(OLD, NEW)])
+    },
+  )
+
+  it.each(['a deletion', 'a purge', 'bad writes'])(
+    'has the purged records after %s, although a backup has run before the first one had loaded them',
+    async (damage) => {
+      const { shop } = await openBackedUp()
+      await shop.purge()
+      await shop.send(NEW)
+      const toTime = shop.simulation.clock.now()
+      if (damage === 'bad writes') await shop.send(BAD)
+      await expect(shop.recoverTopic(PURGED, { killAfter: 'replace-topic' })).rejects.toThrow('killed')
+      shop.simulation = shop.simulation.reboot()
+      await shop.backUp()
+      expect((await resume({ run: shop.simulation.store.list()[0] }, await shop.connect())).exit).toBe('ok')
+      await (damage === 'a purge' ? shop.purge() : shop.break('delete-topic'))
+      await shop.recoverWell({ 'a purge': PURGED, 'bad writes': { toTime } }[damage])
+      expect(await shop.listKeys()).toEqual(sorted(OLD, NEW))
+    },
+  )
+
   it('finds records that the first one has moved up to close a gap', async () => {
     const { shop } = await openBackedUp()
     await shop.send(BAD)
@@ -245,10 +282,14 @@ it('notes the former id, the kept offsets and the time of --to-time', async () =
   await shop.break('recreate-topic')
   await shop.send(NEW)
   await shop.recoverWell()
-  expect((await shop.listLoadNotes()).map(({ topics }) => topics[0]?.former)).toEqual([
+  // A run writes its note after the load, and again at its end.
+  const formers = [
     { id, kept, toTime },
     { id: secondId, kept },
-  ])
+  ]
+  expect((await shop.listLoadNotes()).map(({ topics }) => topics[0]?.former)).toEqual(
+    formers.flatMap((one) => [one, one]),
+  )
 })
 
 describe('the prune', () => {
@@ -265,6 +306,23 @@ describe('the prune', () => {
       expect(await shop.listPrunable(['orders'])).toContain(first)
     },
   )
+
+  it('keeps the source of kdr backup restore --topic although its closing comparison has failed', async () => {
+    const { shop, first } = await openBackedUp()
+    await shop.purge()
+    await shop.beginChain()
+    const { backup } = shop.simulation.ports
+    const { topics } = backup
+    const ports = await shop.connect((event) => {
+      const refuse = () => Promise.reject(new KdrError('not allowed', { code: 'write-denied' }))
+      if (event.type === 'step.started')
+        Object.assign(backup, { topics: event.step === 'compare-inventory' ? refuse : topics })
+    })
+    const { store: _, name: __, ...defaults } = DEFAULT_RESTORE_OPTIONS
+    const choices = { ...defaults, topics: ['orders'], existing: 'recreate' as const }
+    expect((await restore({ backup: first, choices }, ports)).why).toContain('not compared with the backup')
+    expect(await shop.listPrunable()).not.toContain(first)
+  })
 
   it('keeps the sources of a topic that the backups exclude, until --forget-topic names it', async () => {
     const { shop, first, saved } = await openUnpurged()

@@ -65,6 +65,8 @@ export interface TopicComparison {
   /** A reset that no restore has undone and no operator has accepted. */
   readonly reset: ClusterReset | null
   readonly smallLoss?: SmallLoss
+  /** How many recent backups kdr has not searched for a loss that has no note. */
+  readonly unsearched?: number
 }
 
 export interface LostSchemas {
@@ -195,7 +197,10 @@ type StoreFinding =
   /** With `unread-and-empty`, nothing speaks against a complete loss. */
   | { readonly kind: 'unread' | 'unread-and-empty'; readonly what: string }
   | { readonly kind: 'small-loss'; readonly loss: SmallLoss }
-  | { readonly kind: 'nothing-missing'; readonly compared: number }
+  | { readonly kind: 'nothing-missing'; readonly compared: number; readonly omission?: string }
+
+const describeUnsearchedBackups = (count: number): string =>
+  `losses before ${plural(count, 'older backup')}: kdr searches only the newest ones for a loss that it has not noted`
 
 /** Returns the most serious thing that the evidence shows. */
 export const judgeStoreEvidence = ({ topics, lostSchemas, hasUserRecords }: StoreEvidence): StoreFinding => {
@@ -207,8 +212,9 @@ export const judgeStoreEvidence = ({ topics, lostSchemas, hasUserRecords }: Stor
     return { kind: isKnownTrue(hasUserRecords) ? 'unread' : 'unread-and-empty', what }
   }
   if (topics.value.smallLoss !== undefined) return { kind: 'small-loss', loss: topics.value.smallLoss }
+  const { compared, unsearched } = topics.value
   return lostSchemas.known
-    ? { kind: 'nothing-missing', compared: topics.value.compared }
+    ? { kind: 'nothing-missing', compared, ...(unsearched && { omission: describeUnsearchedBackups(unsearched) }) }
     : { kind: 'unread', what: `whether the registry has the schemas of the backups: ${lostSchemas.why}` }
 }
 
@@ -230,7 +236,8 @@ const markDiagnosisUnknown = (diagnosis: Diagnosis, because: string, instead: Me
 
 /** Adds the finding to a diagnosis of the servers. The registry's own rule has already reported lost schemas. */
 export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Diagnosis => {
-  if (finding.kind === 'nothing-missing') return diagnosis
+  if (finding.kind === 'nothing-missing')
+    return finding.omission === undefined ? diagnosis : { ...diagnosis, storeOmission: finding.omission }
   if (finding.kind === 'small-loss') {
     const hasOtherAdvice = diagnosis.recovery !== null || diagnosis.instead !== null
     return hasOtherAdvice ? diagnosis : { ...diagnosis, instead: adviseOnSmallLoss(finding.loss) }
@@ -273,7 +280,7 @@ export const checkStoredData = (evidence: StoreEvidence): GradedOutcome => {
     case 'nothing-missing':
       return passCheck(
         toEvidence(finding.compared, 'check'),
-        advise`kdr has compared ids and log end offsets; ${kdr('assess')} counts records`,
+        advise`kdr has compared ids and log end offsets; ${kdr('assess')} counts records${finding.omission ? `; not checked: ${finding.omission}` : ''}`,
         skipCheck('the store has no backup and no saved state of this cluster'),
       )
   }

@@ -559,6 +559,8 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly storedData?: 'missing' | 'unread'
   /** Set if topics lack records of a backup, but too few for a reset. That changes no verdict. */
   readonly lostRecords?: Message
+  /** What the comparison with the backup store has left out, if it has found nothing missing. */
+  readonly storeOmission?: string
   /** Set if the cluster looks lost, or no broker runs here and kdr last saw it somewhere else. */
   readonly where?: Whereabouts
   /** Set if the verdict is `unknown` only because of `storedData`. */

@@ -11,7 +11,7 @@ import {
   omitFormattedLog,
   type ReplicaOnDisk,
 } from '../../model/disks.ts'
-import { raceAbort } from '../../ports/async.ts'
+import { mapConcurrently, raceAbort } from '../../ports/async.ts'
 import { formatInstant, MIB, seconds } from '../../units.ts'
 import { HIGH_WATERMARK_FILE, readLogDirReplicas } from '../log-dir/replicas.ts'
 import type { DirectoryReader } from '../nodes/data-folders.ts'
@@ -68,8 +68,8 @@ const readFolderData = async (reader: DirectoryReader, folder: string): Promise<
   }
 }
 
-/** Limits the search, because the volume of another program may have thousands of folders. */
-const MAX_SEARCHED_FOLDERS = 200
+/** The volume of another program may have thousands of folders. */
+const PARALLEL_FOLDER_READS = 32
 
 /**
  * Finds the data of nodes on a volume. It looks in the root and one level below, where the known images keep data, and
@@ -79,10 +79,9 @@ export const findVolumeData = async (
   reader: DirectoryReader,
   expected: readonly string[] = [],
 ): Promise<readonly VolumeData[]> => {
-  const top = (await listFolderEntries(reader, ''))
-    .filter((name) => name !== 'lost+found')
-    .slice(0, MAX_SEARCHED_FOLDERS)
-  return compact(await Promise.all(unique(['', ...expected, ...top]).map((folder) => readFolderData(reader, folder))))
+  const top = (await listFolderEntries(reader, '')).filter((name) => name !== 'lost+found')
+  const folders = unique(['', ...expected, ...top])
+  return compact(await mapConcurrently(folders, PARALLEL_FOLDER_READS, (folder) => readFolderData(reader, folder)))
 }
 
 /** The value of Kafka's znode /cluster/id. Snapshots and transaction logs have it as plain text. */

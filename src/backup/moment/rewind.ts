@@ -64,12 +64,12 @@ export const listTopicsWith = (archives: Archives, test: (row: PartitionBackup) 
  */
 const MAX_SEGMENTS_PER_TOPIC = 4
 
-/** Returns the topics among `topics` that have transactional batches, each with the producer ids of its newest ones. */
-export const findTransactionalTopics = async (
-  archives: Archives,
-  topics: ReadonlySet<string>,
-  signal: AbortSignal,
-): Promise<ReadonlyMap<string, readonly bigint[]>> => {
+/**
+ * Finds the topics among `topics` that have transactional batches, each with the producer ids of its newest ones.
+ * `undecided` has the topics in which kdr has seen none, but has left segments with holes unread.
+ */
+export const findTransactionalTopics = async (archives: Archives, topics: ReadonlySet<string>, signal: AbortSignal) => {
+  const sampled = new Set<string>()
   const [producersByTopic, segmentsRead] = [new Map<string, readonly bigint[]>(), new Map<string, number>()]
   for (const archive of archives.toReversed())
     for (const row of archive.manifest.partitions) {
@@ -79,10 +79,13 @@ export const findTransactionalTopics = async (
       // The newest segment has no successor. No offset equals -1, so that segment is always read.
       let nextBaseOffset = -1n
       for (const segment of row.segments.toReversed()) {
-        if ((segmentsRead.get(row.topic) ?? 0) >= MAX_SEGMENTS_PER_TOPIC) break
         const hasNoHole = BigInt(segment.baseOffset) + BigInt(segment.records) === nextBaseOffset
         nextBaseOffset = BigInt(segment.baseOffset)
         if (hasNoHole) continue
+        if ((segmentsRead.get(row.topic) ?? 0) >= MAX_SEGMENTS_PER_TOPIC) {
+          if (hasHoles(row)) sampled.add(row.topic)
+          break
+        }
         segmentsRead.set(row.topic, (segmentsRead.get(row.topic) ?? 0) + 1)
         const ids = await withBorrowedBuffer(archive.segment(row, segment, signal), (bytes) =>
           [...walkBatches(bytes)].flatMap(({ transactional, producerId }) => (transactional ? [producerId] : [])),
@@ -91,7 +94,7 @@ export const findTransactionalTopics = async (
           producersByTopic.set(row.topic, unique([...(producersByTopic.get(row.topic) ?? []), ...ids]))
       }
     }
-  return producersByTopic
+  return { producersByTopic, undecided: [...sampled].filter((topic) => !producersByTopic.has(topic)) }
 }
 
 /** Returns whether the name is that of an internal topic of Kafka Streams. */
@@ -102,15 +105,13 @@ export const isStreamsTopic = (topic: string): boolean => isRepartitionTopic(top
  * and Kafka Streams, and `all` adds the topics that those Streams applications read.
  */
 const findApplicationTopics = async (archives: Archives, selected: ReadonlySet<string>, signal: AbortSignal) => {
-  const written = new Set([
-    ...(await findTransactionalTopics(archives, selected, signal)).keys(),
-    ...[...selected].filter(isStreamsTopic),
-  ])
+  const { producersByTopic, undecided } = await findTransactionalTopics(archives, selected, signal)
+  const written = new Set([...producersByTopic.keys(), ...[...selected].filter(isStreamsTopic)])
   const streamsTopics = [...written].filter(isStreamsTopic)
   const { groups } = await (archives.at(-1) as RestoreArchive).metadata(signal)
   const streamsGroups = groups.filter(({ group }) => streamsTopics.some((topic) => topic.startsWith(`${group}-`)))
   const inputs = streamsGroups.flatMap(({ offsets }) => unique(offsets.map(({ topic }) => topic)))
-  return { written, all: new Set([...written, ...inputs.filter((topic) => selected.has(topic))]) }
+  return { written, undecided, all: new Set([...written, ...inputs.filter((topic) => selected.has(topic))]) }
 }
 
 /**
@@ -149,9 +150,15 @@ const findTopicsToRewind = async (request: RewindRequest, signal: AbortSignal) =
 
   // The topics of applications are rewound all together, as soon as one has records in a later archive. If no archive
   // is early enough, they are returned only if the filter by timestamp would cut one of them or of their inputs.
-  const changed = at < 0 ? withRecordsAfterTime : listTopicsWith(laterArchives, ({ records }) => records > 0)
+  const withLaterRecords = listTopicsWith(laterArchives, ({ records }) => records > 0)
+  const changed = at < 0 ? withRecordsAfterTime : withLaterRecords
   const hasChanged = [...(at < 0 ? application.all : application.written)].some((topic) => changed.has(topic))
-  return { at, topics: [...(hasChanged ? application.written : []), ...compacted], compacted }
+  const topics = [...(hasChanged ? application.written : []), ...compacted]
+  // Such a topic keeps its part of a transaction whose other records the restore may leave out.
+  const undecided = application.undecided.filter(
+    (topic) => withRecordsAfterTime.size > 0 && !topics.includes(topic) && withLaterRecords.has(topic),
+  )
+  return { at, topics, compacted, undecided }
 }
 
 /**
@@ -191,11 +198,12 @@ const countSkippedRecords = async (
  */
 export const planRewind = async (request: RewindRequest, signal: AbortSignal) => {
   const { archives, time } = request
-  const { at, topics, compacted } = await findTopicsToRewind(request, signal)
+  const { at, topics, compacted, undecided } = await findTopicsToRewind(request, signal)
+  const doubts = undecided.length === 0 ? {} : { undecided }
   const manifest = archives[at]?.manifest
-  if (topics.length === 0) return { at: null, topics, compacted, report: {} }
+  if (topics.length === 0) return { at: null, topics, compacted, report: doubts }
   if (manifest === undefined || manifest.left_out.some(({ topic }) => topics.includes(topic)))
-    return { at: null, topics: [], compacted: [], report: { unrewound: topics } }
+    return { at: null, topics: [], compacted: [], report: { unrewound: topics, ...doubts } }
 
   const rewound: RewoundTopics = {
     name: manifest.name,
@@ -204,5 +212,5 @@ export const planRewind = async (request: RewindRequest, signal: AbortSignal) =>
     skippedRecords: await countSkippedRecords(archives.slice(at), topics, time, signal),
     isMerged: archives[at + 1]?.manifest.merged !== undefined,
   }
-  return { at, topics, compacted, report: { rewound } }
+  return { at, topics, compacted, report: { rewound, ...doubts } }
 }

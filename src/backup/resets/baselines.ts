@@ -6,7 +6,12 @@ import type { PartitionTable } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
-import { DISASTER_WINDOW_MS, findTruncatedTopics, tryReadManifest } from '../choose/truncations.ts'
+import {
+  DISASTER_WINDOW_MS,
+  findTruncatedTopics,
+  listBackupsToCompare,
+  tryReadManifest,
+} from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { getOriginal, linkBackups, listChain } from '../read/links.ts'
@@ -39,6 +44,15 @@ const NEWEST_PARTIAL_CHAINS = 8
 
 /** Every diagnosis reads the manifests of this many backups, so the number must stay small. */
 const MAX_BASELINE_BACKUPS = 3
+
+const selectOwnBackups = ({ backups, clusterId }: Pick<BaselineSearch, 'backups' | 'clusterId'>) =>
+  backups.filter((one) => one.cluster_id === clusterId && one.topics > 0 && !isSavedCopy(one))
+
+/** Counts the recent backups that could show an unnoted truncation, and that the search leaves out. */
+export const countUnsearchedBackups = (search: Pick<BaselineSearch, 'backups' | 'clusterId'>): number =>
+  listBackupsToCompare(selectStateBackups(selectOwnBackups(search)), DISASTER_WINDOW_MS)
+    .slice(0, -MAX_BASELINE_BACKUPS)
+    .filter(({ last }) => last !== undefined).length
 
 /**
  * Finds the backups before the recent truncations that kdr has failed to note. After a later loss of the same topic,
@@ -120,8 +134,8 @@ export const toRestoreBaseline = ({ backups, table }: BaselineSearch, note: Rese
  * it replaces the backups before it.
  */
 export async function* listBaselines(search: BaselineSearch, unread: string[]): AsyncGenerator<Baseline> {
-  const { store, backups, clusterId, table, after, uncompared, signal } = search
-  const own = backups.filter((one) => one.cluster_id === clusterId && one.topics > 0 && !isSavedCopy(one))
+  const { store, table, after, uncompared, signal } = search
+  const own = selectOwnBackups(search)
   const states = new Set(selectStateBackups(own))
   const unnoted = await findUnnotedTruncations(search, [...states])
   const newest = await selectNewestBackups(search, own)

@@ -238,6 +238,8 @@ export interface RestoreChain {
   readonly rewound?: RewoundTopics
   /** These topics would need an earlier archive for `toTime`, but the chain has none. */
   readonly unrewound?: readonly string[]
+  /** These topics are not rewound for `toTime`, although kdr has searched only a part of them for transactions. */
+  readonly undecided?: readonly string[]
   readonly moment?: {
     /** The records of that moment that may be missing. Each item makes the restore incomplete. */
     readonly missing: readonly NotRestoredItem[]

@@ -99,7 +99,10 @@ export const listSizeOmissions = ({ uncomparedPartitions: count }: Survey) =>
   ])
 
 /** Lists what a diagnosis of this cluster cannot cover, because the cluster does not offer it or is too large. */
-export const listNotChecked = (survey: Survey): readonly string[] => [
+export const listNotChecked = (
+  survey: Survey,
+  { storeOmission }: Pick<Diagnosis, 'storeOmission'> = {},
+): readonly string[] => [
   ...describeLacks(
     survey,
     compact<Capability>([
@@ -111,6 +114,7 @@ export const listNotChecked = (survey: Survey): readonly string[] => [
   ),
   ...listUncheckedCoordinators(survey),
   ...listSizeOmissions(survey).map(({ what, why }) => `${what}: ${why}`),
+  ...compact([storeOmission]),
 ]
 
 /**

@@ -1,4 +1,5 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
+import { countUnsearchedBackups } from '../../backup/resets/baselines.ts'
 import { readHasUserRecords } from '../../backup/resets/user-records.ts'
 import { compact } from '../../collections.ts'
 import {
@@ -82,7 +83,8 @@ export const readStoreEvidence = async (
       signal: deadline,
     })
     if (unread !== null && reset === null && smallLoss === null) return unknown(unread, SOURCE)
-    return known({ compared, reset, ...(smallLoss && { smallLoss }) }, SOURCE)
+    const unsearched = countUnsearchedBackups({ backups: scanned.listing.backups, clusterId: present.clusterId })
+    return known({ compared, reset, ...(smallLoss && { smallLoss }), ...(unsearched > 0 && { unsearched }) }, SOURCE)
   }
 
   const readSchemas = async (clusterId: string | null): Promise<Known<LostSchemas | null>> => {

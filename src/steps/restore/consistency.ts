@@ -6,7 +6,7 @@ import { describeGapRecords } from '../../backup/read/chain-gaps.ts'
 import type { NotRestoredItem, RestoreChain, RewoundTopics } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { isChangelogTopic } from '../../backup/topic-selection.ts'
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 
 interface RestoreConsistency {
@@ -36,6 +36,11 @@ const describeOlderArchive = (topics: readonly string[]): NotRestoredItem => ({
   why:
     'an older kdr made this backup: if transactions were under way, it may have half a transaction, ' +
     'and an exactly-once application may process records twice',
+})
+
+const describeSampledTopics = (topics: readonly string[]): NotRestoredItem => ({
+  what: `a check for half transactions in ${joinTruncated(topics)}`,
+  why: 'kdr has seen no transaction in the newest records, and has not searched the older ones',
 })
 
 /**
@@ -69,7 +74,7 @@ export const listMissingRecords = ({ gaps = [] }: Pick<RestoreChain, 'gaps'>): r
 
 /** Judges whether the planned topics of this backup chain form a consistent state. */
 export const judgeRestoreConsistency = async (
-  { archives, lossy, moment, rewound, unrewound = [], gaps = [] }: RestoreChain,
+  { archives, lossy, moment, rewound, unrewound = [], undecided = [], gaps = [] }: RestoreChain,
   plan: RestorePlan,
   signal: AbortSignal,
 ): Promise<RestoreConsistency> => {
@@ -79,10 +84,12 @@ export const judgeRestoreConsistency = async (
   // one. That archive has a "consistent cut" if kdr has checked that it splits no transaction. An older kdr did not
   // check that. A `lossy` archive is from the backup script that kdr replaces.
   const stateArchive = archives.find(({ manifest }) => manifest.name === rewound?.name) ?? archives.at(-1)
-  const uncheckedTopics =
+  const searched =
     stateArchive === undefined || lossy !== null || hasConsistentCut(stateArchive)
-      ? []
-      : [...(await findTransactionalTopics(archives, restored, signal)).keys()]
+      ? null
+      : await findTransactionalTopics(archives, restored, signal)
+  const uncheckedTopics = [...(searched?.producersByTopic.keys() ?? [])]
+  const sampledTopics = unique([...undecided, ...(searched?.undecided ?? [])]).filter((topic) => restored.has(topic))
 
   // `unrewound` lists the topics that need an archive from before --to-time, and have none.
   const inconsistencies = [
@@ -99,6 +106,7 @@ export const judgeRestoreConsistency = async (
       rewound && describeRewind(rewound),
       ...(moment?.differences ?? []),
       uncheckedTopics.length > 0 && describeOlderArchive(uncheckedTopics),
+      sampledTopics.length > 0 && describeSampledTopics(sampledTopics),
       ...listOpenState([...restored], inconsistencies, 'it may be newer than the backup'),
     ]),
   }

@@ -177,7 +177,7 @@ const readTopicOrder = async (
       .filter((group) => group.topics.length > 0),
     producers:
       important.length > 0 || needsTies
-        ? await findTransactionalTopics(archives, new Set([...loaded].filter(mayOpen)), signal)
+        ? (await findTransactionalTopics(archives, new Set([...loaded].filter(mayOpen)), signal)).producersByTopic
         : new Map(),
   })
   const rename = (names: readonly string[]) => names.map((name) => targetNames.get(name) ?? name)

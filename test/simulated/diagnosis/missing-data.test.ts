@@ -196,6 +196,15 @@ it('does not take the backups of another cluster in the store for its own, even 
   await run(7, 'diagnose')
 })
 
+it('says how many recent backups it has not searched for a loss without a note', async () => {
+  const { run } = await stage()
+  const listNotChecked = async () => JSON.parse((await run(0, 'diagnose -o json')).out).notChecked.join()
+  for (let count = 0; count < 3; count += 1) await run(0, 'backup create --full')
+  expect(await listNotChecked()).not.toContain('older backup')
+  await run(0, 'backup create --full')
+  expect(await listNotChecked()).toContain('losses before 1 older backup')
+})
+
 describe('a store that kdr cannot read', () => {
   it('is named in the first line, and changes the exit only if the cluster has no records', async () => {
     const { run, deploy, store } = await stage()

@@ -112,6 +112,16 @@ it.each([
   expect(await findVolumeData(reader)).toMatchObject([{ isUsed }])
 })
 
+it('finds the data on a Docker volume behind any number of other folders', async () => {
+  const top = [...Array.from({ length: 500 }, (_, at) => `a${at}`), 'kafka']
+  const reader: DirectoryReader = {
+    ...earlyStoppingReader,
+    text: async () => 'broker.id=2\n',
+    names: async (path) => ({ '/': top, '/kafka': ['meta.properties', 'orders-0'] })[path] ?? [],
+  }
+  expect(await findVolumeData(reader)).toMatchObject([{ folder: 'kafka', id: 2, isUsed: true }])
+})
+
 it.each(Object.entries(READERS))(
   'the reader of %s tells the disk of a ZooKeeper broker from others',
   async (_, read) => {

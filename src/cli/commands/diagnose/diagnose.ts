@@ -120,7 +120,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     compound,
     incidents: incidents.map(({ recovery, ...rest }) => ({ ...rest, next: addSelection(rest.next, view.selection) })),
     notSeen,
-    notChecked: listNotChecked(survey),
+    notChecked: listNotChecked(survey, diagnosis),
     nodes: listIdentifiedNodes(survey),
     left: view.left ?? [],
     unfinishedRestore: findUnfinishedRestore(survey),

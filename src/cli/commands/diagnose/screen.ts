@@ -118,7 +118,7 @@ const getFirstClause = (text: string): string => text.split(': ')[0] ?? text
 const summarizeCaveats = ({ diagnosis, survey, unreadRuns = [] }: DiagnosisView): ScreenEntry | null => {
   const notSeen = diagnosis.notSeen.filter((text) => !unreadRuns.includes(text))
   const [firstUnseen, ...more] = notSeen
-  const unchecked = listNotChecked(survey).map(getFirstClause).join(', ')
+  const unchecked = listNotChecked(survey, diagnosis).map(getFirstClause).join(', ')
   if (firstUnseen === undefined) return unchecked === '' ? null : ['', `not checked: ${unchecked}`]
   if (diagnosis.storedData === 'unread') return ['Unknown:', [firstUnseen, ...more.map(getFirstClause)].join('; ')]
   // A single caveat gets its whole first sentence. Of several, there is room only for their first clauses.
@@ -178,7 +178,7 @@ const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): 
     ['Against:', listClues('against')],
     ['Consequences:', incidents.flatMap(({ consequenceOf, because }) => (consequenceOf === null ? [] : because))],
     ['Unknown:', compact([...notSeen.filter((text) => text !== diagnosis.because), noId])],
-    ['Not checked:', listNotChecked(survey)],
+    ['Not checked:', listNotChecked(survey, diagnosis)],
     ['Nodes:', describeIdentifiedNodes(survey)],
     ['Without kdr:', compact([recovery && instead])],
   ]

@@ -200,6 +200,24 @@ describe('restoring to a point in time with --to-time', () => {
     expect(await restore(last, time)).toMatchObject({ records: { in: 20, out: 10 }, offset: '10', inconsistent: [] })
   })
 
+  it.each([
+    [2, []],
+    [6, ['a check for half transactions in out']],
+  ])('says if it has not searched all of a compacted topic for transactions (%i backups)', async (backups, items) => {
+    for (let count = 0; count < backups; count += 1) {
+      write('in')
+      write('out', 'hole')
+      write('out', 'hole')
+      await backUp()
+      await pause()
+    }
+    write('out')
+    const time = await pause()
+    write('in')
+    const { notRestored } = await restore(await backUp(), time)
+    expect(notRestored.map(({ what }) => what).filter((what) => what.includes('transactions'))).toEqual(items)
+  })
+
   it('reports a transactional topic as inconsistent if no backup was taken before the requested time', async () => {
     const { first } = await backUpAround(() => {
       write('in')

@@ -230,7 +230,7 @@ export const computeClientImpact = (
   diagnosis: DiagnosisSummary,
   findings: readonly ClientFinding[] = [],
 ): ClientImpact => {
-  if (diagnosis.where !== undefined && hasMoved(diagnosis.where))
+  if (survey.members.known && diagnosis.where !== undefined && hasMoved(diagnosis.where))
     return buildUncountedImpact('unknown', 'not known: no broker runs here, but the cluster may run elsewhere')
   if (!hasFacts(survey, 'brokers')) {
     const why = survey.partitions.known ? explainUnread(survey, 'brokers').unknown : survey.partitions.why

@@ -1,5 +1,6 @@
 // In the wrong Docker engine, a healthy cluster looks lost.
 import { expect, it } from 'vitest'
+import { computeClientImpact } from '../../../src/judgement/diagnosis/impact.ts'
 import { formatWhereabouts } from '../../../src/judgement/diagnosis/whereabouts.ts'
 import type { PlatformLocation } from '../../../src/model/location.ts'
 import { diagnose } from '../../../src/operations/diagnose/diagnose.ts'
@@ -43,6 +44,16 @@ it('does not call a cluster lost that it last saw somewhere else, but names the 
 
 it('keeps the verdict of stopped nodes that have their data, and names the other place', async () => {
   expect(await diagnoseAfter('cutPower', THERE)).toMatchObject({ verdict: 'zookeeper', where: { lastSeen: THERE } })
+})
+
+it('does not say that no broker runs here if the engine does not answer, but Kafka does', async () => {
+  const simulation = openSimulation({ mode: 'kraft' })
+  Object.assign(simulation.ports.platform, { members: () => Promise.reject(new Error('no engine')) })
+  const ports = { ...openPorts(composeRun(simulation).deps), findLastLocation: async () => THERE }
+  const world = { ...(await ports.openWorld('read')), location: HERE }
+  const { survey, diagnosis } = await diagnose({ world, signal: NO_ABORT, skipsClients: true }, ports)
+  expect([survey.members.known, diagnosis.where?.lastSeen]).toEqual([false, THERE])
+  expect(JSON.stringify(computeClientImpact(survey, diagnosis))).not.toContain('no broker runs here')
 })
 
 it('names no place on an ordinary day, or after a power cut in the usual place', async () => {

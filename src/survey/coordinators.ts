@@ -123,7 +123,7 @@ export const probeAllCoordinators = async (
 const isSuspect = ({ status }: CoordinatorProbe): boolean => status === 'refuses' || status === 'loads'
 
 /** Asks the suspects again, and reads whether they still lead. A new answer of another kind has not lasted. */
-const askAgain = async (context: SurveyContext, view: MetadataView, suspects: readonly CoordinatorProbe[]) => {
+const probeAgain = async (context: SurveyContext, view: MetadataView, suspects: readonly CoordinatorProbe[]) => {
   const answers = await askCoordinators(context, view, suspects, WATCH_REQUEST_TIMEOUT_MS)
   const topics = unique(suspects.map(({ row }) => row.topic))
   const current = await readKnown(context, WATCH_REQUEST_TIMEOUT_MS, 'Metadata', (signal) =>
@@ -174,7 +174,7 @@ const watchSuspects = async (
 
   let latest = probes
   const look = async () => {
-    const answers = await askAgain(context, view, latest.filter(isSuspect))
+    const answers = await probeAgain(context, view, latest.filter(isSuspect))
     latest = [...latest.filter((probe) => !isSuspect(probe)), ...answers]
   }
   await poll(context.clock, look, {

@@ -65,7 +65,7 @@ const listBackupNames = async (invocation: Invocation, words: readonly string[])
   })
 
 /** Asks the platform of the line's cluster for the names of its brokers. A rebuild takes every node. */
-const listNodeNames = (invocation: Invocation, words: readonly string[]): Promise<readonly string[]> => {
+const listNodeNamesForCompletion = (invocation: Invocation, words: readonly string[]): Promise<readonly string[]> => {
   const { globals } = applyTypedFlags(
     invocation,
     words.map((word) => word.replace(/^--name(?==|$)/, '--cluster')),
@@ -107,7 +107,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
     runs: async () => toCompletionWords((await openLocalState(invocation.env)).store.list().slice(0, MAX_OFFERED_RUNS)),
     pairs: async (words) =>
       toCompletionWords((await listPairs(applyTypedFlags(invocation, words))).map(({ name }) => name)),
-    nodes: async (words) => toCompletionWords(await listNodeNames(invocation, words)),
+    nodes: async (words) => toCompletionWords(await listNodeNamesForCompletion(invocation, words)),
     faults: listFaultWords,
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
     // The first three effects (read, notify and probe) need no approval, so --allow has no use for them.

@@ -20,9 +20,10 @@ const SOURCE = 'OffsetFetch, DescribeTransactions, logs of the brokers'
 const listWithStatus = ({ coordinators }: Survey, status: CoordinatorState['status']) =>
   (coordinators?.states ?? []).filter((state) => state.status === status)
 
-const listBrokerIds = (all: readonly { readonly broker: number }[]) => sortIds(unique(all.map(({ broker }) => broker)))
+const listCoordinatorBrokers = (all: readonly { readonly broker: number }[]) =>
+  sortIds(unique(all.map(({ broker }) => broker)))
 
-const joinPartitions = (states: readonly CoordinatorState[]): string =>
+const formatCoordinatorPartitions = (states: readonly CoordinatorState[]): string =>
   joinTruncatedBy(states, ({ kind, partition }) => `${TOPIC_BY_COORDINATOR[kind]}-${partition}`, 3)
 
 const checkFailedLoads = (survey: Survey): RuleResult | null => {
@@ -32,7 +33,7 @@ const checkFailedLoads = (survey: Survey): RuleResult | null => {
   const [first] = curableFirst
   if (first === undefined) return null
   return {
-    ...ruleMatches('at-risk', describeStallFindings(curableFirst), SOURCE, listBrokerIds(all)),
+    ...ruleMatches('at-risk', describeStallFindings(curableFirst), SOURCE, listCoordinatorBrokers(all)),
     ...(first.instead === null ? { scenario: 'partitions' } : { advice: first.instead }),
     doNot: [KEEP_COORDINATOR_TOPICS],
   }
@@ -41,9 +42,9 @@ const checkFailedLoads = (survey: Survey): RuleResult | null => {
 const checkLongLoads = (survey: Survey): RuleResult | null => {
   const loading = listWithStatus(survey, 'loads')
   if (loading.length === 0) return null
-  const brokers = listBrokerIds(loading)
+  const brokers = listCoordinatorBrokers(loading)
   const because =
-    `${nameBrokers(brokers, 'has', 'have')} been loading ${joinPartitions(loading)} for over ` +
+    `${nameBrokers(brokers, 'has', 'have')} been loading ${formatCoordinatorPartitions(loading)} for over ` +
     `${formatDuration(COORDINATOR_LIMIT_MS)}: the groups or transactions of such a partition have no coordinator yet`
   return {
     ...ruleMatches('at-risk', because, SOURCE, brokers),
@@ -57,7 +58,7 @@ export const checkCoordinators = (survey: Survey): RuleResult => {
   const silent = listWithStatus(survey, 'silent')
   const stillUnknown = silent
     .slice(0, 1)
-    .map(({ detail }) => `whether the coordinators on ${nameBrokers(listBrokerIds(silent))} serve: ${detail}`)
+    .map(({ detail }) => `whether the coordinators on ${nameBrokers(listCoordinatorBrokers(silent))} serve: ${detail}`)
   return { ...(checkFailedLoads(survey) ?? checkLongLoads(survey) ?? RULE_NOT_APPLICABLE), stillUnknown }
 }
 

@@ -46,7 +46,7 @@ const listLoggedFailures = (now: SurveyWith<'brokers'>): readonly LoadFailure[] 
     }),
   )
 
-const listRefusals = (now: Survey): readonly LoadFailure[] =>
+const listCoordinatorRefusals = (now: Survey): readonly LoadFailure[] =>
   (now.coordinators?.states ?? []).flatMap(({ kind, partition, broker, status, detail }) => {
     const row = status === 'refuses' ? findRow(now, { topic: TOPIC_BY_COORDINATOR[kind], partition }) : undefined
     return row?.leader === broker ? [{ kind, row, broker, refusal: detail }] : []
@@ -94,7 +94,7 @@ const adviseWithoutOtherCopy = (failure: LoadFailure): Message => {
  */
 export const listUnloadableReplicas = (now: SurveyWith<'brokers' | 'partitions'>): readonly ReplicaStall[] => {
   const moving = listReassigningPartitions(now)
-  const signs = [...listRefusals(now), ...listLoggedFailures(now)]
+  const signs = [...listCoordinatorRefusals(now), ...listLoggedFailures(now)]
   const stalls = [...groupBy(signs, ({ row }) => formatPartition(row))].flatMap(([name, ofPartition]) => {
     const brokers = unique(ofPartition.map(({ broker }) => broker))
     return [...groupBy(ofPartition, ({ broker }) => broker).values()].flatMap((ofCopy): ReplicaStall[] => {

@@ -32,7 +32,7 @@ export type LostPartitionVerdict = { readonly start: EmptyStart } & (
  * Lists the leaderless partitions that have no records outside these brokers. A reassignment may have added other
  * replicas, as after a run that was killed before its election. They count as none only if their logs are seen empty.
  */
-export const listLostPartitions = (
+export const listPartitionsWithoutReplica = (
   now: SurveyWith<'partitions'>,
   lostBrokers: readonly number[],
 ): readonly PartitionRow[] => {
@@ -67,7 +67,7 @@ export const judgeLostPartitions = (
   withoutNode: readonly number[] = [],
 ): readonly LostPartitionVerdict[] => {
   const lostBrokers = [...gone, ...withoutNode]
-  const rows = listLostPartitions(now, lostBrokers)
+  const rows = listPartitionsWithoutReplica(now, lostBrokers)
   if (rows.length === 0) return []
   const placement = buildPlacement(now, lostBrokers)
   const running = new Map(now.reassigning.value.map((each) => [formatPartition(each), each]))

@@ -88,11 +88,12 @@ const describeBackups = ({ starts, storeProblem }: EmptyStartTarget): readonly s
 const selectTopic = (starts: readonly OfferedEmptyStart[], topic: string) =>
   starts.filter((each) => each.topic === topic)
 
-const listGroups = (starts: readonly OfferedEmptyStart[]) => unique(starts.flatMap(({ groups }) => groups)).toSorted()
+const listGroupsOfStarts = (starts: readonly OfferedEmptyStart[]) =>
+  unique(starts.flatMap(({ groups }) => groups)).toSorted()
 
 const describeLostGroupState = (starts: readonly OfferedEmptyStart[]): readonly string[] => {
   const [offsets, shares] = [selectTopic(starts, OFFSETS_TOPIC), selectTopic(starts, SHARE_STATE_TOPIC)]
-  const groups = listGroups(offsets)
+  const groups = listGroupsOfStarts(offsets)
   return compact([
     offsets.length > 0 &&
       `the consumer groups that ${nameRanges(offsets)} stored lose their offsets` +
@@ -130,7 +131,7 @@ export const describeEmptyStartLosses = (target: EmptyStartTarget): PossibleLoss
 
 export const listEmptyStartFollowUps = ({ starts }: EmptyStartTarget): readonly FollowUp<Message>[] => {
   const offsets = selectTopic(starts, OFFSETS_TOPIC)
-  const groups = listGroups(offsets)
+  const groups = listGroupsOfStarts(offsets)
   return compact([
     ...groupByBackup(starts).map(({ backup, saved }) => ({
       text: `restore the records that ${nameRanges(saved)} had into new topics`,
@@ -175,12 +176,12 @@ const adviseOnProtectedTopics = (verdicts: readonly VerdictOf<'advise'>[], comma
       reassign only these partitions: ${reassign}; and elect their leaders: ${elect}; ${after}`
   })
 
-const listBrokersOf = (verdicts: readonly LostPartitionVerdict[], can: 'unnamed' | 'disk') =>
+const listBlockingBrokers = (verdicts: readonly LostPartitionVerdict[], can: 'unnamed' | 'disk') =>
   sortIds(new Set(verdicts.flatMap((each) => (each.can === can ? each.brokers : []))))
 
 export const describeLostPartitions = (verdicts: readonly LostPartitionVerdict[]): string => {
   const starts = verdicts.map(({ start }) => start)
-  const withDisk = listBrokersOf(verdicts, 'disk')
+  const withDisk = listBlockingBrokers(verdicts, 'disk')
   const names = joinTruncated(starts.map(({ name }) => name))
   return compact([
     `every replica of ${names} was on ${nameLostBrokers(starts)}`,
@@ -195,7 +196,7 @@ export const adviseOnLostPartitions = (
   gone: readonly number[],
   commands: PlatformCommands,
 ): Message => {
-  const unnamed = listBrokersOf(verdicts, 'unnamed')
+  const unnamed = listBlockingBrokers(verdicts, 'unnamed')
   const waiting = groupBy(
     verdicts.filter((each) => each.can === 'not-yet'),
     ({ because }) => because,

@@ -15,7 +15,7 @@ import { listHangingTransactions, listProvenHanging } from '../../judgement/diag
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listIntactCopies } from '../../judgement/loss/baseline.ts'
 import { applyDiskEpochs, compareReplicas, isListedAsTrimmed } from '../../judgement/loss/compare-replicas.ts'
-import { judgeLostPartitions, listLostPartitions } from '../../judgement/plans/lost-partitions.ts'
+import { judgeLostPartitions, listPartitionsWithoutReplica } from '../../judgement/plans/lost-partitions.ts'
 import {
   assessLeaderless,
   type LeaderlessVerdict,
@@ -173,7 +173,7 @@ const findPartitionsLostWith = (
   { gone, unrun: withoutNode }: BrokerOutage,
 ): ReadonlySet<string> =>
   // Brokers without a node cannot come back in this run either.
-  new Set(gone.length === 0 ? [] : listLostPartitions(now, [...gone, ...withoutNode]).map(formatPartition))
+  new Set(gone.length === 0 ? [] : listPartitionsWithoutReplica(now, [...gone, ...withoutNode]).map(formatPartition))
 
 /**
  * Builds a step that elects the preferred leaders early if some partition is lost for good. Such a run stops before it

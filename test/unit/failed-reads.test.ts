@@ -34,6 +34,7 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
     'steps/checks/election-records.ts',
     'steps/partitions/replica-disks.ts',
     'steps/partitions/saved-replicas.ts',
+    'steps/partitions/start-empty.ts',
     'survey/aborted-tails.ts',
     'survey/mirror/mirror-topics.ts',
   ],

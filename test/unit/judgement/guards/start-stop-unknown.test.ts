@@ -3,6 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { formatRefusalHint } from '../../../../src/engine/approval.ts'
 import { type Guard, type GuardRefusal, isWriteStep } from '../../../../src/engine/step.ts'
+import { stillGoneGuard } from '../../../../src/judgement/brokers/gone-brokers.ts'
 import { lastCopyGuard } from '../../../../src/judgement/damaged-files.ts'
 import { runningClientsGuard } from '../../../../src/judgement/guards/clients.ts'
 import { claimRetentionGuard } from '../../../../src/judgement/guards/platform.ts'
@@ -61,6 +62,15 @@ const rebuild = by(isWriteStep(build) ? build.guards : [], { source: '', digest:
 const clearing = deleteBrokerLeftovers({ from: { taken: () => null } as never }).step
 const clear = by(isWriteStep(clearing) ? clearing.guards : [], { broker: 2, member: 'kafka2', leftovers: [] })
 const moveAside = by([lastCopyGuard()], { member: 'kafka2', findings: [] })
+const moveAway = by(
+  [
+    stillGoneGuard(
+      () => ({ gone: [2], dead: [] }),
+      () => [2],
+    ),
+  ],
+  {},
+)
 
 const down = withDeadBroker(makeHealthySurvey(), 2)
 const alone = changeRows(down, (row) => ({ ...row, leader: -1, isr: [2] }))
@@ -120,6 +130,8 @@ const CASES: readonly (readonly [
     (_, now) => runningClientsGuard(() => ({ topics: ['orders'], groups: [] })).check(now, null),
     makeHealthySurvey(),
   ],
+  ['still-gone', 'the platform', moveAway, { ...down, members: UNKNOWN_VALUE }],
+  ['still-gone', 'the registered brokers', moveAway, { ...down, brokers: UNKNOWN_VALUE }],
   ['RUNNING', 'whether the broker runs', clear, with2({ state: UNKNOWN_VALUE })],
 ]
 

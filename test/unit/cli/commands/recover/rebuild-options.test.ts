@@ -11,6 +11,7 @@ import { readRecoveryChoices } from '../../../../../src/cli/commands/recover/run
 import type { spec } from '../../../../../src/cli/commands/recover/spec.ts'
 import type { InvocationOf } from '../../../../../src/cli/invocation.ts'
 import { openOperationPorts } from '../../../../../src/cli/run/ports.ts'
+import { resolveBrokerFlags } from '../../../../../src/cli/run/scenario.ts'
 import { openSimulatedWorld } from '../../../../../src/cli/wiring/labs.ts'
 import { kdr } from '../../../../../src/model/advice.ts'
 import { known, unknown } from '../../../../../src/model/known.ts'
@@ -47,11 +48,12 @@ beforeEach(async () => {
 type RecoverInvocation = InvocationOf<typeof spec>
 
 const buildFromFlags = async (invocation: RecoverInvocation, world: World) =>
-  buildRebuildOptions(
-    await openOperationPorts(invocation),
-    world,
-    readRecoveryChoices(invocation, completeLossScenario),
-  )
+  buildRebuildOptions(await openOperationPorts(invocation), world, {
+    ...readRecoveryChoices(invocation, completeLossScenario),
+    ...(await resolveBrokerFlags(invocation.options, completeLossScenario, () =>
+      world.observe(['members'], null, NO_ABORT),
+    )),
+  })
 
 const invoked = (options: RecoverInvocation['options']): RecoverInvocation => {
   const terminal = {

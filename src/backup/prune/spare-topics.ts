@@ -4,6 +4,7 @@
 // - The cluster's newest backup is complete, and neither has the copy nor excludes it.
 // - That backup can restore all of the original, under its old id. No note says that the original may have lost records.
 // - Every backup since the restore is readable, and none has the copy with more offsets than the restore has loaded.
+//   The note has only the sum of those offsets, so no partition of the copy may be unread or truncated.
 import { groupBy, sumBy } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
@@ -33,7 +34,8 @@ const selectUnwritten = async (
       const rows = groupBy(manifest?.partitions ?? [], ({ topic, topicId }) => toCopyKey({ name: topic, id: topicId }))
       for (const copy of own) {
         const logs = rows.get(toCopyKey(copy))
-        if (logs === undefined || sumBy(logs, ({ end }) => Number(end)) > copy.end) unwritten.delete(toCopyKey(copy))
+        const isRead = logs !== undefined && points.get(toCopyKey(copy))?.[0]?.coverage.missing.size === 0
+        if (!isRead || sumBy(logs, ({ end }) => Number(end)) > copy.end) unwritten.delete(toCopyKey(copy))
       }
     }
   }
@@ -69,11 +71,13 @@ export const findSpareTopics = async (
   signal: AbortSignal,
 ): Promise<ReadonlySet<string>> => {
   const unreadable = inventory.flatMap(({ backupManifest, broken }) => (broken === null ? [] : backupManifest))
+  const truncated = new Set(notes.flatMap(({ truncation }) => truncation?.topics.map(toCopyKey) ?? []))
   const candidates = listCopiedTopics(notes).filter(
     (copy) =>
       copy.id !== null &&
       copy.original.id !== null &&
       copy.originalLoss === null &&
+      !truncated.has(toCopyKey(copy)) &&
       !unreadable.some(({ cluster_id, date }) => cluster_id === copy.clusterId && parseInstant(date) > copy.at) &&
       inventory.some(({ topics }) => topics.has(toCopyKey(copy))),
   )

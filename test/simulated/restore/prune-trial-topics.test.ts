@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest'
 import { days } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { useCommandLine } from '../command-line.ts'
-import { produce, stageCluster, truncate } from '../lost-data-setup.ts'
+import { produce, silenceLeaders, stageCluster, truncate } from '../lost-data-setup.ts'
 
 const openCommandLine = useCommandLine()
 const TRIAL = 'backup restore latest all --topic orders --topic-prefix trial. --no-groups --allow change'
@@ -43,6 +43,15 @@ describe('a deleted trial topic', () => {
     [
       'a client has written to it',
       async ({ cluster, backUp }) => {
+        await produce(cluster, ['trial.orders'], 'own')
+        await backUp(' --incremental')
+      },
+    ],
+    [
+      'a client has written to it in place of lost records',
+      async ({ cluster, run, backUp }) => {
+        truncate(cluster, ['trial.orders'], 2)
+        await run(0, 'assess --accept-reset')
         await produce(cluster, ['trial.orders'], 'own')
         await backUp(' --incremental')
       },
@@ -97,4 +106,23 @@ it('lets --forget-topic free the source of a restored topic that is excluded bef
   expect(isStored(source)).toBe(true)
   await prune(' --forget-topic orders')
   expect(isStored(source)).toBe(false)
+})
+
+it('keeps the chain of a trial topic if an unread partition hides what a client has written to another', async () => {
+  const { cluster, run, kdr, backUp, remove, prune, isStored } = await stage()
+  await cluster.write.restore.createTopics(
+    [{ name: 'wide', partitions: 2, replicationFactor: 3, configs: {} }],
+    NO_ABORT,
+  )
+  await cluster.write.kafka.append({ topic: 'wide', partition: 1 }, [{ key: null, value: Buffer.from('a') }], NO_ABORT)
+  await backUp()
+  await run(0, TRIAL.replace('orders', 'wide'))
+  await produce(cluster, ['trial.wide'], 'own')
+  const answerAgain = silenceLeaders(cluster, ['trial.wide'], 1)
+  const withWritten = JSON.parse((await kdr('backup create -o json')).out).name
+  answerAgain()
+  await remove('trial.wide')
+  await backUp()
+  await prune()
+  expect(isStored(withWritten)).toBe(true)
 })

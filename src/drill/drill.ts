@@ -45,6 +45,8 @@ export interface DrillRequest extends DrillSetup {
   readonly onPhase: (line: string) => void
   /** The phases that have already passed, such as starting the cluster. The report lists them first. */
   readonly before: DrillReport['phases']
+  /** Set if the cluster is removed after the drill. */
+  readonly isTemporary?: boolean
 }
 
 /** The diagnosis must find the fault within this time, counted from its last missed answer. */
@@ -150,6 +152,7 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
     )
     recovered = run.outcome === 'recovered'
     if (!recovered && request.faults.restore !== undefined) await timed('scale the stopped nodes up again', scaleUp)
+    signal.throwIfAborted()
     await timed('stop writing', () => ledger.stop())
 
     const score = await timed('read the ledger back', () =>
@@ -176,9 +179,11 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
   } finally {
     if (!recovered) await scaleUp()
     await ledger.stop()
-    await ledger
-      .remove(clock.deadline(seconds(30)))
-      .catch(() => onPhase(`kdr could not delete the topic ${ledger.topic}`))
+    // A broken cluster would let this wait until its deadline.
+    if (recovered || request.isTemporary !== true)
+      await ledger
+        .remove(clock.deadline(seconds(30)))
+        .catch(() => onPhase(`kdr could not delete the topic ${ledger.topic}; the next drill deletes it`))
     // After a failed recovery, a resumed run still needs the backups.
     for (const each of recovered ? [prepared, backedUp] : [prepared])
       await each

@@ -37,6 +37,8 @@ export interface DrillCluster {
   readonly pauseDuring?: <T>(work: () => Promise<T>) => Promise<T>
   /** The time that kdr has already spent on starting the cluster, for the report. */
   readonly phases: DrillReport['phases']
+  /** Set if `close` removes the cluster. */
+  readonly isTemporary?: boolean
   close(): Promise<void>
 }
 

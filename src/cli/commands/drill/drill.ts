@@ -11,7 +11,7 @@ import { type DrillDeps, type DrillReport, storeDrillReport } from '../../../dri
 import { createDrillApprover } from '../../../engine/approval.ts'
 import type { RunDeps } from '../../../engine/interaction.ts'
 import { type ExitName, errorMessage, hasCode, usageError } from '../../../errors.ts'
-import { advise, type Message } from '../../../model/advice.ts'
+import { advise, kdr, type Message } from '../../../model/advice.ts'
 import { nameCommand } from '../../../model/kdr-command.ts'
 import { LAB_PROFILES, LAB_VERSIONS, ZOOKEEPER_LAB_VERSION } from '../../../model/lab.ts'
 import { type OperationPorts, onOpenWorld, type RunOperator } from '../../../operations/ports.ts'
@@ -145,6 +145,7 @@ const runDrillOn = async (
     expects: getExpectedResult(scenario, fault, drillCluster),
     kafka: drillCluster.kafka,
     before: drillCluster.phases,
+    isTemporary: drillCluster.isTemporary === true,
     onPhase,
     // With --protect, `kdr protect` makes the backups, so this replaces the `save` above.
     ...(protect && { save: protect.save }),
@@ -212,6 +213,9 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
     const plan = { kind: 'recovery', scenario, choices: {} } as const
     const session = await openRunSession(invocation, drillCluster.world, { plan, dryRun: false }, { flags })
     return await runDrillOn(invocation, drillCluster, session, scenario, fault).finally(() => session.close())
+  } catch (error) {
+    if (invocation.interruption.signal.aborted) printDrillProgress(invocation, describeStoppedDrill(drillCluster))
+    throw error
   } finally {
     await drillCluster.close()
   }
@@ -246,6 +250,11 @@ const recordDrillResult = async (
 const printDrillProgress = ({ terminal }: Invocation, line: Message): void => {
   if (!terminal.quiet) terminal.err(advise`drill: ${line}`)
 }
+
+const describeStoppedDrill = ({ isTemporary }: DrillCluster): Message =>
+  isTemporary
+    ? 'stopped without a result; it used only its own cluster, which kdr removes'
+    : advise`stopped without a result; ${kdr('diagnose')} shows whether its cluster is still broken`
 
 /** Tells an operator who has typed `kdr drill zookeeper` that `subject`, a version or a cluster, runs KRaft. */
 const noteKraftDrill = ({ args, globals, terminal }: DrillInvocation, subject: string): void => {

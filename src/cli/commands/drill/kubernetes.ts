@@ -112,7 +112,7 @@ const openNewNamespace = async (
       'deployment.json',
       JSON.stringify({ apiVersion: 'v1', kind: 'List', items: lab.objects }),
     )
-    return { ...drillCluster, deployment: [deployment], phases }
+    return { ...drillCluster, deployment: [deployment], phases, isTemporary: !keep }
   }
 
   return openWithCleanUp(open, cleanUp, (error) => progress(String(error)))

@@ -157,7 +157,15 @@ const openSimulatedCluster = async (
     : null
 
   const { close } = simulated.world
-  return { ...simulated, store: problem === null ? null : store, application, kafka, phases: [], close }
+  return {
+    ...simulated,
+    store: problem === null ? null : store,
+    application,
+    kafka,
+    phases: [],
+    isTemporary: true,
+    close,
+  }
 }
 
 /**
@@ -212,7 +220,7 @@ export const startDrillLab = async (
     await takeLabDown(name, home)
   }
 
-  return { name, kafka, phases, cleanUp }
+  return { name, kafka, phases, isTemporary: !keep, cleanUp }
 }
 
 const openDrillLab = async (
@@ -220,8 +228,8 @@ const openDrillLab = async (
   platform: 'process' | 'docker',
   services: DrillServices,
 ): Promise<DrillCluster> => {
-  const { name, kafka, phases, cleanUp } = await startDrillLab(invocation, platform, services)
-  const open = async () => ({ ...(await openLabCluster(invocation, name)), kafka, phases })
+  const { name, cleanUp, ...started } = await startDrillLab(invocation, platform, services)
+  const open = async () => ({ ...(await openLabCluster(invocation, name)), ...started })
   return openWithCleanUp(open, cleanUp, (error) => createLabProgressPrinter(invocation.terminal)(errorMessage(error)))
 }
 

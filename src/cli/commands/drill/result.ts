@@ -38,7 +38,7 @@ const explainExpectedLoss = ({ result, ledger, fault }: DrillReport): string | n
       ? `the fault ${fault} left no replica that had all records`
       : 'the drill went on writing after its last backup'
   const loss = `The loss of ${plural(ledger.lost, 'record')}`
-  return `${loss} was expected: ${why}. The recovery asked before it gave up any record.`
+  return `${loss} was expected: ${why}. In an incident, kdr asks before it gives up any record.`
 }
 
 /**

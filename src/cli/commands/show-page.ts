@@ -81,7 +81,7 @@ const GATE_TEXT_BY_EFFECT: Readonly<Record<Effect, string>> = {
   change: 'asks y/N',
   stop: "asks to type the target's name",
   delete: "asks to type the target's name",
-  'lose-data': 'shows the loss and asks to type its number',
+  'lose-data': 'shows the loss and asks to type it',
 }
 
 const formatOwnStep = (page: RunbookPage, own: OwnStep): readonly Paragraph[] => {

@@ -173,7 +173,7 @@ const explainStart = (state: StartOrderState, broker: number): string => {
   const unelectable = state.leaderless.filter((each) => each.hasNoElectable && each.replicas.includes(broker))
   if (unlocked.length === 0 && unelectable.length > 0)
     return `Kafka has no eligible leader replica for ${joinTruncatedNames(unelectable)}: kdr compares the logs afterwards`
-  if (unlocked.length === 0) return 'no partition needs this broker to get a leader: it catches up from the leaders'
+  if (unlocked.length === 0) return 'no partition waits for it, so it only has to catch up'
 
   const crashed = unlocked.filter((each) => each.crashed)
   const notCrashed = unlocked.filter((each) => !each.crashed)

@@ -14,6 +14,7 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { SHARE_STATE_TOPIC } from '../../model/client-view.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import { KAFKA_STATE_TOPICS } from '../../model/saved-survey.ts'
+import { askForRecordLoss } from '../../model/typed-answers.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { plural } from '../../units.ts'
@@ -121,7 +122,7 @@ export const describeEmptyStartLosses = (target: EmptyStartTarget): PossibleLoss
       maxRecords: null,
       text: `${formatReplicaMove(each)}${each.backup === null ? '' : `; backup ${each.backup} has records of it`}`,
     })),
-    challenge: 'unknown',
+    ...askForRecordLoss(null),
     // No group reads Kafka's own topics.
     logEnds: Object.fromEntries(
       starts.flatMap(({ topic, name }) => (KAFKA_STATE_TOPICS.has(topic) ? [] : [[name, 0]])),

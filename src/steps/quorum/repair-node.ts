@@ -177,7 +177,7 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
 
   const { hasQuorum, members, majority } = quorum.value
   if (isQuorumNodeBack(quorum.value, name)) {
-    if (hasQuorum === true) return { state: 'done', detail: `${name} takes part` }
+    if (hasQuorum === true) return { state: 'done', detail: `${name} takes part in the quorum` }
     const running = members.filter(({ state }) => state === 'running').length
     return {
       state: 'done',

@@ -108,7 +108,7 @@ describe(`${TOTAL} partitions in 20 topics that need an unclean election`, () =>
       expect(screen.filter((line) => topicRow.test(line))).toHaveLength(20)
     }
     const lastScreen = lines
-      .slice(0, lines.findIndex((line) => line.includes('? Type "lose 0 records"')) + 1)
+      .slice(0, lines.findIndex((line) => line.includes('? Type "accept a possible loss"')) + 1)
       .slice(-24)
     expect(lastScreen.join('\n')).toMatch(
       new RegExp(`Topic +Partitions +Lost with acks=all.*Records of ${TOTAL} partitions in 20`, 's'),

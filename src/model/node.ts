@@ -266,6 +266,8 @@ export interface ReplicaLogEvent {
   readonly error: string | null
   /** The cleaner had died before, and was started again. */
   readonly repeated: boolean
+  /** Set for a failed load if the coordinators log no INFO lines, so that a later load would leave no trace. */
+  readonly mayBeOld?: true
 }
 
 /** An error that a broker has logged several times in the last minutes, whether or not a pattern knows it. */

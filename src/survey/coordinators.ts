@@ -158,7 +158,7 @@ const clearServedElsewhere = async (context: SurveyContext, view: MetadataView, 
 const hasLoggedFailure = (survey: Pick<Survey, 'members' | 'brokers'>, { broker, row, status }: CoordinatorProbe) =>
   status === 'refuses' &&
   (findBrokerNode(survey, broker)?.replicaEvents ?? []).some(
-    ({ kind, partition }) => kind === 'load-failed' && partition === formatPartition(row),
+    ({ kind, partition, mayBeOld }) => kind === 'load-failed' && !mayBeOld && partition === formatPartition(row),
   )
 
 /** Watches the coordinators that do not serve, until each serves, has changed, or has reached the limit. */

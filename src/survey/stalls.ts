@@ -50,9 +50,16 @@ const EXCEPTION_PATTERN = /\b([A-Z]\w*(?:Exception|Error))\b(?:: (.{1,120}))?/
 /** Matches a line of the stack trace that follows an event. */
 export const TRACE_PATTERN = /^(?:\s|Caused by: |(?:[a-z][\w$]*\.)+[A-Z])/
 const FOLDER_REPLACED_PATTERN = /(?:Created log|Log) for partition ([\w.-]+) (?:in|is renamed to) /
-const LOAD_STARTED_PATTERN = new RegExp(
-  `${COORDINATOR}(?:Scheduling loading of (?:offsets and group )?|Loading transaction )metadata from ${PARTITION}`,
+/**
+ * Matches a later load. Before Kafka 4, the group coordinator logs "Scheduling loading" for a new leader epoch too, and
+ * then loads nothing. So only its "Finished loading" counts, which the other coordinators log even after a failure.
+ */
+const NEW_LOAD_PATTERN = new RegExp(
+  `${COORDINATOR}(?:Scheduling loading of|Finished loading offsets and group|Loading transaction) metadata from ${PARTITION}`,
 )
+const COORDINATOR_INFO_PATTERN = new RegExp(String.raw`\bINFO\b.*${COORDINATOR}`)
+/** A load also fails if the broker loses the leadership meanwhile, which says nothing about its copy. */
+const LOST_LEADERSHIP_PATTERN = /^(?:NotLeaderOrFollower|NotCoordinator|FencedLeaderEpoch)Exception/
 const FETCHER_ADDED_PATTERN = /Added fetcher to broker \d+ for partitions /
 /** From Kafka 3.5 to 3.9 the thread logs its start and its death to the main log, and the rest to the cleaner's. */
 const CLEANER_STARTED_PATTERN = /Starting the log cleaner|\[kafka-log-cleaner-thread-0\]:? Starting/
@@ -157,7 +164,7 @@ export const parseReplicaEvents = (lines: readonly string[]): readonly ReplicaLo
       continue
     }
 
-    const loadedPartition = LOAD_STARTED_PATTERN.exec(line)?.[1]
+    const loadedPartition = NEW_LOAD_PATTERN.exec(line)?.[1]
     if (loadedPartition !== undefined) loadEvents.delete(loadedPartition)
 
     const replacedPartition = FOLDER_REPLACED_PATTERN.exec(line)?.[1]
@@ -167,7 +174,14 @@ export const parseReplicaEvents = (lines: readonly string[]): readonly ReplicaLo
     // The death of the cleaner concerns no single partition, so its key is null.
     else if (CLEANER_STARTED_PATTERN.test(line) && cleanerEvents.delete(null)) wasCleanerRevived = true
   }
-  return [...fetcherEvents.values(), ...cleanerEvents.values(), ...loadEvents.values()]
+
+  const failedLoads = [...loadEvents.values()].filter(({ error }) => !LOST_LEADERSHIP_PATTERN.test(error ?? ''))
+  const mayBeOld = failedLoads.length > 0 && !lines.some((line) => COORDINATOR_INFO_PATTERN.test(line))
+  return [
+    ...fetcherEvents.values(),
+    ...cleanerEvents.values(),
+    ...failedLoads.map((event) => (mayBeOld ? { ...event, mayBeOld } : event)),
+  ]
 }
 
 /** The default of replica.fetch.max.bytes. A follower refuses the whole answer if one batch in it is damaged. */

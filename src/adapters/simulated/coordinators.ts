@@ -14,6 +14,13 @@ const formatLoadError = (cluster: SimCluster, kind: CoordinatorKind, id: number,
     : `ERROR [GroupMetadataManager brokerId=${id}] Error loading offsets from ${name}`
 }
 
+const formatLoadStart = (cluster: SimCluster, kind: CoordinatorKind, id: number, name: string): string => {
+  if (kind === 'transaction') return `INFO [Transaction State Manager ${id}]: Loading transaction metadata from ${name}`
+  return cluster.mode === 'kraft'
+    ? `INFO [GroupCoordinator id=${id}] Scheduling loading of metadata from ${name} with epoch 2`
+    : `INFO [GroupMetadataManager brokerId=${id}] Scheduling loading of offsets and group metadata from ${name}`
+}
+
 /** Lets the new leader of a partition load it, if it belongs to a coordinator. */
 export const loadSimCoordinator = (cluster: SimCluster, partition: SimPartition): void => {
   const kind = findCoordinatorKind(partition.topic.name)
@@ -21,10 +28,12 @@ export const loadSimCoordinator = (cluster: SimCluster, partition: SimPartition)
   const log = cluster.getLog(partition.leader, partition)
   log.hasFailedToLoad = log.corruptAt !== null
   if (!log.hasFailedToLoad) return
+  const name = `${partition.topic.name}-${partition.index}`
   cluster
     .broker(partition.leader)
     ?.log.push(
-      formatLoadError(cluster, kind, partition.leader, `${partition.topic.name}-${partition.index}`),
+      formatLoadStart(cluster, kind, partition.leader, name),
+      formatLoadError(cluster, kind, partition.leader, name),
       'org.apache.kafka.common.errors.CorruptRecordException: Record size 0 is less than the minimum record overhead (14)',
     )
 }

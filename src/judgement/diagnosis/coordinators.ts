@@ -1,16 +1,17 @@
 // Judges the coordinators of groups and transactions. kdr repairs one that cannot load its partition. It only reports
 // one that loads for long, because a restart or an election would begin the load again.
 
-import { unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isManagedService } from '../../model/capabilities.ts'
 import { COORDINATOR_LIMIT_MS, type CoordinatorState, TOPIC_BY_COORDINATOR } from '../../model/coordinators.ts'
 import { hasFacts } from '../../model/facts.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { formatDuration } from '../../units.ts'
 import { joinTruncatedBy, sortIds } from '../findings.ts'
-import { listUnloadableReplicas } from '../plans/failed-coordinators.ts'
+import { listDoubtfulLoads, listUnloadableReplicas } from '../plans/failed-coordinators.ts'
 import { describeStallFindings } from '../plans/stalled-replicas.ts'
 import { RULE_NOT_APPLICABLE, type RuleResult, ruleMatches } from './rules.ts'
 import { KEEP_COORDINATOR_TOPICS, KEEP_LOADING_COORDINATOR } from './warnings.ts'
@@ -54,11 +55,25 @@ const checkLongLoads = (survey: Survey): RuleResult | null => {
   }
 }
 
-export const checkCoordinators = (survey: Survey): RuleResult => {
+const describeDoubtfulLoad = (survey: Survey): string | null => {
+  const [first] = hasFacts(survey, 'brokers') ? listDoubtfulLoads(survey) : []
+  if (first === undefined) return null
+  return (
+    `whether broker ${first.broker} has loaded ${formatPartition(first.row)} since it logged a failure` +
+    `${first.logged ? ` (${first.logged})` : ''}: its coordinators log no INFO lines`
+  )
+}
+
+const describeSilent = (survey: Survey): string | null => {
   const silent = listWithStatus(survey, 'silent')
-  const stillUnknown = silent
-    .slice(0, 1)
-    .map(({ detail }) => `whether the coordinators on ${nameBrokers(listCoordinatorBrokers(silent))} serve: ${detail}`)
+  const [first] = silent
+  return first === undefined
+    ? null
+    : `whether the coordinators on ${nameBrokers(listCoordinatorBrokers(silent))} serve: ${first.detail}`
+}
+
+export const checkCoordinators = (survey: Survey): RuleResult => {
+  const stillUnknown = compact([describeSilent(survey), describeDoubtfulLoad(survey)])
   return { ...(checkFailedLoads(survey) ?? checkLongLoads(survey) ?? RULE_NOT_APPLICABLE), stillUnknown }
 }
 

@@ -2,7 +2,7 @@
 //
 // 1. The group coordinator of Kafka 4 keeps refusing its clients.
 // 2. Older group coordinators, and all transaction coordinators, serve the part before the damage as if it were all.
-//    Only their log shows the failure.
+//    Only their log shows the failure. A log without INFO lines would not show a later load, so it proves nothing.
 //
 // Such a copy is a stall with the cause `unloadable`, and replica-repairs.ts plans its repair.
 import { groupBy, unique } from '../../collections.ts'
@@ -20,6 +20,7 @@ import {
   listOtherCopies,
   listReassigningPartitions,
   type ReplicaStall,
+  toReplicaKey,
 } from './stalled-replicas.ts'
 
 /** One sign that a broker cannot load its copy. */
@@ -31,19 +32,22 @@ interface LoadFailure {
   readonly refusal?: string
   /** The exception in the broker's log; null: the log names none. */
   readonly logged?: string | null
+  /** The log would not show whether a later load has succeeded. */
+  readonly mayBeOld?: boolean
 }
-
-/** A load also fails if the broker loses the leadership meanwhile. */
-const LOST_LEADERSHIP_PATTERN = /^(?:NotLeaderOrFollower|NotCoordinator|FencedLeaderEpoch)Exception/
 
 const listLoggedFailures = (now: SurveyWith<'brokers'>): readonly LoadFailure[] =>
   listAllBrokerIds(now).flatMap((broker) =>
-    (findBrokerNode(now, broker)?.replicaEvents ?? []).flatMap(({ kind: event, partition, error }) => {
-      if (event !== 'load-failed' || LOST_LEADERSHIP_PATTERN.test(error ?? '')) return []
-      const row = findRow(now, parsePartition(partition ?? ''))
-      const kind = row && findCoordinatorKind(row.topic)
-      return kind !== undefined && row?.replicas.includes(broker) ? [{ kind, row, broker, logged: error }] : []
-    }),
+    (findBrokerNode(now, broker)?.replicaEvents ?? []).flatMap(
+      ({ kind: event, partition, error, mayBeOld = false }) => {
+        if (event !== 'load-failed') return []
+        const row = findRow(now, parsePartition(partition ?? ''))
+        const kind = row && findCoordinatorKind(row.topic)
+        return kind !== undefined && row?.replicas.includes(broker)
+          ? [{ kind, row, broker, logged: error, mayBeOld }]
+          : []
+      },
+    ),
   )
 
 const listCoordinatorRefusals = (now: Survey): readonly LoadFailure[] =>
@@ -94,7 +98,9 @@ const adviseWithoutOtherCopy = (failure: LoadFailure): Message => {
  */
 export const listUnloadableReplicas = (now: SurveyWith<'brokers' | 'partitions'>): readonly ReplicaStall[] => {
   const moving = listReassigningPartitions(now)
-  const signs = [...listCoordinatorRefusals(now), ...listLoggedFailures(now)]
+  const refusals = listCoordinatorRefusals(now)
+  const isRefusing = (failure: LoadFailure) => refusals.some((each) => toReplicaKey(each) === toReplicaKey(failure))
+  const signs = [...refusals, ...listLoggedFailures(now).filter((each) => !each.mayBeOld || isRefusing(each))]
   const stalls = [...groupBy(signs, ({ row }) => formatPartition(row))].flatMap(([name, ofPartition]) => {
     const brokers = unique(ofPartition.map(({ broker }) => broker))
     return [...groupBy(ofPartition, ({ broker }) => broker).values()].flatMap((ofCopy): ReplicaStall[] => {
@@ -126,8 +132,20 @@ export const doesCoordinatorServe = (now: SurveyWith<'brokers'>, at: TopicPartit
   isProjected(now) ||
   (findCoordinatorState(now, at)?.status === 'answers' &&
     !listLoggedFailures(now).some(
-      ({ row, broker }) => formatPartition(row) === formatPartition(at) && broker === row.leader,
+      ({ row, broker, mayBeOld }) => !mayBeOld && formatPartition(row) === formatPartition(at) && broker === row.leader,
     ))
+
+/** Lists the leaders that answer, but have logged a failed load which may still apply. */
+export const listDoubtfulLoads = (now: SurveyWith<'brokers'>): readonly LoadFailure[] =>
+  listLoggedFailures(now).filter(
+    ({ row, broker, mayBeOld }) =>
+      mayBeOld && broker === row.leader && findCoordinatorState(now, row)?.status === 'answers',
+  )
+
+/** Whether the leader's log was read, and leaves no doubt about its load. Most coordinators answer after a failed one. */
+export const isLoadConfirmedByLog = (now: SurveyWith<'brokers'>, at: TopicPartition): boolean =>
+  findBrokerNode(now, findRow(now, at)?.leader ?? -1)?.replicaEvents !== undefined &&
+  !listDoubtfulLoads(now).some(({ row }) => formatPartition(row) === formatPartition(at))
 
 /** Lists those of the partitions whose new coordinator may still come to serve. */
 export const listAwaitedCoordinators = (now: Survey, moved: readonly TopicPartition[]): readonly string[] => {

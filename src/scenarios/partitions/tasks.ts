@@ -11,7 +11,7 @@ import {
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
-import { listUnloadableReplicas } from '../../judgement/plans/failed-coordinators.ts'
+import { listDoubtfulLoads, listUnloadableReplicas } from '../../judgement/plans/failed-coordinators.ts'
 import {
   describeStallFindings,
   listDeadCleaners,
@@ -97,6 +97,7 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
         ({ row, broker }) => row.topic === TOPIC_BY_COORDINATOR.transaction && row.leader === broker,
       )
       if (forgetful.some(({ instead }) => instead === null)) return { target: { transactions: [] } }
+      const mayHaveForgotten = forgetful.length > 0 || listDoubtfulLoads(now).some(({ kind }) => kind === 'transaction')
       const hanging = listProvenHanging(now.transactions.value).filter((each) =>
         suspects.some((one) => isSameTransaction(each, one)),
       )
@@ -117,7 +118,7 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
         // The first leader epoch began at offset 0. If the start is not known (-1), assume that the leader has changed.
         const epochStart = epoch === -1 ? 0 : (epochEnds.get(toEpochKey(partition, epoch))?.end ?? -1)
         const mayBeCommitted =
-          forgetful.length > 0 || epochStart < 0 || openSince < epochStart || !UNCOMMITTED_STATES.has(state)
+          mayHaveForgotten || epochStart < 0 || openSince < epochStart || !UNCOMMITTED_STATES.has(state)
         return { partition, producerId, openSince, mayBeCommitted }
       })
       return { target: { transactions } }

@@ -14,7 +14,11 @@ import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
 import { describeTrimmedReplica } from '../../judgement/loss/removed-segments.ts'
-import { doesCoordinatorServe, findCoordinatorState } from '../../judgement/plans/failed-coordinators.ts'
+import {
+  doesCoordinatorServe,
+  findCoordinatorState,
+  isLoadConfirmedByLog,
+} from '../../judgement/plans/failed-coordinators.ts'
 import { createLinkWatch } from '../../judgement/plans/link-progress.ts'
 import {
   createDeletionCheck,
@@ -309,7 +313,7 @@ const findDoubtAboutLeader = async (world: ReadWorld, at: TopicPartition): Promi
     const [start, end] = [await readOffset('log-start'), await readOffset('high-watermark')]
     for (let offset = start; offset < end; ) {
       const measure = { done: Number(offset - start), total: Number(end - start), unit: 'records' }
-      world.reportProgress({ detail: `checking the only other copy of ${formatPartition(at)}`, measure })
+      world.reportProgress({ detail: `checking the leader's copy of ${formatPartition(at)}`, measure })
       const result = await call((signal) => checkLeaderRecords(world.backup, at, offset, signal))
       if ('damage' in result) return result.damage
       if (result.next <= offset) return `it has no record at offset ${offset}`
@@ -435,7 +439,8 @@ const describePostponed = (count: number): readonly string[] =>
  * 1. a broker's log still shows that the problem lies in that replica itself;
  * 2. the broker can copy from the leader, so that the replica will come back;
  * 3. the leader has all records of that replica, and that the leader's copy is intact if it is the only other one;
- * 4. the new coordinator answers, if the damaged copy is that of a former one.
+ * 4. the new coordinator answers, if the damaged copy is that of a former one. Its log or its records must also show
+ *    that it could load everything.
  *
  * The same step removes the replica and adds it back, so that kdr never waits for an answer in between. The assignment
  * is the same before and after, so it cannot show whether the step has run. After a crash, kdr therefore offers the
@@ -515,10 +520,11 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
           }
 
         const key = `${formatPartition(each)} ${row?.leader}`
-        const isOnlyCopy = without(each.kept, each.damaged).length <= 1 && !checkedLeaders.has(key)
+        const isOnlyCopy = without(each.kept, each.damaged).length <= 1
+        const mustRead = (isOnlyCopy || (needsAnswer && !isLoadConfirmedByLog(now, each))) && !checkedLeaders.has(key)
         const leaderProblem =
           (each.cause === 'behind' ? await findRecordsLeaderLacks(world, each, row?.leaderEpoch ?? -1) : null) ??
-          (isOnlyCopy ? await findDoubtAboutLeader(world, each) : null)
+          (mustRead ? await findDoubtAboutLeader(world, each) : null)
         if (leaderProblem !== null)
           return {
             blocked: `${describeRefetch(each)} may have the last intact records; the leader's copy: ${leaderProblem}`,

@@ -1,6 +1,8 @@
 // Coordinators of groups and transactions that refuse, load for long, or cannot load their copy: what the diagnosis
 // says, and how `recover partitions` repairs them.
 import { describe, expect, it } from 'vitest'
+import { appendToLeader } from '../../../src/adapters/simulated/controller.ts'
+import type { SimPartition } from '../../../src/adapters/simulated/state.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { KdrError } from '../../../src/errors.ts'
@@ -56,6 +58,12 @@ const failGroups = (simulation: Simulation, id: number, answer: string, duration
   changeAnswers(simulation, (broker, kind, error) =>
     broker === id && kind === 'group' && error === null && simulation.clock.now() < end ? answer : error,
   )
+}
+
+const dropInfoLines = ({ ports: { platform } }: Simulation): void => {
+  const read = platform.logs
+  const logs: typeof read = async (...args) => (await read(...args)).filter((line) => !/\bINFO\b/.test(line))
+  Object.assign(platform, { logs })
 }
 
 const diagnose = async ({ ports, endpoints, zookeeperServers: zookeeper, clock }: Simulation, kafkaOnly = false) => {
@@ -130,6 +138,42 @@ describe('a coordinator that cannot load its copy', () => {
     expect(acts).toEqual(['leave-damaged-copies', 'leave-damaged-copies'])
     const diagnosis = await diagnose(simulation)
     expect(diagnosis).toMatchObject({ next: [], advice: expect.stringContaining('no replica of __consumer_offsets-0') })
+  })
+
+  it('keeps its copy if the new coordinator answers, but kdr cannot read its log and finds its copy damaged', async () => {
+    const { simulation, subject, row } = await breakCoordinator('group', 'zookeeper')
+    appendToLeader(simulation.state, simulation.state.partition(row.topic, 0) as SimPartition, [
+      { key: null, value: null },
+    ])
+    subject.damageCopy(1, row)
+    const { platform } = simulation.ports
+    const { logs } = platform
+    const hideLog: typeof logs = async (name, ...rest) => {
+      if (name === 'kafka1') throw new Error('permission denied')
+      return logs(name, ...rest)
+    }
+    Object.assign(platform, { logs: hideLog })
+    const { result, acts } = await recover(simulation)
+    expect([result.why, acts]).toEqual([expect.stringContaining('last intact records'), ['leave-damaged-copies']])
+  })
+
+  it('is repaired once, and healthy afterwards, if the brokers log no INFO lines', async () => {
+    const { simulation } = await breakCoordinator('group')
+    dropInfoLines(simulation)
+    expect((await diagnose(simulation)).because).toMatch(/could not load __consumer_offsets-0 \(CorruptRecord/)
+    const { result, acts } = await recover(simulation)
+    expect([result.exit, acts], result.why).toEqual(['ok', ['leave-damaged-copies', 'fetch-again']])
+    expect((await diagnose(simulation)).verdict).toBe('healthy')
+  })
+
+  it('is an open question if it answers, and its log would not show a later load', async () => {
+    const { simulation } = await breakCoordinator('transaction')
+    dropInfoLines(simulation)
+    const { verdict, notSeen } = await diagnose(simulation)
+    expect([verdict, spellCommands(notSeen)]).toEqual([
+      'healthy',
+      [expect.stringMatching(/^whether broker 2 has loaded __transaction_state-0 since it logged a failure/)],
+    ])
   })
 
   it('gets only advice if it has the only replica', async () => {

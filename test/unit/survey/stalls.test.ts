@@ -44,7 +44,7 @@ describe('the parser of replica events in a broker log', () => {
     ],
     [
       '[GroupMetadataManager brokerId=2] Error loading offsets from __consumer_offsets-7',
-      '[GroupMetadataManager brokerId=2] Scheduling loading of offsets and group metadata from __consumer_offsets-7 for epoch 1',
+      '[GroupMetadataManager brokerId=2] Finished loading offsets and group metadata from __consumer_offsets-7 in 3 milliseconds',
     ],
     [
       '[Transaction State Manager 2]: Error loading transactions from transaction log __transaction_state-7',
@@ -60,6 +60,26 @@ describe('the parser of replica events in a broker log', () => {
       },
     ])
     expect(parseReplicaEvents([...lines, `INFO ${load}`])).toEqual([])
+  })
+
+  it('keeps a failed load after a new leader epoch, for which Kafka 3 loads nothing', () => {
+    const manager = '[GroupMetadataManager brokerId=2]'
+    const lines = [
+      `ERROR ${manager} Error loading offsets from __consumer_offsets-7`,
+      `INFO ${manager} Scheduling loading of offsets and group metadata from __consumer_offsets-7 for epoch 4`,
+      `INFO ${manager} Already loading offsets and group metadata from __consumer_offsets-7`,
+    ]
+    expect(parseReplicaEvents(lines).map(({ kind, mayBeOld }) => [kind, mayBeOld])).toEqual([
+      ['load-failed', undefined],
+    ])
+  })
+
+  it('ignores a load that failed because the broker lost the leadership', () => {
+    const lines = [
+      'ERROR [GroupCoordinator id=2] Failed to load metadata from __consumer_offsets-7 with epoch 2 due to null.',
+      'org.apache.kafka.common.errors.NotLeaderOrFollowerException: Could not read records',
+    ]
+    expect(parseReplicaEvents(lines)).toEqual([])
   })
 
   it('does not blame a follower for the damage of its leader', () => {

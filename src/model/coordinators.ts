@@ -21,13 +21,13 @@ export interface CoordinatorState {
   readonly partition: number
   readonly broker: number
   /**
-   * - `refuses`, `loads`: it has done so for `COORDINATOR_LIMIT_MS`, with unchanged leadership. A refusal counts at once
-   *   if the broker has logged that the load has failed.
+   * - `refuses`, `loads`, `hangs`: it has not served for `COORDINATOR_LIMIT_MS`, with unchanged leadership. A refusal
+   *   counts at once if the broker has logged that the load has failed. With `hangs`, the last request timed out.
    * - `unsettled`: it did not serve, but the leadership has changed since, or a broker is down.
-   * - `silent`: a request of kdr got no answer.
+   * - `silent`: a request of kdr has failed.
    * - `not-checked`: its answer shows nothing, for example because kdr's login may not ask.
    */
-  readonly status: 'answers' | 'refuses' | 'loads' | 'unsettled' | 'silent' | 'not-checked'
+  readonly status: 'answers' | 'refuses' | 'loads' | 'hangs' | 'unsettled' | 'silent' | 'not-checked'
   /** Kafka's error, or the reason for the status. Empty with `answers`. */
   readonly detail: string
 }

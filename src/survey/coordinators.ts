@@ -71,7 +71,8 @@ const askCoordinators = async (
       ),
     )
     return some.map((question, at): CoordinatorProbe => {
-      if (!errors.known) return { ...question, status: 'silent', detail: errors.why }
+      if (!errors.known)
+        return { ...question, status: errors.code === 'timeout' ? 'hangs' : 'silent', detail: errors.why }
       return { ...question, ...classifyAnswer(kind, errors.value[at] ?? null) }
     })
   }
@@ -83,7 +84,7 @@ const askCoordinators = async (
 }
 
 const listQuestions = ({ partitions }: MetadataView, kind: CoordinatorKind): readonly ProbeQuestion[] => {
-  const rows = [...partitions.rows()].filter(({ topic }) => topic === TOPIC_BY_COORDINATOR[kind])
+  const rows = [...partitions.rowsOf(TOPIC_BY_COORDINATOR[kind])]
   const ids = buildProbeIds(rows.length)
   return rows.map((row) => ({ kind, partition: row.partition, broker: row.leader, row, id: ids[row.partition] ?? '' }))
 }
@@ -120,9 +121,9 @@ export const probeAllCoordinators = async (
   }
 }
 
-const isSuspect = ({ status }: CoordinatorProbe): boolean => status === 'refuses' || status === 'loads'
+const isSuspect = ({ status }: CoordinatorProbe): boolean => ['refuses', 'loads', 'hangs'].includes(status)
 
-/** Asks the suspects again, and reads whether they still lead. A new answer of another kind has not lasted. */
+/** Asks the suspects again, and reads whether they still lead. */
 const probeAgain = async (context: SurveyContext, view: MetadataView, suspects: readonly CoordinatorProbe[]) => {
   const answers = await askCoordinators(context, view, suspects, WATCH_REQUEST_TIMEOUT_MS)
   const topics = unique(suspects.map(({ row }) => row.topic))
@@ -135,7 +136,7 @@ const probeAgain = async (context: SurveyContext, view: MetadataView, suspects: 
     if (!rows.known) return { ...probe, status: 'silent', detail: rows.why }
     const now = rows.value.get(formatPartition(probe.row))
     const isUnchanged = now?.leader === probe.broker && now.leaderEpoch === probe.row.leaderEpoch
-    return isUnchanged ? probe : { ...probe, status: 'unsettled' }
+    return isUnchanged ? probe : { ...probe, status: 'unsettled', detail: 'the leadership has just changed' }
   })
 }
 

@@ -13,7 +13,7 @@ import { formatDuration } from '../../units.ts'
 import { joinTruncatedBy, sortIds } from '../findings.ts'
 import { listDoubtfulLoads, listUnloadableReplicas } from '../plans/failed-coordinators.ts'
 import { describeStallFindings } from '../plans/stalled-replicas.ts'
-import { RULE_NOT_APPLICABLE, type RuleResult, ruleMatches } from './rules.ts'
+import { RULE_NOT_APPLICABLE, type RuleResult, ruleInDoubt, ruleMatches } from './rules.ts'
 import { KEEP_COORDINATOR_TOPICS, KEEP_LOADING_COORDINATOR } from './warnings.ts'
 
 const SOURCE = 'OffsetFetch, DescribeTransactions, logs of the brokers'
@@ -64,8 +64,18 @@ const describeDoubtfulLoad = (survey: Survey): string | null => {
   )
 }
 
-const describeSilent = (survey: Survey): string | null => {
-  const silent = listWithStatus(survey, 'silent')
+/** A broker that answers pings, but no question to its coordinators, may fail its clients too. */
+const checkHanging = (survey: Survey): RuleResult | null => {
+  const brokers = listCoordinatorBrokers(listWithStatus(survey, 'hangs'))
+  if (brokers.length === 0) return null
+  return ruleInDoubt(
+    `whether the coordinators on ${nameBrokers(brokers)} serve: no answer for ${formatDuration(COORDINATOR_LIMIT_MS)}`,
+    advise`check the log, the disks and the garbage collection of ${nameBrokers(brokers)}, then run ${kdrNext('diagnose')}`,
+  )
+}
+
+const describeUnconfirmed = (survey: Survey): string | null => {
+  const silent = [...listWithStatus(survey, 'silent'), ...listWithStatus(survey, 'unsettled')]
   const [first] = silent
   return first === undefined
     ? null
@@ -73,8 +83,11 @@ const describeSilent = (survey: Survey): string | null => {
 }
 
 export const checkCoordinators = (survey: Survey): RuleResult => {
-  const stillUnknown = compact([describeSilent(survey), describeDoubtfulLoad(survey)])
-  return { ...(checkFailedLoads(survey) ?? checkLongLoads(survey) ?? RULE_NOT_APPLICABLE), stillUnknown }
+  const stillUnknown = compact([describeUnconfirmed(survey), describeDoubtfulLoad(survey)])
+  return {
+    ...(checkFailedLoads(survey) ?? checkLongLoads(survey) ?? checkHanging(survey) ?? RULE_NOT_APPLICABLE),
+    stillUnknown,
+  }
 }
 
 /** Leaves out the kinds whose topic is known to be missing. Without the partitions, the diagnosis names those instead. */

@@ -33,7 +33,7 @@ export const requireCoordinatorsServe = (): Step =>
       if (loading.holds === true && !isProjected(now))
         return { blocked: loading.because, hint: loading.advice ?? kdr('diagnose') }
       const states = now.coordinators?.states ?? []
-      const silent = states.find(({ status }) => status === 'silent')
+      const silent = states.find(({ status }) => status === 'silent' || status === 'hangs')
       if (silent !== undefined)
         return { unknown: `whether the coordinators on broker ${silent.broker} serve: ${silent.detail}` }
       const answering = states.filter(({ status }) => status === 'answers').length

@@ -155,6 +155,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
     /** Returns the repair plans of the rounds before this one. */
     const earlierPlans = () => compact(plans.slice(0, round).map((each) => each.valueOrNull()))
     const refetched = () => earlierPlans().flatMap(({ refetches }) => refetches)
+    const listMovedCoordinators = () => earlierPlans().flatMap(({ moves }) => moves.filter(movesCoordinator))
     const createDetector = () => createStallDetector(isSuspected && round === 0)
 
     /**
@@ -169,7 +170,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       const progress = includeRefetched(now, wait.check(now), refetched())
       if (progress.state === 'unknown' || progress.fatalReason !== undefined) return { progress, repairs: null }
 
-      const moved = earlierPlans().flatMap(({ moves }) => moves.filter(movesCoordinator))
+      const moved = listMovedCoordinators()
       const loading = moved.length === 0 ? [] : listAwaitedCoordinators(now, moved)
       if (loading.length > 0) {
         const detail = `the new coordinator of ${joinTruncated(loading)} does not answer yet`
@@ -215,7 +216,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
         'reassigning',
         'lagging',
         'stalls',
-        ...(isSuspected ? (['all-signals', 'coordinators'] as const) : []),
+        ...(isSuspected || listMovedCoordinators().length > 0 ? (['all-signals', 'coordinators'] as const) : []),
       ],
       awaitsIsr: true,
       waitsFor: round === 0 ? wait.waitsFor : undefined,

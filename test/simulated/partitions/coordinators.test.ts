@@ -245,7 +245,11 @@ describe('the diagnosis of coordinators', () => {
     await kafka.reassign([{ ...OFFSETS_0, partition: 1, replicas: [3, 2, 1] }], NO_ABORT)
     const moved = [OFFSETS_0, { ...OFFSETS_0, partition: 1 }]
     const electing = simulation.clock.sleep(seconds(3)).then(() => kafka.electLeaders('preferred', moved, NO_ABORT))
-    expect((await diagnose(simulation)).verdict).toBe('healthy')
+    const { verdict, notSeen } = await diagnose(simulation)
+    expect([verdict, spellCommands(notSeen)]).toEqual([
+      'healthy',
+      [expect.stringMatching(/leadership has just changed$/)],
+    ])
     await electing
   })
 
@@ -311,11 +315,30 @@ describe('the diagnosis of coordinators', () => {
     ])
   })
 
-  it('names coordinators that do not answer as an open question', async () => {
+  it('is unknown if the coordinators of brokers that are up never answer', async () => {
     const { simulation } = await openCluster()
     simulation.state.hooks.hangs = (name) => name === 'kafka.coordinatorErrors'
+    expect(await diagnose(simulation)).toMatchObject({
+      verdict: 'unknown',
+      because: expect.stringMatching(/whether the coordinators on brokers 1, 2.* serve: no answer for 8 s/),
+      advice: expect.stringMatching(/^check the log/),
+    })
+  })
+
+  it('asks again after a timeout', async () => {
+    const { simulation } = await openCluster()
+    const end = simulation.clock.now() + seconds(7)
+    simulation.state.hooks.hangs = (name) => name === 'kafka.coordinatorErrors' && simulation.clock.now() < end
+    expect(await diagnose(simulation)).toMatchObject({ verdict: 'healthy', notSeen: [] })
+  })
+
+  it('names coordinators that kdr cannot connect to as an open question', async () => {
+    const { simulation } = await openCluster()
+    changeAnswers(simulation, () => {
+      throw new Error('connection closed')
+    })
     expect(spellCommands((await diagnose(simulation)).notSeen)).toEqual([
-      expect.stringMatching(/^whether the coordinators on brokers 1, 2.* serve: no answer/),
+      expect.stringMatching(/^whether the coordinators on brokers 1, 2.* serve: connection closed/),
     ])
   })
 })

@@ -98,6 +98,7 @@ export const describeCoordinatorsContract = (name: string, setUp: () => Promise<
       if (!refuses) return
       await expect(subject.ports.backup.groupOffsets(null, newDeadline(subject, 60_000))).rejects.toMatchObject({
         code: 'groups-incomplete',
+        message: expect.stringContaining(formatPartition(row)),
       })
     })
   })

@@ -359,7 +359,7 @@ const readSimGroupOffsets = async (
         code: 'groups-incomplete',
       })
     if (refusesSimGroups(cluster, partition))
-      throw new KdrError('some group coordinators are still missing or loading after 30 s', {
+      throw new KdrError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition.index}: its leader refuses them`, {
         code: 'groups-incomplete',
       })
   }

@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto'
 import { groupBy, inChunks, omitUndefined } from '../../../collections.ts'
 import { KdrError, onCode } from '../../../errors.ts'
 import { type GroupDescription, OFFSETS_TOPIC, SHARE_GROUP_PROTOCOL } from '../../../model/contents.ts'
+import { COORDINATOR_LIMIT_MS } from '../../../model/coordinators.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { GroupInfo } from '../../../model/survey.ts'
 import type { GroupOffset, GroupOffsets } from '../../../ports/kafka-backup.ts'
@@ -166,6 +167,21 @@ const assignToCoordinators = async (
   return groupBy(coordinators.keys(), (group) => coordinators.get(group) as string)
 }
 
+/** Takes the partitions whose leaders refuse their groups in one attempt. Throws if a refusal has lasted. */
+type RefusalWatch = (partitions: readonly number[]) => void
+
+/** A load ends, but a lasting refusal does not. Waiting longer for it would only delay every backup. */
+const createRefusalWatch = (): RefusalWatch => {
+  let refusedSince = new Map<number, number>()
+  return (partitions) => {
+    const now = systemClock.monotonic()
+    refusedSince = new Map(partitions.map((partition) => [partition, refusedSince.get(partition) ?? now]))
+    for (const [partition, since] of refusedSince)
+      if (now - since >= COORDINATOR_LIMIT_MS)
+        throw groupsIncompleteError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition}: its leader refuses them`)
+  }
+}
+
 /**
  * Lists all groups of the cluster by their coordinator. It asks the leaders of `__consumer_offsets`. If Metadata does
  * not show that topic, it asks every broker, because the topic may only be hidden.
@@ -173,6 +189,7 @@ const assignToCoordinators = async (
 const locateAllGroups = async (
   cluster: ClusterClient,
   view: CoordinatorView,
+  watchRefusals: RefusalWatch,
   signal: AbortSignal,
 ): Promise<GroupsByBroker | typeof RETRY> => {
   const leaders = view.leaders?.map((leader, partition) => {
@@ -184,6 +201,7 @@ const locateAllGroups = async (
     listGroupsByBroker(cluster, endpoints, signal),
     listUncoordinatedPartitions(cluster, view, signal),
   ])
+  watchRefusals(uncoordinated)
   if (lists === RETRY || uncoordinated.length > 0) return RETRY
 
   // If the topic is not shown, test whether 'all', only 'some' or 'none' of the possible groups have a coordinator.
@@ -227,12 +245,13 @@ const locateNamedGroups = async (
 const tryReadGroupOffsets = async (
   cluster: ClusterClient,
   groups: readonly string[] | null,
+  watchRefusals: RefusalWatch,
   signal: AbortSignal,
 ): Promise<readonly GroupOffsets[] | typeof RETRY> => {
   const view = await readCoordinatorView(cluster, signal)
   const byBroker =
     groups === null
-      ? await locateAllGroups(cluster, view, signal)
+      ? await locateAllGroups(cluster, view, watchRefusals, signal)
       : await locateNamedGroups(cluster, view, groups, signal)
   if (byBroker === RETRY) return RETRY
   if (byBroker === null) return (groups ?? []).map((group) => ({ group, state: 'Dead', protocolType: '', offsets: [] }))
@@ -252,7 +271,8 @@ export const fetchGroupOffsets = async (
   groups: readonly string[] | null,
   signal: AbortSignal,
 ): Promise<readonly GroupOffsets[]> => {
-  const read = await poll(systemClock, () => tryReadGroupOffsets(cluster, groups, signal), {
+  const watchRefusals = createRefusalWatch()
+  const read = await poll(systemClock, () => tryReadGroupOffsets(cluster, groups, watchRefusals, signal), {
     ...COORDINATOR_RETRIES,
     until: (last) => last !== RETRY,
     signal,

@@ -8,6 +8,7 @@
 import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { isManagedService } from '../../model/capabilities.ts'
 import {
   BATCH_BYTES,
   BROKER_KEY_BY_TOPIC_KEY,
@@ -26,7 +27,7 @@ import {
 } from '../../model/client-limits.ts'
 import { type ClientView, COORDINATOR_TOPIC_BY_EXCUSE, COORDINATOR_TOPICS } from '../../model/client-view.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents.ts'
-import { valueForDisplay } from '../../model/known.ts'
+import { isDenied, valueForDisplay } from '../../model/known.ts'
 import type { PartitionMapKey, TopicInfo } from '../../model/partitions.ts'
 import { buildQuotaArgs, describeQuota, splitQuotas } from '../../model/quotas.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -54,6 +55,9 @@ interface LimitFacts extends Pick<ClientView, 'groups' | 'limits'> {
 const OLD_SESSIONS_MS = minutes(1)
 /** Kafka's value for "no limit" of a timestamp is the largest 64-bit number. */
 const NO_TIME_LIMIT_MS = Number.MAX_SAFE_INTEGER
+
+/** The header of a batch takes 61 bytes, which leaves hardly any room for a record. */
+const NO_ROOM_BATCH_BYTES = 128
 
 const RESTART_NOTE = 'A change in the file of a broker needs its restart:'
 
@@ -87,8 +91,12 @@ const doGroupsWork = (facts: LimitFacts, brokers: readonly number[], partitionCo
   return hasStableGroup && (brokers.some(hasRunLong) || isWrittenOn(facts, OFFSETS_TOPIC, brokers))
 }
 
-const isExcused = (facts: LimitFacts, { excuse, locksOut }: ClientLimit, brokers: readonly number[]): boolean => {
+const isExcused = (facts: LimitFacts, { key, excuse, locksOut }: ClientLimit, brokers: readonly number[]): boolean => {
+  // A managed service may show fewer brokers than it has, and places the replicas by its own rules.
+  if (key === 'default.replication.factor' && isManagedService(facts.survey)) return true
   if (excuse === 'assumed' || excuse === 'nothing') return excuse === 'assumed'
+  // Groups that kdr has not read may well work, unless this very limit can have kept kdr from reading them.
+  if (excuse === 'groups' && !facts.groups.known && (!locksOut || isDenied(facts.groups))) return true
   const { partitions } = facts.survey
   if (!partitions.known) return false
   const topic = COORDINATOR_TOPIC_BY_EXCUSE[excuse]
@@ -158,12 +166,17 @@ const traceTopicSetting = ({ limits, commands }: LimitFacts, topics: readonly st
 
 const isCoordinatorTopic = (name: string): boolean => COORDINATOR_TOPICS.some(({ topic }) => topic === name)
 
-const refusesOwnBatches = ({ limits }: LimitFacts, { name }: TopicInfo, bytes: number): boolean => {
+const refusesOwnBatches = ({ limits }: LimitFacts, { name }: TopicInfo, key: string, bytes: number): boolean => {
   if (isCoordinatorTopic(name) && bytes <= SMALLEST_USUAL_BATCH_BYTES) return true
   // A limit of 0 is a deliberate write block, such as that of a failover.
   if (bytes === 0) return false
   const newest = limits.newestBatchBytes.get(name)
-  return newest === undefined ? bytes < SMALLEST_USUAL_BATCH_BYTES : newest > bytes
+  if (newest !== undefined) return newest > bytes
+  // The topic is empty, or kdr may not read it. A limit of its own may have been chosen for small records.
+  const isInherited = limits.brokerSettings.some(
+    (each) => each.key === BROKER_KEY_BY_TOPIC_KEY[key] && Number(each.value) === bytes,
+  )
+  return bytes < (isInherited ? SMALLEST_USUAL_BATCH_BYTES : NO_ROOM_BATCH_BYTES)
 }
 
 const judgeBatchLimits = (facts: LimitFacts): readonly LimitFinding[] =>
@@ -171,7 +184,7 @@ const judgeBatchLimits = (facts: LimitFacts): readonly LimitFinding[] =>
     const tight = (valueForDisplay(facts.survey.partitions, null)?.topics ?? []).flatMap((topic) => {
       const bytes = topic[field] ?? BATCH_BYTES
       return bytes < BATCH_BYTES
-        ? [{ name: topic.name, bytes, isRefusing: refusesOwnBatches(facts, topic, bytes) }]
+        ? [{ name: topic.name, bytes, isRefusing: refusesOwnBatches(facts, topic, key, bytes) }]
         : []
     })
     const first = tight.find(({ isRefusing }) => isRefusing) ?? tight[0]
@@ -226,11 +239,15 @@ const judgeRefusedConnections = (facts: LimitFacts, refusal: Extract<BrokerRefus
   const { broker, address, limit } = refusal
   const own = facts.limits.brokerSettings.filter((each) => each.broker === broker)
   const getValue = (key: string) => own.find((each) => each.key === key)?.value
-  const key = getValue(PER_ADDRESS_OVERRIDES_KEY) ? PER_ADDRESS_OVERRIDES_KEY : PER_ADDRESS_LIMIT_KEY
+  const overrides = getValue(PER_ADDRESS_OVERRIDES_KEY)
+  const key = overrides ? PER_ADDRESS_OVERRIDES_KEY : PER_ADDRESS_LIMIT_KEY
   if (key === PER_ADDRESS_LIMIT_KEY && Number(getValue(key) ?? limit) > limit) return null
 
   // A limit of the usual size is there to stop a client that leaks connections, and one of 0 to ban an address.
-  const isRefusing = limit < MIN_CONNECTIONS && (limit > 0 || key === PER_ADDRESS_LIMIT_KEY)
+  // With overrides, the limit of all other addresses is an allow list. Unread settings may have one too.
+  const isAllowList = Boolean(overrides) && Number(getValue(PER_ADDRESS_LIMIT_KEY)) === limit
+  const mayBeBan = limit === 0 && (Boolean(overrides) || own.length === 0)
+  const isRefusing = limit < MIN_CONNECTIONS && !isAllowList && !mayBeBan
   return {
     kind: toKind(isRefusing),
     key,

@@ -3,6 +3,9 @@ import { expect, it } from 'vitest'
 import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
 import { appendLog } from '../../../src/adapters/simulated/lifecycle.ts'
 import { needsRepair } from '../../../src/judgement/diagnosis/client-findings.ts'
+import { judgeLimits } from '../../../src/judgement/diagnosis/tight-limits.ts'
+import { UNREAD_LIMITS } from '../../../src/model/client-view.ts'
+import { known, unknown } from '../../../src/model/known.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
@@ -86,6 +89,7 @@ it.each([
   ['orders', 'max.message.bytes', '5000', 6000, 'at-risk'],
   ['orders', 'segment.bytes', '1024', 2000, 'at-risk'],
   ['orders', 'max.message.bytes', '5000', null, 'healthy'],
+  ['orders', 'max.message.bytes', '512', null, 'healthy'],
   ['orders', 'max.message.bytes', '100', null, 'at-risk'],
   ['orders', 'max.message.bytes', '0', 100, 'healthy'],
   ['__transaction_state', 'max.message.bytes', '200', 10, 'at-risk'],
@@ -149,6 +153,38 @@ it.each([
   expect(await judge(simulation)).toBe(
     `${verdict}: broker 2 keeps refusing connections from 10.0.0.7: max.connections.per.ip allows ${limit}`,
   )
+})
+
+it.each([
+  ['an address outside an allow list', '2', '10.0.0.8:1000', 2, 'healthy'],
+  ['a banned address', '1000', '10.0.0.7:0', 0, 'healthy'],
+  ['an address with a tiny limit of its own', '1000', '10.0.0.7:2', 2, 'at-risk'],
+])('judges refused connections from %s', async (_, others, overrides, limit, verdict) => {
+  const simulation = openCluster()
+  setOnBroker(simulation, 'max.connections.per.ip', others)
+  setOnBroker(simulation, 'max.connections.per.ip.overrides', overrides)
+  const line = `INFO Rejected connection from /10.0.0.7, address already has the configured maximum of ${limit} connections.`
+  log(simulation, line, line)
+  expect(await judge(simulation)).toMatch(`${verdict}: broker 2 keeps refusing connections`)
+})
+
+it.each([
+  ['group.max.session.timeout.ms', '30000', 'tight-limit'],
+  ['max.connections', '2', 'refusing-setting'],
+])('judges %s=%s as a %s while the groups are unread', async (key, value, kind) => {
+  const { survey } = await readDiagnosisView(openCluster())
+  const limits = { ...UNREAD_LIMITS, brokerSettings: [{ broker: 2, key, value }] }
+  const groups = unknown<never>('ListGroups has failed', 'test')
+  expect(judgeLimits({ survey, limits, groups, commands: { kafka: () => '' } })).toMatchObject([{ kind }])
+})
+
+it('only notes a default replication factor beyond the brokers that a managed service shows', async () => {
+  const { survey } = await readDiagnosisView(openCluster())
+  const limits = { ...UNREAD_LIMITS, brokerSettings: [{ broker: 2, key: 'default.replication.factor', value: '4' }] }
+  const managed = { ...survey, capabilities: known({ isService: true, selfRun: false, lacking: {} }, 'test') }
+  const groups = unknown<never>('not asked', 'test')
+  const findings = judgeLimits({ survey: managed, limits, groups, commands: { kafka: () => '' } })
+  expect(findings).toMatchObject([{ kind: 'tight-limit' }])
 })
 
 it.each([

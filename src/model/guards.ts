@@ -33,7 +33,7 @@ export const GUARDS = {
   G5: {
     name: 'quorum-majority',
     refuses:
-      'a stop that leaves fewer than a majority of the quorum; a start that must fail because the quorum is lost',
+      'a stop that leaves no majority of the quorum, unless a lone node has a new certificate; a start that must fail without a quorum',
     force: null,
   },
   UNCLEAN: {

@@ -423,6 +423,12 @@ export interface ClusterNode {
   readonly configured?: Known<NodeSettings>
   /** The keys of all settings in the file or environment of a broker or controller. It has no values. */
   readonly settingKeys?: readonly string[]
+  /** A settings file, keystore or truststore that has changed since the running broker read it at its start. */
+  readonly changedFile?: string
+  /** With `changedFile`: those of `addresses` for which its keystore now has a valid certificate. */
+  readonly renewedAddresses?: readonly string[]
+  /** With `renewedAddresses`: set if the platform shows that no client is connected to any of its listeners. */
+  readonly hasNoClients?: true
   /** The topic that a Kubernetes operator tells this broker's metrics reporter to write, if it is not the default. */
   readonly reporterTopic?: string
   /** zookeeper.connect of a broker, from its file, environment or ConfigMap; omitted if none could be read. */

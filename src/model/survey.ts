@@ -65,6 +65,8 @@ export interface SurveyedBroker {
   readonly release?: string | null
   /** The end date of the certificate that it shows, if that is in the past, or its start date in the future. */
   readonly certificateExpiredAt?: Instant | undefined
+  /** Set if it shows a certificate that is not valid now or for its address, while its keystore has one that is. */
+  readonly showsOldCertificate?: true | undefined
   /** Set if the broker keeps leaving the cluster and coming back: its process `crashes`, or its `session` ends. */
   readonly flaps?: { readonly kind: 'crashes' | 'session'; readonly because: string }
   readonly logDirs: Known<readonly LogDir[]>

@@ -64,6 +64,8 @@ export interface BrokerPing {
   readonly release?: string | null
   /** kdr refused the broker's certificate, which ended at this time. A time in the future is its start date. */
   readonly certificateExpiredAt?: Instant
+  /** kdr refused the broker's certificate, because it is not for the host of `endpoint`. */
+  readonly isCertificateForOtherHost?: true
   readonly detail: string
 }
 

@@ -306,6 +306,11 @@ const findIncarnation = (
     : known(BigInt(Math.trunc(startedAt.value)), startedAt.by)
 }
 
+/** Whether the ping has failed on a certificate that the node's keystore no longer has. */
+export const hasMetOldCertificate = (ping: BrokerPing, node: ClusterNode | undefined): boolean =>
+  (ping.certificateExpiredAt !== undefined || ping.isCertificateForOtherHost === true) &&
+  node?.renewedAddresses?.includes(ping.endpoint) === true
+
 /** Puts together what all sources say about one broker. `match` is the name of its node. */
 const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): SurveyedBroker => {
   const endpoints = listAdvertisedAddresses(id, sources)
@@ -337,6 +342,8 @@ const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): 
       ? { uninformed: true as const }
       : {}),
     ...omitUndefined({ certificateExpiredAt: expired?.certificateExpiredAt }),
+    ...(readyPings.length === 0 &&
+      ownPings.some((ping) => hasMetOldCertificate(ping, node)) && { showsOldCertificate: true as const }),
     ...omitUndefined({ release: readyPings.find(({ release }) => release !== undefined)?.release }),
     logDirs: sources.logDirs.get(id) ?? unknownNotAsked('DescribeLogDirs'),
   }

@@ -30,6 +30,7 @@ import type { BrokerPing, ControllerMetadata, MetadataView } from '../ports/kafk
 import {
   type BrokerSources,
   buildSurveyedBrokers,
+  hasMetOldCertificate,
   hasUnlistedLiveBroker,
   listAdvertisedEndpoints,
   listBrokerNodeAddresses,
@@ -112,10 +113,20 @@ const readNodes = async (context: SurveyContext): Promise<Known<readonly Cluster
 }
 
 /** A survey that pings no broker goes by the last one. */
-const hasExpiredCertificate = async ({ wants, base }: SurveyContext, pings: DiscoveryResult['earlyPings']) =>
-  (wants('brokers') || base === null ? await pings : valueOrSafeChoice(base.brokers, [])).some(
-    ({ certificateExpiredAt }) => certificateExpiredAt !== undefined,
+const hasInvalidCertificate = async (
+  { wants, base }: SurveyContext,
+  pings: DiscoveryResult['earlyPings'],
+  nodes: Survey['members'] | Promise<Survey['members']>,
+): Promise<boolean> => {
+  if (!wants('brokers') && base !== null)
+    return valueOrSafeChoice(base.brokers, []).some(
+      ({ certificateExpiredAt, showsOldCertificate }) => certificateExpiredAt !== undefined || showsOldCertificate,
+    )
+  const seen = valueOrSafeChoice(await nodes, [])
+  return (await pings).some(
+    (ping) => ping.certificateExpiredAt !== undefined || seen.some((node) => hasMetOldCertificate(ping, node)),
   )
+}
 
 /**
  * Reads the quorum: that of KRaft, or ZooKeeper if kdr has a client for it. `zookeeper` has ZooKeeper's raw answers.
@@ -132,7 +143,7 @@ const readCoordination = async (
     return { coordination: context.base?.coordination ?? unknownNotAsked('coordination'), zookeeper: null }
   if (zk === null)
     return {
-      coordination: await readKraft(context, nodes, metadata, () => hasExpiredCertificate(context, pings)),
+      coordination: await readKraft(context, nodes, metadata, () => hasInvalidCertificate(context, pings, nodes)),
       zookeeper: null,
     }
 
@@ -437,15 +448,18 @@ const readPartitionTable = async (
     const recorded = await controllerLog
     return recorded === null
       ? buildPartitionTable({ metadata, quorum, zookeeper: null })
-      : toControllerPartitionTable(recorded, await hasExpiredCertificate(context, discovered.earlyPings))
+      : toControllerPartitionTable(
+          recorded,
+          await hasInvalidCertificate(context, discovered.earlyPings, discovered.members),
+        )
   }
 
   const { registrations } = zookeeper
-  // If no broker can answer Metadata, because none is registered or kdr refuses an expired certificate, read the
+  // If no broker can answer Metadata, because none is registered or kdr refuses an invalid certificate, read the
   // partitions from ZooKeeper. kdr needs their ISRs to choose the order in which the brokers start.
   const isZooKeeperOnlySource = async () =>
     (registrations.known && registrations.value.length === 0) ||
-    (await hasExpiredCertificate(context, discovered.earlyPings))
+    (await hasInvalidCertificate(context, discovered.earlyPings, discovered.members))
   if (!metadata.known && isKnownTrue(quorum) && (await isZooKeeperOnlySource())) {
     const table = await readZnodePartitionTable(context, zk, zookeeper, discovered.members)
     return table.known ? table : unknown(`${metadata.why}; recorded partitions: ${table.why}`, table.by)

@@ -13,6 +13,8 @@ import { STALLED_DISK_REASON } from '../log-dir/stalled-disk.ts'
 import { systemClock } from '../system/clock.ts'
 import { keepsClusterData } from '../system/platforms.ts'
 import { canConnect } from '../system/streams.ts'
+import { readChangedFiles } from './changed-files.ts'
+import { isWithoutClients } from './connections.ts'
 import { findNodeProcess, type NodeProcess, type ProcessTableRow, readProcessTable } from './process-table.ts'
 import { buildStalledVolumes, hasStalledDisk, isKilledButAlive } from './stalled-disk.ts'
 import { readProcessLastExit } from './start-script.ts'
@@ -134,6 +136,18 @@ const getProcessNodeState = (running: NodeProcess | null): 'stopped' | 'paused' 
   return running.shell ? 'pending' : 'running'
 }
 
+/** Reads whether a running broker needs a restart for its files, and whether that would interrupt a client. */
+const readRestartFacts = async (
+  node: ProcessNode,
+  properties: ReadonlyMap<string, string>,
+  { pid, startedAt }: NodeProcess,
+): Promise<Pick<ClusterNode, 'changedFile' | 'renewedAddresses' | 'hasNoClients'>> => {
+  const changes = await readChangedFiles({ ...node, properties, startedAt }, systemClock.now())
+  if (changes.renewedAddresses === undefined) return changes
+  const addresses = [...node.listeners, ...listBoundAddresses(node, properties)]
+  return (await isWithoutClients(pid, addresses, systemClock)) ? { ...changes, hasNoClients: true } : changes
+}
+
 const readProcessNode = async (
   node: ProcessNode,
   table: readonly ProcessTableRow[],
@@ -150,6 +164,7 @@ const readProcessNode = async (
   const zookeeperConnect = node.roles.includes('broker') ? properties.get('zookeeper.connect') : undefined
   const volumes = isStalled ? await buildStalledVolumes(node) : await readProcessVolumes(node, folders)
   const state = getProcessNodeState(running)
+  const isRunningBroker = running !== null && state === 'running' && node.roles.includes('broker') && !isStalled
 
   return {
     name: node.name,
@@ -170,6 +185,7 @@ const readProcessNode = async (
     volumes,
     configured: await readProcessSettings(node),
     ...collectSettingKeys(node.roles, properties.keys()),
+    ...(isRunningBroker && (await readRestartFacts(node, properties, running))),
     ...(zookeeperConnect ? { zookeeperConnect } : {}),
     owner: known(null, 'local processes have no other manager'),
     signals: unknown('logs were not read', PROCESS_TABLE_SOURCE),

@@ -221,10 +221,9 @@ const CONNECTION_FAILURE_ADVICE = {
 
 const classifyByConnections: FailureRule = ({ survey, broker }) => {
   const found = findConnectionFailure(survey, broker.id)
-  return (
-    found &&
-    buildFailure(found.cause, 'yes', found.because, CONNECTION_FAILURE_ADVICE[found.cause], broker.reachable.by)
-  )
+  if (found === null) return null
+  const advice = broker.showsOldCertificate ? null : CONNECTION_FAILURE_ADVICE[found.cause]
+  return buildFailure(found.cause, 'yes', found.because, advice, broker.reachable.by)
 }
 
 const SESSION_LOSS_ADVICE = 'look for long garbage collections, a CPU limit, and its network to the quorum'

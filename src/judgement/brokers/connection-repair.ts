@@ -15,6 +15,7 @@ import { adviseBrokerCures, staysOutOfService } from '../starts/cures.ts'
 import {
   findConnectionFailure,
   hasQuorum,
+  hasRenewedCertificate,
   isBrokerUp,
   isIsrHidden,
   isLockedOut,
@@ -76,7 +77,11 @@ export const refuseBesideLaggingBroker = (now: Survey, expired: readonly number[
   }
 }
 
-const planRenewal = (now: SurveyWith<'brokers'>, first: number, expired: readonly number[]): ConnectionRepair => {
+const planRenewal = (
+  now: SurveyWith<'brokers'>,
+  first: number,
+  expired: readonly number[],
+): ConnectionRepair | null => {
   // The recovery starts the dead brokers before it restarts any other.
   const dead = listAllBrokerIds(now).find((id) => !isBrokerUp(now, id) && findConnectionFailure(now, id) === null)
   const refusal = findLastingRefusal(now, dead ?? first)
@@ -89,15 +94,16 @@ const planRenewal = (now: SurveyWith<'brokers'>, first: number, expired: readonl
     minIsrGuard()
       .check(now, { broker })
       .some(({ force, lacksData }) => force !== null && !lacksData)
-  // A restart helps only with a new certificate, and kdr cannot see the files from which a broker would load it.
+  const risk = isIsrHidden(now) ? 'kdr cannot read the ISR, so writes may pause' : 'Writes may pause'
+  const flags = dead === undefined && expired.some(needsForce) ? [`--force=${getGuardName(MIN_ISR_GUARD)}`] : []
+  if (expired.every((id) => hasRenewedCertificate(now, id)))
+    return flags.length === 0 ? null : { advice: `${risk} during a restart. Restart one broker at a time with`, flags }
+
+  // A restart helps only with a new certificate, and kdr has not seen one in the files from which a broker loads it.
   const renew = `renew the certificate of ${nameBrokers(expired)}`
   if (dead !== undefined) return { advice: `${renew} if you have not yet, then restart with`, flags: [] }
-  if (!expired.some(needsForce)) return { advice: `${renew}, then restart with`, flags: [] }
-  const risk = isIsrHidden(now) ? 'kdr cannot read the ISR, so writes may pause' : 'Writes may pause'
-  return {
-    advice: `first ${renew}. ${risk} during a restart. Then restart one broker at a time with`,
-    flags: [`--force=${getGuardName(MIN_ISR_GUARD)}`],
-  }
+  if (flags.length === 0) return { advice: `${renew}, then restart with`, flags }
+  return { advice: `first ${renew}. ${risk} during a restart. Then restart one broker at a time with`, flags }
 }
 
 const planRepairOfRunning = (now: SurveyWith<'brokers'>): ConnectionRepair | null => {

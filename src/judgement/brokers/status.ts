@@ -9,6 +9,7 @@ import {
   hasFacts,
   listAllBrokerIds,
   listNodesWithoutBroker,
+  listUnmatchedBrokerNodes,
   type UnreadFact,
 } from '../../model/facts.ts'
 import {
@@ -33,9 +34,9 @@ import {
   type SurveyedBroker,
 } from '../../model/survey.ts'
 import { isProjected } from '../../survey/projection.ts'
-import { formatDuration, formatInstant, minutes } from '../../units.ts'
+import { formatDuration, formatInstant, minutes, seconds } from '../../units.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
-import { describeLoggedDamage, getKraftView, isMisadvertised } from '../survey-views.ts'
+import { describeLoggedDamage, getKraftView, getZooKeeperView, isMisadvertised } from '../survey-views.ts'
 
 export type BrokerState = 'up' | 'down' | 'hung' | 'starting' | 'unknown'
 
@@ -50,6 +51,8 @@ export interface BrokerStatus {
  * which its log shows. The time then counts again from the end of the loading.
  */
 export const BROKER_STARTUP_MS = minutes(2)
+/** The same for a broker whose files have changed since its start. It needs a restart anyway, so kdr waits less. */
+const OUTDATED_STARTUP_MS = seconds(20)
 
 /**
  * Whether ZooKeeper or the KRaft controllers are known to have a quorum. Without one, the brokers' registrations and
@@ -159,6 +162,9 @@ const explainMissingMetadata = ({ cutOffFromController: controller, failingAddre
     : `the controller, broker ${controller}, logs that its connections to it time out. The likely cause is the network`
 }
 
+export const describeChangedFile = ({ changedFile }: ClusterNode): string =>
+  `it needs a restart to read ${changedFile}, which has changed`
+
 /** Returns a clause that quotes the error that a running broker repeats in its log, or null if there is none. */
 export const describeRepeatedError = ({ name, repeatedErrors: [first] = [] }: ClusterNode): string | null =>
   first === undefined ? null : `the log of ${name} repeats "${first.text}"`
@@ -178,14 +184,15 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   const uptime = computeUptime(survey, node)
   const sinceLoading = survey.takenAt - (node.logsLoadedAt ?? Number.NEGATIVE_INFINITY)
   const isJustStarted = uptime !== null && Math.min(uptime, sinceLoading) < BROKER_STARTUP_MS
+  const isOutdated = node.changedFile !== undefined && Math.min(uptime ?? 0, sinceLoading) >= OUTDATED_STARTUP_MS
   if (isKnownTrue(broker.registered) && isKnownTrue(broker.reachable)) {
     if (broker.uninformed !== true || uptime === null)
       return { status: 'up', because: `${name} runs, is registered and answers` }
-    if (isJustStarted && broker.failingAddress === undefined)
+    if (isJustStarted && !isOutdated && broker.failingAddress === undefined)
       return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and has no metadata yet` }
     const because =
       `${name} runs and answers, but no controller has reached it since it started ${formatDuration(uptime)} ago: ` +
-      explainMissingMetadata(broker)
+      (isOutdated ? describeChangedFile(node) : explainMissingMetadata(broker))
     return { status: 'hung', because }
   }
   if (node.waiting.known && node.waiting.value?.reason === 'NoNetwork')
@@ -193,7 +200,7 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   if (isUnregistered(survey, broker)) {
     if (isRecoveringLogs(node)) return { status: 'starting', because: `${name} is loading its logs` }
     const hasServed = isKnownTrue(broker.reachable) && node.hasLostQuorum === true
-    if (isJustStarted && !hasServed)
+    if (isJustStarted && !hasServed && !isOutdated)
       return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and is not registered yet` }
     if (isKnownTrue(broker.reachable))
       return { status: 'down', because: `${name} runs and answers, but is not registered in the cluster` }
@@ -241,6 +248,10 @@ export const findConnectionFailure = (survey: Survey, id: number): ConnectionFai
   const [broker, node] = [findBrokerById(survey, id), findBrokerNode(survey, id)]
   if (broker === undefined || (node !== undefined && isNodeDown(node))) return null
   const name = `broker ${id}${node === undefined ? '' : ` (${node.name})`} runs, but accepts no new connection`
+  if (broker.showsOldCertificate) {
+    const because = `${name}: it still shows an invalid certificate, although its keystore now has a valid one`
+    return { cause: 'certificate', because }
+  }
   if (broker.certificateExpiredAt !== undefined) {
     // A wrong clock on this machine looks the same.
     const [expiry, localTime] = [formatInstant(broker.certificateExpiredAt), formatInstant(survey.takenAt)]
@@ -254,6 +265,9 @@ export const findConnectionFailure = (survey: Survey, id: number): ConnectionFai
 
 export const listExpiredCertificates = (survey: Survey, brokers: readonly number[]): readonly number[] =>
   brokers.filter((id) => findConnectionFailure(survey, id)?.cause === 'certificate')
+
+export const hasRenewedCertificate = (survey: Survey, id: number): boolean =>
+  findBrokerById(survey, id)?.showsOldCertificate === true
 
 export const listUnconnectableBrokers = (survey: Survey): readonly number[] =>
   hasFacts(survey, 'brokers') ? listAllBrokerIds(survey).filter((id) => findConnectionFailure(survey, id) !== null) : []
@@ -320,6 +334,27 @@ export const findMissingMetadataReason = (survey: Survey, id: number): string | 
   const { status, because } = getBrokerStatus(survey, id)
   return status === 'hung' && findBrokerById(survey, id)?.uninformed === true ? because : null
 }
+
+/** Whether the cluster has no other broker, which could have more records or serve in its place. */
+export const isOnlyBroker = (survey: Survey, id: number): boolean =>
+  hasFacts(survey, 'brokers', 'members') &&
+  listAllBrokerIds(survey).every((each) => each === id) &&
+  findBrokerById(survey, id) !== undefined &&
+  listUnmatchedBrokerNodes(survey).length === 0
+
+/**
+ * Whether this is the only broker of a cluster with ZooKeeper, and has got no metadata since its start. It then tells
+ * no client of any partition, and no wait makes the partitions readable.
+ */
+export const isOnlyBrokerUninformed = (survey: Survey, id: number): boolean =>
+  getZooKeeperView(survey) !== null && isOnlyBroker(survey, id) && findMissingMetadataReason(survey, id) !== null
+
+/**
+ * Whether only a restart of the cluster's only broker is missing to make it show a valid certificate. No other node
+ * can take over meanwhile, however long kdr waits.
+ */
+export const isOnlyBrokerRenewed = (survey: Survey, id: number): boolean =>
+  isOnlyBroker(survey, id) && hasRenewedCertificate(survey, id)
 
 /**
  * Returns the status of a broker, with the reason and the evidence. Two sources must agree on up or down. A registered

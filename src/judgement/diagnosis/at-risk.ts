@@ -20,9 +20,9 @@ import {
   type PartitionTable,
   parsePartition,
 } from '../../model/partitions.ts'
-import type { OpenTransaction, Survey } from '../../model/survey.ts'
+import { findBrokerNode, type OpenTransaction, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
-import { isBrokerUp, listFailedLogDirs } from '../brokers/status.ts'
+import { describeChangedFile, isBrokerUp, listFailedLogDirs } from '../brokers/status.ts'
 import { evidenceFor, joinTruncated, joinTruncatedBy, sortIds } from '../findings.ts'
 import { brokerStopGuards } from '../guards/start-stop.ts'
 import { describeMissingEpochs } from '../loss/tiering.ts'
@@ -108,9 +108,17 @@ const checkAdvertisedAddresses = (survey: SurveyWith<'brokers'>): RuleResult => 
       .join('; ')
     const partitions = ledCount === null ? 'the partitions' : `the ${plural(ledCount, 'partition')}`
     const because = `${text}: clients cannot reach ${partitions} that it leads`
+    const [first = -1] = ids
+    const correction = `correct advertised.listeners of ${nameBrokers(ids)}`
+    const node = findBrokerNode(survey, first)
+    // If a file has changed since the start, the operator has probably made that correction.
+    const isCorrected = node?.changedFile !== undefined
+    const reason = isCorrected
+      ? `${because}. If advertised.listeners is corrected, ${describeChangedFile(node)}`
+      : because
     return {
-      ...ruleMatches(AT_RISK, because, misadvertised[0]?.advertised?.by ?? '', ids),
-      ...adviseRestart(survey, ids[0] ?? -1, `correct advertised.listeners of ${nameBrokers(ids)}`),
+      ...ruleMatches(AT_RISK, reason, misadvertised[0]?.advertised?.by ?? '', ids),
+      ...adviseRestart(survey, first, isCorrected ? null : correction),
       doNot: [KEEP_OTHER_BROKERS, NO_PREFERRED_ELECTION],
     }
   }

@@ -29,6 +29,9 @@ import {
   isBrokerUp,
   isIsrHidden,
   isLockedOut,
+  isOnlyBroker,
+  isOnlyBrokerRenewed,
+  isOnlyBrokerUninformed,
   isOutOfService,
   listFailedLogDirs,
   listHostedPartitions,
@@ -244,6 +247,8 @@ const adviseOnDownBrokers = (now: Survey, down: readonly number[]): Message =>
  * in writes, because no record is lost.
  */
 const checkUnreachableBrokerStop = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
+  // Without clients and other brokers, no old connection is left that a restart would end.
+  if (isOnlyBrokerRenewed(now, target.broker) && findBrokerNode(now, target.broker)?.hasNoClients) return null
   // A dead broker stays in its ISRs until its session has ended and a controller has acted.
   const absent = listAllBrokerIds(now).filter((id) => !isBrokerUp(now, id) && !servesOldConnections(now, id))
   const refusal = now.partitions.known
@@ -272,7 +277,7 @@ const checkUnreachableBrokerStop = (now: BrokerSurvey, target: BrokerTarget): Gu
 const checkRestart = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null) return unreadable
-  if (isOutOfService(now, target.broker)) return null
+  if (isOutOfService(now, target.broker) || isOnlyBrokerUninformed(now, target.broker)) return null
   if (findConnectionFailure(now, target.broker) !== null) return checkUnreachableBrokerStop(now, target)
   if (!now.partitions.known)
     return buildUnknownRefusal(
@@ -387,10 +392,6 @@ const couldElectStale = (table: PartitionTable, row: PartitionRow, broker: numbe
 
 const STALE_LEADER_RISK =
   'if it starts now, it could lead although it lacks records, and the other replicas would delete theirs'
-
-/** Whether the cluster has no other broker, which could have more records. */
-const isOnlyBroker = (now: BrokerSurvey, broker: number): boolean =>
-  now.brokers.value.length === 1 && now.brokers.value[0]?.id === broker && listUnmatchedBrokerNodes(now).length === 0
 
 /** The role of the nodes that decide on an unclean election. With ZooKeeper, any broker may be the controller. */
 export const getElectingRole = (now: SurveyWith<'members'>): NodeRole =>

@@ -15,7 +15,7 @@ import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import { type ClusterNode, findCommonSetting, listNodesStartedWith } from '../../model/node.ts'
 import { UNCLEAN_ELECTION_KEY } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
-import { hasQuorum, isHungWhileRegistered } from '../brokers/status.ts'
+import { hasQuorum, isHungWhileRegistered, isOnlyBrokerRenewed } from '../brokers/status.ts'
 import {
   type BrokerTarget,
   buildRefusal,
@@ -139,6 +139,16 @@ const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | Guar
     labelBroker(target),
   )
 
+/**
+ * Whether this node is the whole cluster, and needs a restart for its certificate. Its quorum serves no other node, and
+ * comes back with its disk. The guard min-isr protects the clients that are still connected.
+ */
+const isOnlyNodeRenewed = (now: Survey, { broker }: BrokerTarget, node: ClusterNode): boolean => {
+  const voters = getKraftView(now)?.voters
+  const isOnlyVoter = voters?.known === true && voters.value.length === 1 && voters.value[0]?.id === broker
+  return isOnlyVoter && isOnlyBrokerRenewed(now, broker) && getDiskFitness(node).fit
+}
+
 /** Checks that there is a quorum, that it survives the stop of this broker, and that no second voter would be down. */
 const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const quorumRefusal = checkHasQuorum(now, labelBroker(target))
@@ -153,6 +163,7 @@ const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal 
       [node.name],
       'restart it by hand while every other ZooKeeper serves',
     )
+  if (isOnlyNodeRenewed(now, target, node)) return null
   return checkMajorityLeft(now, target, node) ?? checkNoVoterMissing(now, target, node)
 }
 

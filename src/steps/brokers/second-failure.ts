@@ -102,7 +102,7 @@ export const describeDownNode = (node: ClusterNode): string => `${node.name} is 
 /** Returns a failure of the ZooKeeper ensemble or of the KRaft controllers, or null if there is none. */
 const findQuorumFailure = (
   now: SurveyWith<'members'>,
-  { voters }: RunSubjects,
+  { voters, brokers }: RunSubjects,
   isVerifying: boolean,
 ): WatchedFailure | null => {
   // A volume claim that a scale-down left behind has no vote.
@@ -116,7 +116,9 @@ const findQuorumFailure = (
   if (deadEnd !== null) return voters === undefined ? asSecondFailure(deadEnd) : deadEnd
   // A run that does not recover the quorum tolerates a failed quorum node, as long as the quorum works.
   if (voters === undefined) {
-    if (down.length > 0 && now.coordination.known && isKnownFalse(now.coordination.value.quorum)) {
+    // The only voter may be the broker that the run restarts. `findBrokerFailure` and its start then watch it.
+    const isOwn = all.length === 1 && brokers()?.some((id) => findBrokerNode(now, id)?.name === all[0]?.name) === true
+    if (down.length > 0 && !isOwn && now.coordination.known && isKnownFalse(now.coordination.value.quorum)) {
       // If a majority still runs, it may be electing a leader, for example after kdr has stopped a node that is both
       // broker and controller.
       const mayReturn = all.length - down.filter((node) => !mayPlatformRetry(node)).length >= countMajority(all.length)

@@ -10,6 +10,7 @@ import {
   findConnectionFailure,
   getBrokerStatus,
   hasQuorum,
+  hasRenewedCertificate,
   isBrokerUp,
   isIsrHidden,
   isLockedOut,
@@ -27,6 +28,7 @@ import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { isWaitingFor } from '../../judgement/survey-views.ts'
 import { findUnread } from '../../judgement/unread-facts.ts'
 import { kdr } from '../../model/advice.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, mayStillCome } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
@@ -64,7 +66,7 @@ interface StopBrokerTarget extends NodeTarget {
   readonly status: string
   /** Whether the platform restarts the node after every exit. */
   readonly revives: boolean
-  /** Whether the broker's certificate has expired. */
+  /** Whether the broker's certificate has expired, and kdr has not seen a new one. */
   readonly expired: boolean
 }
 
@@ -218,7 +220,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
       const revives = observed.node.restartPolicy === 'always'
       // The platform starts the broker right after the stop, so the safety checks of a start need the disks now.
       if (revives) await disks.refresh(world, now, [broker])
-      const expired = failure.kind === 'certificate'
+      const expired = failure.kind === 'certificate' && !hasRenewedCertificate(now, broker)
       return {
         target: { broker, member: name, uid: observed.uid, status: flaps ? 'flapping' : status, revives, expired },
       }
@@ -243,6 +245,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
       projectBroker(withNodeStopped(now, member, revives ? 'pending' : 'stopped'), broker, {
         reachable: known(false, 'projected'),
         certificateExpiredAt: undefined,
+        showsOldCertificate: undefined,
       }),
     done: (now, { broker, member, uid }) => {
       const observed = observeNode(now, member)
@@ -269,6 +272,12 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
 const retriesRegistrationItself = (now: Survey, broker: number): boolean =>
   usesKraft(now) && hasQuorum(now) && findBrokerById(now, broker)?.registered.known === false
 
+/** While the only controller is stopped, no registration expires. */
+const isOnlyController = (now: Survey, name: string): boolean => {
+  const controllers = hasFacts(now, 'members') ? listNodesWithRole(now, 'controller') : []
+  return controllers.length === 1 && controllers[0]?.name === name
+}
+
 interface RegistrationExpiryTarget {
   readonly broker: number
   /** The broker's configured session time-out, which may be longer than the default 18 s. */
@@ -292,7 +301,7 @@ export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerIn
       const state = getNodeState(findNodeByName(now, failedBroker.value().member))
       if (state === 'running' || state === 'paused')
         return { nothing: `the broker ${state === 'running' ? 'runs' : 'is paused'}, so the registration is its own` }
-      if (usesKraft(now) && isIsrHidden(now))
+      if (usesKraft(now) && (isIsrHidden(now) || isOnlyController(now, failedBroker.value().member)))
         return { nothing: 'with KRaft, the starting broker itself waits for that' }
       if (retriesRegistrationItself(now, failedBroker.value().broker))
         return {

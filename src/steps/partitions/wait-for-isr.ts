@@ -25,6 +25,7 @@ import {
   formatFailedLogDirs,
   getBrokerStatus,
   isHungWhileRegistered,
+  isOnlyBrokerUninformed,
   isOutOfService,
   listUnconnectableBrokers,
 } from '../../judgement/brokers/status.ts'
@@ -443,8 +444,8 @@ export const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker)
       fatalReason: `broker ${broker} is down again: ${getBrokerStatus(now, broker).because}`,
     }
   // If this is the only broker, the partitions stay unread for as long as the controller does not reach it.
-  const unreached =
-    findBrokerById(now, broker)?.failingAddress === undefined ? null : findMissingMetadataReason(now, broker)
+  const staysUnread = findBrokerById(now, broker)?.failingAddress !== undefined || isOnlyBrokerUninformed(now, broker)
+  const unreached = staysUnread ? findMissingMetadataReason(now, broker) : null
   if (unreached !== null) return { state: 'under-way', detail: unreached, fatalReason: unreached }
   if (!hasFacts(now, 'partitions', 'brokers'))
     return { state: 'unknown', detail: explainUnread(now, 'partitions', 'brokers').unknown }

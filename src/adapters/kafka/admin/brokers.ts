@@ -4,6 +4,7 @@ import { errorCode, errorMessage, hasCode, KdrError, unlessAborted } from '../..
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { LogDir } from '../../../model/survey.ts'
 import type { BrokerPing, BrokerServerInfo } from '../../../ports/kafka.ts'
+import { explainTlsError } from '../../system/tls.ts'
 import { type ClusterClient, formatBrokerEndpoint, PING_LANE } from '../connection/cluster.ts'
 import { readOrUnknown, unknownKafkaError } from '../connection/failures.ts'
 import type { ApiVersionRanges } from '../connection/kafkajs.ts'
@@ -25,6 +26,8 @@ const toFailedPing = (endpoint: string, error: unknown): BrokerPing => {
   if (code === 'authentication-failed' || lacksCredentials(error))
     return { endpoint, answer: 'ready', id: null, detail }
   if (code === 'broker-silent') return { endpoint, answer: 'silent', id: null, detail, timedOut: true }
+  if (error instanceof KdrError && explainTlsError(error.cause)?.kind === 'host')
+    return { endpoint, answer: 'silent', id: null, detail, isCertificateForOtherHost: true }
   return { endpoint, answer: code === 'broker-refused' ? 'refused' : 'silent', id: null, detail }
 }
 

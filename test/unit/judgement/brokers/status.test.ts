@@ -41,6 +41,7 @@ const timedOut = (): Survey =>
   })
 const LONG = BROKER_STARTUP_MS * 10
 const uninformed = (): Survey => changeBroker(makeHealthySurvey(), 2, { uninformed: true })
+const edited = (survey: Survey): Survey => changeNode(survey, 'kafka2', { changedFile: 'server.properties' })
 
 const CASES: readonly (readonly [string, Survey, BrokerState, boolean])[] = [
   ['runs, is registered and answers', makeHealthySurvey(), 'up', false],
@@ -76,6 +77,16 @@ const CASES: readonly (readonly [string, Survey, BrokerState, boolean])[] = [
     false,
   ],
   ['has long had no metadata from a controller', running(uninformed(), LONG), 'hung', false],
+  ['serves with a changed file', edited(running(makeHealthySurvey(), LONG)), 'up', false],
+  ['has no metadata, and a changed file', edited(running(uninformed(), 30_000)), 'hung', false],
+  ['just started, and has a changed file', edited(running(uninformed(), 5000)), 'starting', false],
+  ['is not registered, and has a changed file', edited(running(unregistered(false), 30_000)), 'down', true],
+  [
+    'loads its logs with a changed file',
+    edited(running(unregistered(false), 30_000, ['log-recovery'])),
+    'starting',
+    true,
+  ],
   ['just started and has no metadata yet', running(uninformed(), 1000), 'starting', false],
   [
     'has an unknown registration',

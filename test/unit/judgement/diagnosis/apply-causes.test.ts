@@ -174,6 +174,13 @@ describe('a running broker that refuses kdr', () => {
   })
 })
 
+it('advises the restart of a broker with a wrong advertised address once its file has changed', () => {
+  const survey = changeBroker(makeHealthySurvey(), 2, { advertised: asKnown(false) })
+  expect(diagnose(survey).recovery).toBeNull()
+  const { recovery } = diagnose(changeNode(survey, 'kafka2', { changedFile: 'server.properties' }))
+  expect(recovery).toMatchObject({ scenario: 'single-broker', broker: 2 })
+})
+
 describe.each([
   ['zookeeper', 'broker.id'],
   ['kraft', 'node.id'],

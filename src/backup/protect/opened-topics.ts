@@ -110,7 +110,7 @@ export class OpenedTopicsBackup {
         'warning',
         advise`topics were lost or recreated again, and what clients wrote to them before is only in ${folder}. To bring it
           back, stop their clients, then run ${formatFolderRestore(folder)}. That deletes all newer records in the
-          topics of that folder`,
+          topics of that folder, so back those up first`,
       )
   }
 }

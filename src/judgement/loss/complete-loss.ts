@@ -191,8 +191,8 @@ export const hasOnlyUnwrittenTopics = ({ deployment, partitions, contents, membe
 /** Advises what to do with a cluster that runs and has topics. kdr does not delete topics that clients have created. */
 const adviseIfNotLost = (): Message =>
   advise`${kdrNext('diagnose')} shows what is wrong with it. If the cluster came back empty and applications have created these
-    topics since, stop them, then run ${kdr('backup', 'restore', 'NAME', 'all', '--existing', 'recreate')},
-    which deletes their new records. ${kdr('recover', 'topic', 'TOPIC', '--backup', 'NAME')} keeps them`
+    topics since, stop them. ${kdr('recover', 'topic', 'TOPIC', '--backup', 'NAME')} keeps their new records.
+    ${kdr('backup', 'restore', 'NAME', 'all', '--existing', 'recreate')} deletes them, so back them up first`
 
 /** Judges a cluster that has quorum with `count` nodes. `metadataLeft` is the result of `checkMetadataLeft`. */
 const checkRunningCluster = (

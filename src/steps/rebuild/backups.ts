@@ -67,7 +67,7 @@ export const findNewerFolders = (backup: string, openStore: RecoveryStoreOpener)
       folders.map(({ location }) => ({
         text:
           'to bring back what clients wrote during an earlier restore, stop them and replace their topics. ' +
-          'That deletes the records which they have written since this rebuild',
+          'That deletes the records which they have written since this rebuild, so back those up first',
         command: formatFolderRestore(location),
       })),
   })

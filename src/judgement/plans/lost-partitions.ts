@@ -7,6 +7,7 @@ import { listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { isKnownAs, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition, getTargetReplicas, type PartitionRow } from '../../model/partitions.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
+import { listReturnedBrokers } from '../brokers/gone-brokers.ts'
 import { buildPlacement, findMinIsrObstacle, type ReplicaMove, replaceLostReplicas } from './reassignment.ts'
 import { isDataProvenLost } from './unclean-election.ts'
 
@@ -23,8 +24,8 @@ export type ProtectedTopicKind = 'registry' | 'transactions' | 'tiered'
 export type LostPartitionVerdict = { readonly start: EmptyStart } & (
   | { readonly can: 'start-empty' }
   | { readonly can: 'advise'; readonly kind: ProtectedTopicKind }
-  /** `unnamed`: `--gone` lacks these brokers. `disk`: kdr sees data on their disks. */
-  | { readonly can: 'unnamed' | 'disk'; readonly brokers: readonly number[] }
+  /** `unnamed`: `--gone` lacks these brokers. `returned`: they are up again. `disk`: kdr sees data on their disks. */
+  | { readonly can: 'unnamed' | 'returned' | 'disk'; readonly brokers: readonly number[] }
   | { readonly can: 'not-yet'; readonly because: string }
 )
 
@@ -83,6 +84,11 @@ export const judgeLostPartitions = (
       : replaceLostReplicas(placement, { replicas: before }, lostBrokers)
     const start = { topic, partition, name, leaderEpoch, before, after }
 
+    const returned = listReturnedBrokers(
+      now,
+      row.replicas.filter((id) => gone.includes(id)),
+    )
+    if (returned.length > 0) return { start, can: 'returned', brokers: returned }
     const unnamed = row.replicas.filter((id) => withoutNode.includes(id) && !gone.includes(id))
     if (unnamed.length > 0) return { start, can: 'unnamed', brokers: unnamed }
     const withDisk = row.replicas.filter((id) => gone.includes(id) && !isDataProvenLost(now, id, gone))

@@ -1,6 +1,6 @@
 // Finds out what has become of the partitions whose in-sync replicas had all lost their disks. The journals say which
 // unclean elections kdr has made. A planned election counts for nothing: the operator may have declined it.
-import { compact, groupBy, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
+import { compact, groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
 import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
 import { listLostIsr } from '../../judgement/loss/disk-loss.ts'
 import { isElectedSince } from '../../judgement/loss/measure.ts'
@@ -38,7 +38,7 @@ export const listJournalledElections = ({ incident }: ReadWorld): readonly Journ
 }
 
 const nameElections = (elections: readonly JournalledElection[]): string =>
-  joinTruncatedBy(elections, ({ name }) => name)
+  joinTruncated(unique(elections.map(({ name }) => name)))
 
 /**
  * Returns what the elections of this run have lost at least, and a doubt if some loss has no upper limit. Earlier runs
@@ -49,13 +49,18 @@ export const sumElectionLosses = (
 ): { readonly doubt: string | null; readonly atLeast: LostRecords } => {
   const unbounded = elections.filter(({ isOwn, acknowledged }) => isOwn && acknowledged.atMost === null)
   const made = unbounded.filter(({ isDone }) => isDone)
-  const unconfirmed = unbounded.filter(({ isDone }) => !isDone)
+  const unconfirmed = unbounded.filter(({ isDone, isEmptied }) => !isDone && !isEmptied)
   const [emptied, cut] = [made.filter(({ isEmptied }) => isEmptied), made.filter(({ isEmptied }) => !isEmptied)]
+  // With ZooKeeper, a second attempt at an empty start has another leader epoch than the first.
+  const emptiedNames = new Set(emptied.map(({ name }) => name))
+  const begun = unbounded.filter(({ name, isEmptied }) => isEmptied && !emptiedNames.has(name))
   const least = sumBy(cut, ({ acknowledged }) => acknowledged.atLeast)
   const doubts = compact([
     cut.length > 0 &&
       `at least ${least} acknowledged records, possibly more, of ${nameElections(cut)}: the operator accepted this loss`,
-    emptied.length > 0 && `all records of ${nameElections(emptied)}: the operator accepted this loss`,
+    emptied.length > 0 &&
+      `${nameElections(emptied)} started empty, so any earlier record is gone: the operator accepted this loss`,
+    begun.length > 0 && `kdr has begun to start ${nameElections(begun)} empty, and has not seen that happen`,
     unconfirmed.length > 0 && `kdr has requested an unclean election of ${nameElections(unconfirmed)}`,
   ])
   return {

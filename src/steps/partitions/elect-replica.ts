@@ -127,24 +127,34 @@ const adviseOnUnregisteredBroker = async (
   }
 }
 
+/** Throws if this batch must not go on. `elected` has the choices that are elected so far. */
+type BatchCheck<Choice> = (batch: readonly Choice[], elected: readonly Choice[]) => Promise<void>
+
+interface BatchChecks<Choice> {
+  /** Runs before each batch but the first, which the engine has just checked. */
+  readonly beforeBatch?: BatchCheck<Choice>
+  /** Runs between the reassignment and the election of each batch. */
+  readonly beforeElection?: BatchCheck<Choice>
+}
+
 /**
- * Reorders the replicas where needed, and requests the unclean elections in batches. `checkBatch` runs before each
- * batch but the first, and gets the choices that are elected so far. If Kafka refuses some partitions, this elects the
- * others, and then throws `not-reordered` or `not-elected`.
+ * Reorders the replicas where needed, and requests the unclean elections in batches. If Kafka refuses some partitions,
+ * this elects the others, and then throws `not-reordered` or `not-elected`.
  */
 export const electChosenLeaders = async <Choice extends ChosenLeader>(
   world: WriteWorld,
   choices: readonly Choice[],
   signal: AbortSignal,
-  checkBatch?: (batch: readonly Choice[], elected: readonly Choice[]) => Promise<void>,
+  { beforeBatch, beforeElection }: BatchChecks<Choice> = {},
 ): Promise<void> => {
   const [unordered, unelected] = [new Map<string, string>(), new Map<string, string>()]
   const elected: Choice[] = []
   for (const [index, batch] of [...inChunks(choices, MAX_PARTITIONS_PER_REQUEST)].entries()) {
-    if (index > 0) await checkBatch?.(batch, elected)
+    if (index > 0) await beforeBatch?.(batch, elected)
     for (const [name, error] of await reorderReplicas(world, listReorderings(batch), signal)) unordered.set(name, error)
     const ordered = batch.filter((choice) => !unordered.has(formatPartition(choice)))
     if (ordered.length === 0) continue
+    await beforeElection?.(ordered, elected)
     const partitions = ordered.map(({ topic, partition }) => ({ topic, partition }))
     for (const [name, error] of await world.change.kafka.electLeaders('unclean', partitions, signal))
       unelected.set(name, error)

@@ -68,8 +68,6 @@ interface UncleanTarget {
   readonly reasons: readonly Postponement[]
 }
 
-const ELECTION_ASPECTS = [...LEADERLESS_ASPECTS, 'reassigning'] as const
-
 /** Why kdr postpones an election. The texts name no cause that changes by itself, or kdr would ask again. */
 const POSTPONEMENTS = {
   stuck: 'they wait for a broker, or kdr cannot compare their replicas',
@@ -191,7 +189,7 @@ const isStillAsApproved = async (
   batch: UncleanTarget,
   inputs: LeaderlessInputs,
 ): Promise<boolean> => {
-  const now = await world.survey(ELECTION_ASPECTS)
+  const now = await world.survey(LEADERLESS_ASPECTS)
   const fresh = await resolveUncleanElections(world, now, batch.elections, inputs)
   if (!('target' in fresh) || !isSameTarget(fresh.target, batch)) return false
   return listUncleanElectionGuards(inputs).every((guard) => guard.check(now, batch).length === 0)
@@ -207,15 +205,17 @@ const electUncleanInBatches = (
   inputs: LeaderlessInputs,
   signal: AbortSignal,
 ) =>
-  electChosenLeaders(world, elections, signal, async (batch, elected) => {
-    const measure = { done: elected.length, total: elections.length, unit: 'partitions' }
-    world.reportProgress({ detail: 'electing leaders', measure })
-    if (await isStillAsApproved(world, { elections: batch, postponed: [], reasons: [] }, inputs)) return
-    throw new OutdatedGuardsError(
-      `kdr has elected ${plural(elected.length, 'unclean leader')} (${describeLostRecords(elected)}). ` +
-        'Some of the other partitions have changed since the approval, so kdr judges them again',
-      { code: 'partly-done' },
-    )
+  electChosenLeaders(world, elections, signal, {
+    beforeBatch: async (batch, elected) => {
+      const measure = { done: elected.length, total: elections.length, unit: 'partitions' }
+      world.reportProgress({ detail: 'electing leaders', measure })
+      if (await isStillAsApproved(world, { elections: batch, postponed: [], reasons: [] }, inputs)) return
+      throw new OutdatedGuardsError(
+        `kdr has elected ${plural(elected.length, 'unclean leader')} (${describeLostRecords(elected)}). ` +
+          'Some of the other partitions have changed since the approval, so kdr judges them again',
+        { code: 'partly-done' },
+      )
+    },
   })
 
 const checkElected = (now: Survey, { elections }: UncleanTarget): StepProgress => {
@@ -252,7 +252,7 @@ const electWithLoss = (planned: readonly UncleanElection[], inputs: LeaderlessIn
       postpone: (target, names) => postponeElections(target, names, POSTPONEMENTS.ungranted),
       hasRest: ({ postponed }) => postponed.length > 0,
     },
-    resolve: async (world) => resolveUncleanElections(world, await world.survey(ELECTION_ASPECTS), planned, inputs),
+    resolve: async (world) => resolveUncleanElections(world, await world.survey(LEADERLESS_ASPECTS), planned, inputs),
     preview: ({ elections, reasons }, commands) => ({
       ...previewUncleanElections(elections, reasons, planned),
       commands: formatElectionCommands(commands, elections),

@@ -9,7 +9,7 @@ import { formatRestoreBesideCommand } from '../../judgement/loss/backup-comparis
 import type { RecordCountRange } from '../../judgement/loss/election-loss.ts'
 import type { EmptyStart, LostPartitionVerdict, ProtectedTopicKind } from '../../judgement/plans/lost-partitions.ts'
 import { formatReplicaMove } from '../../judgement/plans/reassignment.ts'
-import { advise, joinAdvice, kdr, type Message, shellLine } from '../../model/advice.ts'
+import { advise, joinAdvice, kdr, kdrNext, type Message, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { SHARE_STATE_TOPIC } from '../../model/client-view.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
@@ -177,22 +177,22 @@ const adviseOnProtectedTopics = (verdicts: readonly VerdictOf<'advise'>[], comma
       reassign only these partitions: ${reassign}; and elect their leaders: ${elect}; ${after}`
   })
 
-const listBlockingBrokers = (verdicts: readonly LostPartitionVerdict[], can: 'unnamed' | 'disk') =>
+const listBlockingBrokers = (verdicts: readonly LostPartitionVerdict[], can: 'unnamed' | 'returned' | 'disk') =>
   sortIds(new Set(verdicts.flatMap((each) => (each.can === can ? each.brokers : []))))
 
 export const describeLostPartitions = (verdicts: readonly LostPartitionVerdict[]): string => {
   const starts = verdicts.map(({ start }) => start)
-  const withDisk = listBlockingBrokers(verdicts, 'disk')
+  const [withDisk, returned] = [listBlockingBrokers(verdicts, 'disk'), listBlockingBrokers(verdicts, 'returned')]
   const names = joinTruncated(starts.map(({ name }) => name))
   return compact([
     `every replica of ${names} was on ${nameLostBrokers(starts)}`,
+    returned.length > 0 && `${nameBrokers(returned, 'is back', 'are back')}, but Kafka has elected no leader`,
     withDisk.length > 0 &&
       `kdr sees data on the disk of ${nameBrokers(withDisk)}, and gives up none of it while that disk is attached`,
   ]).join('; ')
 }
 
-/** Says how the lost partitions that kdr has not started can get a leader. No advice deletes a topic. */
-export const adviseOnLostPartitions = (
+const adviseOnLostDisks = (
   verdicts: readonly LostPartitionVerdict[],
   gone: readonly number[],
   commands: PlatformCommands,
@@ -219,4 +219,19 @@ export const adviseOnLostPartitions = (
     ]),
     '. ',
   )
+}
+
+/** Says how the lost partitions that kdr has not started can get a leader. No advice deletes a topic. */
+export const adviseOnLostPartitions = (
+  verdicts: readonly LostPartitionVerdict[],
+  gone: readonly number[],
+  commands: PlatformCommands,
+  continuation: Message,
+): Message => {
+  const returned = listBlockingBrokers(verdicts, 'returned')
+  if (returned.length === 0) return advise`${adviseOnLostDisks(verdicts, gone, commands)}. To continue: ${continuation}`
+  // This run has passed its elections.
+  const rest = gone.filter((id) => !returned.includes(id))
+  const newRun = kdrNext('recover', 'multi-broker', ...(rest.length === 0 ? [] : ['--gone', rest.join(',')]))
+  return advise`start a new run, which offers to elect the replica with the most records: ${newRun}`
 }

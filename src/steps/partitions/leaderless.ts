@@ -11,6 +11,7 @@ import { compact } from '../../collections.ts'
 import { type Decision, decide, doneWith, inspect, type Step, waitFor } from '../../engine/step.ts'
 import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getCure } from '../../judgement/brokers/failure-rules.ts'
+import { listStillGone } from '../../judgement/brokers/gone-brokers.ts'
 import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listIntactCopies } from '../../judgement/loss/baseline.ts'
@@ -55,13 +56,15 @@ export interface LeaderlessInputs {
   readonly savedReplicas: SavedReplicaReader
 }
 
-export const LEADERLESS_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions', 'logs']
-export const LOST_PARTITION_ASPECTS: readonly SurveyAspect[] = [
-  ...LEADERLESS_ASPECTS,
+export const LEADERLESS_ASPECTS: readonly SurveyAspect[] = [
+  'members',
+  'brokers',
+  'coordination',
+  'partitions',
+  'logs',
   'reassigning',
-  'log-dirs',
-  'registry',
 ]
+export const LOST_PARTITION_ASPECTS: readonly SurveyAspect[] = [...LEADERLESS_ASPECTS, 'log-dirs', 'registry']
 
 /**
  * Returns a verdict for each leaderless partition. Its field `can` says what is possible: to `wait` for a broker, an
@@ -72,7 +75,7 @@ const judgePartitions = (
   { snapshot, outage, disks, savedReplicas }: LeaderlessInputs,
 ): readonly LeaderlessVerdict[] => {
   const facts = disks.facts()
-  return assessLeaderless(
+  const verdicts = assessLeaderless(
     applyDiskEpochs(now, facts),
     (name) => snapshot.value().ends[name],
     outage.value().gone,
@@ -81,6 +84,16 @@ const judgePartitions = (
       saved: savedReplicas.list(formatPartition(row)),
       folders: listIntactCopies(compareReplicas(now, facts, row)),
     }),
+  )
+  // A reassignment may have given a lost partition an empty replica. Its election is an empty start, with the guards and
+  // the question of start-empty.ts.
+  const gone = listStillGone(now, outage.value().gone)
+  if (gone.length === 0 || !hasFacts(now, 'partitions')) return verdicts
+  const lost = new Set(listPartitionsWithoutReplica(now, gone).map(formatPartition))
+  return verdicts.map((each) =>
+    each.can === 'unclean' && lost.has(each.election.name)
+      ? { can: 'nobody', name: each.election.name, because: 'its live replicas are new and empty' }
+      : each,
   )
 }
 
@@ -191,7 +204,7 @@ export const electPreferredIfAnyLost = (
     skipReason: async (world) => {
       const later = 'kdr elects them after the verification'
       if (judged.value().stuck.length === 0) return later
-      const now = await world.survey(['partitions'])
+      const now = await world.survey(['partitions', 'reassigning', 'logs'])
       return hasFacts(now, 'partitions') && findPartitionsLostWith(now, outage.value()).size === 0 ? later : null
     },
   })
@@ -242,10 +255,9 @@ export const requirePartitionLeaders = (
       if (id === 'demand-lost') {
         if (!hasFacts(now, 'reassigning')) return explainUnread(now, 'reassigning')
         const judgedLost = judgeLostPartitions(now, gone, unrun)
-        const advice = adviseOnLostPartitions(judgedLost, gone, world.platform.commands)
         return {
           blocked: describeLostPartitions(judgedLost),
-          hint: advise`${advice}. To continue: ${formatContinuation(world)}`,
+          hint: adviseOnLostPartitions(judgedLost, gone, world.platform.commands, formatContinuation(world)),
         }
       }
 

@@ -60,6 +60,8 @@ interface LostPartitionEvidence {
   readonly states: readonly StateBeforeOutage[]
 }
 
+const GUARD_ASPECTS = ['members', 'brokers', 'coordination', 'partitions', 'log-dirs'] as const
+
 /** A store that does not answer must not keep the partitions offline for long. */
 const STORE_TIMEOUT_MS = seconds(20)
 
@@ -113,19 +115,23 @@ const addEvidence = (
   })
 }
 
+/** Whether no old replica of the partition is back, and kdr sees none of their disks. */
+const hasNoDisk = (now: Survey, { before }: EmptyStart, { gone }: GoneBrokers): boolean =>
+  before.every((id) => isDataProvenLost(now, id, gone))
+
+const isUnchanged = (now: Survey, start: EmptyStart): boolean => {
+  const row = findPartitionRow(now, start)
+  return row !== undefined && row.leader < 0 && row.leaderEpoch === start.leaderEpoch
+}
+
 /** Refuses unless every partition is still lost. --force cannot override that. */
-const stillLostGuard = (getDeclared: () => GoneBrokers): Guard<EmptyStartTarget> =>
+const stillLostGuard = (isStillLost: (now: Survey, start: EmptyStart) => boolean): Guard<EmptyStartTarget> =>
   defineGuard({
     name: BLANK_DISK_GUARD,
     needs: ['brokers', 'partitions', 'members'],
     protects: ({ starts }) => starts.map(({ name }) => name),
     check: (now, { starts }) => {
-      const isStillLost = ({ topic, partition, before, leaderEpoch }: EmptyStart): boolean => {
-        const row = now.partitions.value.find({ topic, partition })
-        const isUnchanged = row !== undefined && row.leader < 0 && row.leaderEpoch === leaderEpoch
-        return isUnchanged && before.every((id) => isDataProvenLost(now, id, getDeclared().gone))
-      }
-      const others = starts.flatMap((start) => (isStillLost(start) ? [] : start.name))
+      const others = starts.flatMap((start) => (isStillLost(now, start) ? [] : start.name))
       if (others.length === 0) return null
       return buildRefusal(
         BLANK_DISK_GUARD,
@@ -136,26 +142,42 @@ const stillLostGuard = (getDeclared: () => GoneBrokers): Guard<EmptyStartTarget>
     },
   })
 
-const checkStartedEmpty = (now: Survey, { starts }: EmptyStartTarget): StepProgress => {
-  if (!now.partitions.known)
-    return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+/** `mayBeRefilled` says that an old replica may have given the partition its leader, with all its records. */
+const checkStartedEmpty = (
+  now: Survey,
+  { starts }: EmptyStartTarget,
+  mayBeRefilled: (start: EmptyStart) => boolean,
+): StepProgress => {
+  if (!hasFacts(now, 'partitions', 'members', 'brokers'))
+    return { state: 'unknown', detail: explainUnread(now, 'partitions', 'members', 'brokers').unknown }
   const left = starts.filter((start) => {
     const row = findPartitionRow(now, start)
     return row === undefined || row.leader < 0 || row.leaderEpoch <= start.leaderEpoch
   })
   // Report `not-started` even if some have a leader, so that kdr offers the step again for the rest after a crash.
-  return left.length > 0
-    ? { state: 'not-started', detail: `no leader yet: ${joinTruncatedBy(left, ({ name }) => name)}` }
+  if (left.length > 0)
+    return { state: 'not-started', detail: `no leader yet: ${joinTruncatedBy(left, ({ name }) => name)}` }
+  const refilled = starts.filter(mayBeRefilled)
+  return refilled.length > 0
+    ? { state: 'not-started', detail: `an old replica of ${namePartitions(refilled)} is back` }
     : { state: 'done', detail: `started ${namePartitions(starts)} empty` }
 }
 
 /** Builds the step that starts those partitions empty whose replicas were all on the brokers of `--gone`. */
 export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources: EmptyStartSources): Step => {
+  const isLost = (now: Survey, start: EmptyStart) => hasNoDisk(now, start, getDeclared())
+  const stillGone = stillGoneGuard<EmptyStartTarget>(getDeclared, ({ starts }) =>
+    starts.flatMap(({ before }) => before),
+  )
   const guards = [
     hasQuorumGuard<EmptyStartTarget>(),
-    stillGoneGuard<EmptyStartTarget>(getDeclared, ({ starts }) => starts.flatMap(({ before }) => before)),
-    stillLostGuard(getDeclared),
+    stillGone,
+    stillLostGuard((now, start) => isUnchanged(now, start) && isLost(now, start)),
   ]
+  // With ZooKeeper, the reassignment itself raises the leader epoch.
+  const electionGuards = [stillGone, stillLostGuard(isLost)]
+  /** The partitions that this process has elected. */
+  const emptied = new Set<string>()
   // The store is read once for these partitions, so that the question does not change between two surveys.
   let read: { readonly names: ReadonlySet<string>; readonly evidence: LostPartitionEvidence } | undefined
 
@@ -165,7 +187,7 @@ export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources
     brief: true,
     why: 'Every replica of these partitions was on a lost broker. Until they start empty, clients cannot use them.',
     effect: 'lose-data',
-    aspects: ['partitions'],
+    aspects: GUARD_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(20) },
     guards,
     losses: describeEmptyStartLosses,
@@ -186,8 +208,8 @@ export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources
       const gone = listStillGone(now, getDeclared().gone)
       const starts = judgeLostPartitions(now, gone).flatMap(({ can, start }) => (can === 'start-empty' ? start : []))
       if (starts.length === 0) return { nothing: 'kdr has no lost partition to start empty' }
-      const stillGone = resolveStillGone(now, getDeclared())
-      if (!('target' in stillGone)) return stillGone
+      const confirmed = resolveStillGone(now, getDeclared())
+      if (!('target' in confirmed)) return confirmed
       // A live broker that the plan leaves out could cost a partition a replica.
       const others = listAllBrokerIds(now).filter((id) => !gone.includes(id))
       const unread = findUnknownStatus(now, others)
@@ -207,15 +229,22 @@ export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources
     }),
     act: async (world, target, signal) => {
       const choices = target.starts.map((start) => ({ ...start, reordered: start.after }))
-      // The engine has just checked the first batch.
-      await electChosenLeaders(world, choices, signal, async (starts, elected) => {
-        const now = await world.survey(LOST_PARTITION_ASPECTS)
-        if (guards.every((guard) => guard.check(now, { ...target, starts }).length === 0)) return
-        const done = `kdr has started ${plural(elected.length, 'partition')} empty`
-        throw new OutdatedGuardsError(`${done}. The others have changed, so kdr judges them again`, {
-          code: 'partly-done',
-        })
+      const checkWith =
+        (checks: readonly Guard<EmptyStartTarget>[]) =>
+        async (starts: EmptyStartTarget['starts'], elected: readonly unknown[]) => {
+          const now = await world.survey(GUARD_ASPECTS)
+          if (checks.every((guard) => guard.check(now, { ...target, starts }).length === 0)) return
+          const done = `kdr has started ${elected.length} of ${plural(choices.length, 'partition')} empty`
+          throw new OutdatedGuardsError(`${done}. The cluster has changed, so kdr judges the rest again`, {
+            code: 'partly-done',
+          })
+        }
+      // The reassignment loses nothing: a broker that returns before the election leads, and the new replicas copy.
+      await electChosenLeaders(world, choices, signal, {
+        beforeBatch: checkWith(guards),
+        beforeElection: checkWith(electionGuards),
       })
+      for (const { name } of choices) emptied.add(name)
       await requestMovesAgain(world, target.starts, signal)
     },
     expect: (now, { starts }) =>
@@ -226,6 +255,6 @@ export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources
         ),
         starts,
       ),
-    done: checkStartedEmpty,
+    done: (now, target) => checkStartedEmpty(now, target, (start) => !emptied.has(start.name) && !isLost(now, start)),
   })
 }

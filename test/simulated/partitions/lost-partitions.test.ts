@@ -6,6 +6,7 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { useCommandLine } from '../command-line.ts'
+import { getDisasters } from '../disasters.ts'
 import { composeGoneRun } from '../gone-brokers.ts'
 import { composeRun, openSimulation } from '../harness.ts'
 import { describeKillsAtChanges } from '../kill-and-resume.ts'
@@ -51,6 +52,12 @@ const describePartitions = ({ world }: Simulation) =>
     return `${topic.name}-${index} [${replicas.toSorted()}] ${moving === null ? records : 'moving'}`
   })
 
+/** Runs a recovery that ends between the reassignment and the election. */
+const runUntilElection = (simulation: Simulation) => {
+  const kafka = { ...simulation.write.kafka, electLeaders: () => Promise.reject(new Error('cut off')) }
+  return executeRun(compose(simulation, { write: { ...simulation.write, kafka } }))
+}
+
 const RECOVERED = ['single-0 [1] 1', 'single-1 [2] 0', 'pairs-0 [1,2] 0', 'pairs-1 [1,2] 1']
 
 describe.each(['zookeeper', 'kraft'] as const)('lost partitions in %s', (mode) => {
@@ -62,12 +69,13 @@ describe.each(['zookeeper', 'kraft'] as const)('lost partitions in %s', (mode) =
 
     for (const screen of [dryRun.lines, lines])
       expect(screen.join(' ').replaceAll(/\s+/g, ' ')).toContain('All records of 2 partitions in 2 topics will be lost')
+    expect(lines.join(' ')).toContain('Type "accept an unknown loss"')
     expect(result, result.why).toMatchObject({
       exit: 'breached',
       rpoRecords: null,
       lossAccepted: ['pairs-0', 'single-1'],
     })
-    expect(result.why).toContain('all records of pairs-0, single-1: the operator accepted this loss')
+    expect(result.why).toContain('pairs-0, single-1 started empty, so any earlier record is gone')
     expect(result.why).not.toContain('stale replica')
     expect(describePartitions(simulation)).toEqual(RECOVERED)
   })
@@ -80,12 +88,19 @@ describe.each(['zookeeper', 'kraft'] as const)('lost partitions in %s', (mode) =
 
   it('start empty in a resume after a run that has ended between the reassignment and the election', async () => {
     const simulation = await openLostBrokers(mode)
-    const kafka = { ...simulation.write.kafka, electLeaders: () => Promise.reject(new Error('cut off')) }
-    const first = await executeRun(compose(simulation, { write: { ...simulation.write, kafka } }))
+    const first = await runUntilElection(simulation)
     expect(describePartitions(simulation)).toContain('single-1 [2,3] moving')
     const result = await executeRun(compose(simulation), first.run)
     expect(describePartitions(simulation), result.why).toEqual(RECOVERED)
     expect(result.exit).toBe('breached')
+  })
+
+  it('start empty, with the same question, in a new run after one that has ended before the election', async () => {
+    const simulation = await openLostBrokers(mode)
+    await runUntilElection(simulation)
+    const { lines, result } = await transcribeRun(compose(simulation))
+    expect(lines.join(' ')).toContain('All records of 2 partitions in 2 topics will be lost')
+    expect(describePartitions(simulation), result.why).toEqual(RECOVERED)
   })
 
   it('get a leader and end a reassignment that the operator has begun', async () => {
@@ -94,6 +109,82 @@ describe.each(['zookeeper', 'kraft'] as const)('lost partitions in %s', (mode) =
     const result = await executeRun(compose(simulation))
     expect(describePartitions(simulation), result.why).toEqual(RECOVERED.slice(0, 2))
   })
+})
+
+describe.each([
+  ['zookeeper', 'during the run'],
+  ['kraft', 'during the run'],
+  ['kraft', 'before the resume'],
+] as const)('after the reassignment in %s, and %s,', (mode, when) => {
+  /** Broker 4 and then broker 3 lose sight of their disks. One disk comes back before kdr has elected a leader. */
+  const runWithReturn = async (node: string, starts: boolean) => {
+    const simulation = openSimulation({
+      mode,
+      brokers: 4,
+      topics: [{ ...SINGLE, partitions: 1, assignments: [[3, 4]] }],
+    })
+    const { write, clock } = simulation
+    const disasters = getDisasters(simulation)
+    await write.kafka.append({ topic: 'single', partition: 0 }, [RECORD], NO_ABORT)
+    for (const each of ['kafka4', 'kafka3']) {
+      disasters.unmount(each)
+      await clock.sleep(30_000)
+    }
+    const bringBack = async () => {
+      disasters.mount(node)
+      if (starts) disasters.revive(node)
+      await clock.sleep(60_000)
+    }
+    if (when === 'before the resume') {
+      const { run } = await runUntilElection(simulation)
+      await bringBack()
+      return { simulation, result: await executeRun(compose(simulation), run) }
+    }
+    let returned: Promise<void> | undefined
+    const reassign: typeof write.kafka.reassign = async (...request) => {
+      const refused = await write.kafka.reassign(...request)
+      returned ??= bringBack()
+      await returned
+      return refused
+    }
+    const deps = compose(simulation, { write: { ...write, kafka: { ...write.kafka, reassign } } })
+    return { simulation, result: await executeRun(deps) }
+  }
+
+  it('the last leader returns, and kdr does not claim that its records are lost', async () => {
+    const { simulation, result } = await runWithReturn('kafka3', true)
+    expect(describePartitions(simulation), result.why).toEqual(['single-0 [1,2] 1'])
+    expect(result.why).toContain('kdr has begun to start single-0 empty, and has not seen that happen')
+    expect(result.why).not.toContain('accepted this loss')
+  })
+
+  it('a follower returns, and the advised run elects it', async () => {
+    const { simulation, result } = await runWithReturn('kafka4', true)
+    expect(result.hint, result.why).toMatch(/kdr recover multi-broker --gone 3$/)
+    await executeRun(compose(simulation, { gone: [3] }))
+    expect(describePartitions(simulation)).toEqual([expect.stringMatching(/^single-0 \[.,4\] 1$/)])
+  })
+
+  it("a follower's disk returns, and no run elects an empty replica", async () => {
+    const { simulation, result } = await runWithReturn('kafka4', false)
+    for (const { why } of [result, await executeRun(compose(simulation))])
+      expect(why).toContain('kdr sees data on the disk of broker 4')
+    expect(simulation.world.partitions().map(({ leader }) => leader)).toEqual([-1])
+  })
+})
+
+it('keeps the replication factor, on different racks', async () => {
+  const racks = ['a', 'a', 'b', 'b', 'b']
+  const simulation = openSimulation({
+    mode: 'kraft',
+    brokers: 5,
+    racks,
+    topics: [{ ...PAIRS, partitions: 1, assignments: [[3, 4]] }],
+  })
+  for (const broker of [3, 4]) await simulation.faults.inject('wipe-broker', { broker }, NO_ABORT)
+  await simulation.clock.sleep(30_000)
+  const result = await executeRun(compose(simulation))
+  expect(describePartitions(simulation), result.why).toEqual(['pairs-0 [1,5] 0'])
 })
 
 it('moves the other replicas if the loss is declined, and then starts only the partitions of --accept-loss', async () => {

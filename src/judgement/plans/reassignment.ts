@@ -97,9 +97,9 @@ export const listRunningMovesAway = (
     return leaves && hasLeader ? [{ topic: each.topic, partition: each.partition, before: each.replicas, after }] : []
   })
 
-/** Whether this reassignment leads to live brokers only, from brokers that are all in `gone`. */
-export const leavesOnlyGoneBrokers = ({ replicas, adding, removing }: OngoingReassignment, gone: readonly number[]) =>
-  replicas.every((id) => (gone.includes(id) ? removing.includes(id) : adding.includes(id)))
+/** Whether all replicas from before this reassignment were on brokers in `gone`. */
+export const beganOnGoneBrokers = ({ replicas, adding }: OngoingReassignment, gone: readonly number[]) =>
+  replicas.every((id) => gone.includes(id) || adding.includes(id))
 
 /** Returns why these replicas are too few for the topic, or null if they are enough. */
 export const findMinIsrObstacle = (
@@ -136,9 +136,7 @@ export const planReassignment = (
   gone: readonly number[],
 ): ReassignmentPlan => {
   const placement = buildPlacement(now, gone)
-  const emptied = new Set(
-    now.reassigning.value.filter((each) => leavesOnlyGoneBrokers(each, gone)).map(formatPartition),
-  )
+  const emptied = new Set(now.reassigning.value.filter((each) => beganOnGoneBrokers(each, gone)).map(formatPartition))
   const moves: ReplicaMove[] = []
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
   const stuck: { name: string; because: string }[] = []

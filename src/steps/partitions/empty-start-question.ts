@@ -9,7 +9,7 @@ import { formatRestoreBesideCommand } from '../../judgement/loss/backup-comparis
 import type { RecordCountRange } from '../../judgement/loss/election-loss.ts'
 import type { EmptyStart, LostPartitionVerdict, ProtectedTopicKind } from '../../judgement/plans/lost-partitions.ts'
 import { formatReplicaMove } from '../../judgement/plans/reassignment.ts'
-import { advise, joinAdvice, kdr, kdrNext, type Message, shellLine } from '../../model/advice.ts'
+import { advise, asNext, joinAdvice, kdr, kdrWithout, type Message, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { SHARE_STATE_TOPIC } from '../../model/client-view.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
@@ -232,6 +232,11 @@ export const adviseOnLostPartitions = (
   if (returned.length === 0) return advise`${adviseOnLostDisks(verdicts, gone, commands)}. To continue: ${continuation}`
   // This run has passed its elections.
   const rest = gone.filter((id) => !returned.includes(id))
-  const newRun = kdrNext('recover', 'multi-broker', ...(rest.length === 0 ? [] : ['--gone', rest.join(',')]))
-  return advise`start a new run, which offers to elect the replica with the most records: ${newRun}`
+  const newRun = kdrWithout(
+    '--gone',
+    'recover',
+    'multi-broker',
+    ...(rest.length === 0 ? [] : ['--gone', rest.join(',')]),
+  )
+  return advise`start a new run, which offers to elect the replica with the most records: ${asNext(newRun)}`
 }

@@ -29,13 +29,14 @@ import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { createGrowingLagReporter } from '../../judgement/plans/growing-lag.ts'
 import {
+  beganOnGoneBrokers,
   formatReplicaMove,
-  leavesOnlyGoneBrokers,
   listRunningMovesAway,
   planReassignment,
   type ReplicaMove,
 } from '../../judgement/plans/reassignment.ts'
 import { createStallDetector, type ReplicaStall, reportStalls } from '../../judgement/plans/stalled-replicas.ts'
+import { advise, type Message, shellLine } from '../../model/advice.ts'
 import {
   explainUnread,
   hasFacts,
@@ -45,9 +46,10 @@ import {
   type SurveyWith,
 } from '../../model/facts.ts'
 import { mapKnown, valueOrSafeChoice } from '../../model/known.ts'
-import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
+import { formatPartition, getTargetReplicas, type OngoingReassignment } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectCancelledMoves, projectReassigned } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
@@ -336,19 +338,20 @@ export const waitForRunningMoves = (gone: readonly number[]): Step => {
 }
 
 /**
- * Returns the running reassignments that include a lost broker and so can never end. Those that only move replicas off
- * that broker are left out. So are those of a lost partition, which the election of an added replica ends.
+ * Returns the running reassignments that include a broker which is still gone, and so can never end. Those that only
+ * move replicas off that broker are left out. So are those of a leaderless partition that had replicas only on the
+ * brokers of `--gone`: KRaft cancels none without an ISR, and an election or the empty start ends them.
  */
 const listStuckReassignments = (
   now: SurveyWith<'partitions' | 'reassigning'>,
-  gone: readonly number[],
+  declared: readonly number[],
 ): readonly OngoingReassignment[] => {
+  const gone = listStillGone(now, declared)
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
+  const isLost = (move: OngoingReassignment) =>
+    now.partitions.value.find(move)?.leader === -1 && beganOnGoneBrokers(move, declared)
   return now.reassigning.value.filter(
-    (each) =>
-      each.replicas.some((id) => gone.includes(id)) &&
-      !leaving.has(formatPartition(each)) &&
-      !leavesOnlyGoneBrokers(each, gone),
+    (each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)) && !isLost(each),
   )
 }
 
@@ -356,8 +359,34 @@ interface CancelTarget {
   readonly partitions: readonly TopicPartition[]
 }
 
+/** Another reassignment of a partition, with which its planned election works too. */
+interface AlternativeMove extends TopicPartition {
+  readonly replicas: readonly number[]
+}
+
+/** KRaft cancels no reassignment that leaves the ISR empty (PartitionReassignmentRevert), but accepts a new order. */
+const adviseOnRefusedCancellations = (
+  commands: PlatformCommands,
+  alternatives: readonly AlternativeMove[],
+  errors: ReadonlyMap<string, string>,
+): { readonly hint?: Message } => {
+  const refused = alternatives.filter((each) =>
+    errors.get(formatPartition(each))?.includes('INVALID_REPLICA_ASSIGNMENT'),
+  )
+  if (refused.length === 0) return {}
+  return {
+    hint: advise`KRaft cancels no reassignment of a partition without an ISR. Put the replica with the most records first
+      instead: ${shellLine(formatReassignCommand(commands, refused, '--execute --additional'))};
+      then repeat this recovery, which elects that replica`,
+  }
+}
+
+interface CancelStepSpec extends Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' | 'why' | 'resolve'> {
+  readonly listAlternatives?: () => readonly AlternativeMove[]
+}
+
 const buildCancelStep = (
-  spec: Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' | 'why' | 'resolve'>,
+  { listAlternatives = () => [], ...spec }: CancelStepSpec,
   guards: readonly Guard<CancelTarget>[] = [],
 ): Step =>
   act<CancelTarget>({
@@ -383,6 +412,7 @@ const buildCancelStep = (
       if (errors.length > 0)
         throw new KdrError(`${errors.length} reassignments could not be cancelled: ${describeKafkaRefusals(errors)}`, {
           code: 'reassignment-refused',
+          ...adviseOnRefusedCancellations(world.platform.commands, listAlternatives(), new Map(errors)),
         })
     },
     expect: (now, { partitions }) => projectCancelledMoves(now, partitions),
@@ -404,7 +434,7 @@ const buildCancelStep = (
 const listAwaitedByCancelled = (now: Survey, { partitions }: CancelTarget, gone: readonly number[]) => {
   if (!hasFacts(now, 'partitions', 'reassigning')) return gone
   const stillGone = listStillGone(now, gone)
-  const stuck = listMovingPartitions(listStuckReassignments(now, stillGone))
+  const stuck = listMovingPartitions(listStuckReassignments(now, gone))
   const names = new Set(partitions.map(formatPartition))
   return now.reassigning.value
     .filter((each) => names.has(formatPartition(each)))
@@ -427,7 +457,7 @@ export const cancelStuckMoves = (lost: Pick<Decision<GoneBrokers>, 'value'>): St
         const gone = resolveStillGone(now, lost.value())
         if (!('target' in gone)) return gone
 
-        const partitions = listStuckReassignments(now, gone.target).map(({ topic, partition }) => ({
+        const partitions = listStuckReassignments(now, lost.value().gone).map(({ topic, partition }) => ({
           topic,
           partition,
         }))
@@ -450,11 +480,13 @@ interface PlannedLeader {
  * Builds the step that cancels the reassignments which prevent the planned elections. Cancelling deletes the replicas
  * that a reassignment has added, so the step keeps a reassignment if the planned leader is one of those.
  */
-export const cancelMovesBeforeElection = (plan: (world: ReadWorld) => Promise<readonly PlannedLeader[]>): Step =>
-  buildCancelStep({
+export const cancelMovesBeforeElection = (plan: (world: ReadWorld) => Promise<readonly PlannedLeader[]>): Step => {
+  let alternatives: readonly AlternativeMove[] = []
+  return buildCancelStep({
     id: 'cancel-leaderless-moves',
     title: 'Cancel reassignments that prevent an election',
     why: 'Without a leader they never end, and Kafka would elect a replica that lacks records. Start them again later.',
+    listAlternatives: () => alternatives,
     resolve: async (world) => {
       const now = await world.survey(RUNNING_MOVE_ASPECTS)
       if (!now.reassigning.known)
@@ -464,10 +496,14 @@ export const cancelMovesBeforeElection = (plan: (world: ReadWorld) => Promise<re
       const leaders = new Map(
         elections.filter(({ reordered }) => reordered !== null).map(({ name, leader }) => [name, leader]),
       )
-      const partitions = moves.flatMap(({ topic, partition, adding }) => {
-        const leader = leaders.get(formatPartition({ topic, partition }))
-        return leader === undefined || adding.includes(leader) ? [] : [{ topic, partition }]
+      alternatives = moves.flatMap((move) => {
+        const { topic, partition, adding } = move
+        const leader = leaders.get(formatPartition(move))
+        if (leader === undefined || adding.includes(leader)) return []
+        return { topic, partition, replicas: unique([leader, ...getTargetReplicas(move)]) }
       })
-      return partitions.length === 0 ? { nothing: 'no reassignment prevents an election' } : { target: { partitions } }
+      if (alternatives.length === 0) return { nothing: 'no reassignment prevents an election' }
+      return { target: { partitions: alternatives.map(({ topic, partition }) => ({ topic, partition })) } }
     },
   })
+}

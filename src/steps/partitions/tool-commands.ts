@@ -11,9 +11,10 @@ type ToolPartitions = readonly (TopicPartition & { readonly replicas?: readonly 
 export const formatReassignCommand = (
   commands: PlatformCommands,
   partitions: ToolPartitions,
-  action: '--execute' | '--cancel' = '--execute',
+  // The tool needs --additional while any reassignment runs.
+  action: '--execute' | '--execute --additional' | '--cancel' = '--execute',
 ): string =>
-  commands.kafka('kafka-reassign-partitions', [action, '--reassignment-json-file', '/dev/stdin'], {
+  commands.kafka('kafka-reassign-partitions', [...action.split(' '), '--reassignment-json-file', '/dev/stdin'], {
     version: 1,
     partitions,
   })

@@ -3,6 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover, createGrantApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { formatPartition } from '../../../src/model/partitions.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { useCommandLine } from '../command-line.ts'
@@ -57,6 +58,18 @@ const runUntilElection = (simulation: Simulation) => {
   const kafka = { ...simulation.write.kafka, electLeaders: () => Promise.reject(new Error('cut off')) }
   return executeRun(compose(simulation, { write: { ...simulation.write, kafka } }))
 }
+
+/** Returns write ports that cancel no reassignment, like KRaft for a partition without an ISR. */
+const refuseCancellations = ({ write }: Simulation): Simulation['write'] => ({
+  ...write,
+  kafka: {
+    ...write.kafka,
+    reassign: async (requests, signal) =>
+      requests.some(({ replicas }) => replicas === null)
+        ? new Map(requests.map((each) => [formatPartition(each), 'INVALID_REPLICA_ASSIGNMENT']))
+        : write.kafka.reassign(requests, signal),
+  },
+})
 
 const RECOVERED = ['single-0 [1] 1', 'single-1 [2] 0', 'pairs-0 [1,2] 0', 'pairs-1 [1,2] 1']
 
@@ -165,12 +178,30 @@ describe.each([
     expect(describePartitions(simulation)).toEqual([expect.stringMatching(/^single-0 \[.,4\] 1$/)])
   })
 
+  it.runIf(mode === 'kraft')('a follower returns, and kdr names a way if KRaft refuses to cancel', async () => {
+    const { simulation } = await runWithReturn('kafka4', true)
+    const write = refuseCancellations(simulation)
+    const refused = await executeRun(compose(simulation, { gone: [3], write }))
+    expect(refused.hint).toContain('--execute --additional')
+    const advised = JSON.parse(/\{"version".*\]\}/.exec(refused.hint ?? '')?.[0] ?? '')
+    await write.kafka.reassign(advised.partitions, NO_ABORT)
+    const result = await executeRun(compose(simulation, { gone: [3], write }))
+    expect(describePartitions(simulation), result.why).toEqual(['single-0 [1,2,4] 1'])
+  })
+
   it("a follower's disk returns, and no run elects an empty replica", async () => {
     const { simulation, result } = await runWithReturn('kafka4', false)
     for (const { why } of [result, await executeRun(compose(simulation))])
       expect(why).toContain('kdr sees data on the disk of broker 4')
     expect(simulation.world.partitions().map(({ leader }) => leader)).toEqual([-1])
   })
+})
+
+it('replaces a reassignment of a lost partition that keeps a replica on a lost broker', async () => {
+  const simulation = await openLostBrokers('kraft', [{ ...PAIRS, partitions: 1, assignments: [[3, 4]] }])
+  await simulation.write.kafka.reassign([{ topic: 'pairs', partition: 0, replicas: [3, 2] }], NO_ABORT)
+  const result = await executeRun(compose(simulation, { write: refuseCancellations(simulation) }))
+  expect(describePartitions(simulation), result.why).toEqual(['pairs-0 [1,2] 0'])
 })
 
 it('keeps the replication factor, on different racks', async () => {

@@ -192,7 +192,7 @@ export const describeLostPartitions = (verdicts: readonly LostPartitionVerdict[]
   ]).join('; ')
 }
 
-const adviseOnLostDisks = (
+const adviseWithoutOldDisks = (
   verdicts: readonly LostPartitionVerdict[],
   gone: readonly number[],
   commands: PlatformCommands,
@@ -229,7 +229,8 @@ export const adviseOnLostPartitions = (
   continuation: Message,
 ): Message => {
   const returned = listBlockingBrokers(verdicts, 'returned')
-  if (returned.length === 0) return advise`${adviseOnLostDisks(verdicts, gone, commands)}. To continue: ${continuation}`
+  if (returned.length === 0)
+    return advise`${adviseWithoutOldDisks(verdicts, gone, commands)}. To continue: ${continuation}`
   // This run has passed its elections.
   const rest = gone.filter((id) => !returned.includes(id))
   const newRun = kdrWithout(

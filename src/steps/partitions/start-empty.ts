@@ -116,10 +116,10 @@ const addEvidence = (
 }
 
 /** Whether no old replica of the partition is back, and kdr sees none of their disks. */
-const hasNoDisk = (now: Survey, { before }: EmptyStart, { gone }: GoneBrokers): boolean =>
+const areOldDisksLost = (now: Survey, { before }: EmptyStart, { gone }: GoneBrokers): boolean =>
   before.every((id) => isDataProvenLost(now, id, gone))
 
-const isUnchanged = (now: Survey, start: EmptyStart): boolean => {
+const isLeaderlessSincePlan = (now: Survey, start: EmptyStart): boolean => {
   const row = findPartitionRow(now, start)
   return row !== undefined && row.leader < 0 && row.leaderEpoch === start.leaderEpoch
 }
@@ -165,14 +165,14 @@ const checkStartedEmpty = (
 
 /** Builds the step that starts those partitions empty whose replicas were all on the brokers of `--gone`. */
 export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources: EmptyStartSources): Step => {
-  const isLost = (now: Survey, start: EmptyStart) => hasNoDisk(now, start, getDeclared())
+  const isLost = (now: Survey, start: EmptyStart) => areOldDisksLost(now, start, getDeclared())
   const stillGone = stillGoneGuard<EmptyStartTarget>(getDeclared, ({ starts }) =>
     starts.flatMap(({ before }) => before),
   )
   const guards = [
     hasQuorumGuard<EmptyStartTarget>(),
     stillGone,
-    stillLostGuard((now, start) => isUnchanged(now, start) && isLost(now, start)),
+    stillLostGuard((now, start) => isLeaderlessSincePlan(now, start) && isLost(now, start)),
   ]
   // With ZooKeeper, the reassignment itself raises the leader epoch.
   const electionGuards = [stillGone, stillLostGuard(isLost)]

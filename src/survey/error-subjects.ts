@@ -2,9 +2,11 @@
 // often has only the words of the system, such as "Address already in use". The exceptions around it name the thing. If
 // they name nothing, the stack trace shows which part of Kafka has failed, and so which settings to look at.
 // Kafka's defaults work, so the suspects are the settings that the node has itself.
+
 import { joinTruncated, unique } from '../collections.ts'
 import { stripListenerPrefix } from '../model/client-limits.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
+import { findSizingSettings } from './sizing-settings.ts'
 import { HEADER_PATTERN } from './stalls.ts'
 
 const MAX_SUBJECTS = 3
@@ -63,11 +65,16 @@ const matchKeysByName = (keys: readonly string[], text: string): readonly string
   })
 }
 
-/** Finds the keys whose value the text has, such as a class or a host. Kafka logs the values at its start. */
+/** Kafka logs the values at its start. */
+const findLoggedValue = (lines: readonly string[], key: string): string =>
+  lines.findLast((line) => line.startsWith(`\t${key} = `))?.slice(key.length + 4) ?? ''
+
+/** Finds the keys whose value the text has, such as a class or a host. */
 const matchKeysByValue = (keys: readonly string[], text: string, lines: readonly string[]): readonly string[] =>
   keys.filter((key) => {
-    const value = lines.findLast((line) => line.startsWith(`\t${key} = `))?.slice(key.length + 4) ?? ''
-    const items = value.replace(/^\[|\]$/g, '').split(/, ?/)
+    const items = findLoggedValue(lines, key)
+      .replace(/^\[|\]$/g, '')
+      .split(/, ?/)
     // A folder is in the path of every file of the node.
     return items.some((item) => item.length >= MIN_VALUE_CHARS && !item.startsWith('/') && text.includes(item))
   })
@@ -102,6 +109,10 @@ export const listErrorSubjects = (
   const messages = error.filter((line) => !isStackFrame(line) && /Exception|Error|ERROR|FATAL/.test(line))
   const named = unique(messages.flatMap((line) => listSubjectsOfLine(shortenLogLine(line)))).slice(0, MAX_SUBJECTS)
   const text = messages.map((line) => shortenLogLine(line)).join('\n')
+  const sizing = findSizingSettings(error.join('\n'), ownKeys, (key) => findLoggedValue(lines, key))
+  if (sizing !== null)
+    return [`its need for ${sizing.resource}, raised by ${joinTruncated(sizing.settings, MAX_OWN_SETTINGS)}`]
+
   const mentioned = [
     ...matchKeysByValue(ownKeys, text, lines),
     ...matchKeysByName(ownKeys, text),

@@ -119,6 +119,10 @@ export const unknownIfUnmounted = (path: string, how: 'missing' | 'empty', by: s
 
 export const mayBeUnmounted = (state: Known<unknown>): boolean => isUnknownBecause(state, 'not-mounted')
 
+/** Tells whether the volume is empty, missing, or without the metadata log that belongs there. */
+export const lacksItsData = ({ state, metadata }: NodeVolume): boolean =>
+  metadata === false || (state.known ? state.value !== 'intact' : mayBeUnmounted(state))
+
 /** Tells whether the directory has data, but not the file that says whose it is. */
 export const lacksIdentity = (state: Known<unknown>): boolean => isUnknownBecause(state, 'no-identity')
 

@@ -85,6 +85,12 @@ interface ZooKeeperFormat {
   readonly mayHaveMetadataLog: boolean
 }
 
+/** A data folder, and the setting that names it. */
+export interface FolderSetting {
+  readonly key: string
+  readonly path: string
+}
+
 export interface NodeVolume {
   readonly name: string
   /** The path at which the node has it. */
@@ -278,6 +284,15 @@ export interface RepeatedError {
   readonly leader: number | null
 }
 
+/** An error about a file in the folder of a partition. */
+export interface PartitionFileError {
+  readonly partition: string
+  readonly file: string
+  readonly text: string
+  /** The id of the topic in the cluster, if the error is that the file has another one. */
+  readonly topicId?: string
+}
+
 export const isFetcherEvent = (event: ReplicaLogEvent): boolean =>
   !isCleanerEvent(event) && event.kind !== 'load-failed'
 
@@ -429,6 +444,8 @@ export interface ClusterNode {
   readonly renewedAddresses?: readonly string[]
   /** With `renewedAddresses`: set if the platform shows that no client is connected to any of its listeners. */
   readonly hasNoClients?: true
+  /** The data folders that its settings name, in their order. Omitted if kdr sees no such setting. */
+  readonly folderSettings?: readonly FolderSetting[]
   /** The topic that a Kubernetes operator tells this broker's metrics reporter to write, if it is not the default. */
   readonly reporterTopic?: string
   /** zookeeper.connect of a broker, from its file, environment or ConfigMap; omitted if none could be read. */
@@ -470,6 +487,8 @@ export interface ClusterNode {
     readonly last: string
     /** The error with which one of its replica fetchers keeps failing. */
     readonly fetcher?: string
+    /** The last error about a file of each partition. */
+    readonly files?: readonly PartitionFileError[]
   }
 }
 
@@ -623,6 +642,23 @@ export const collectSettingKeys = (
   const toKey = (name: string) => /^KAFKA_(?:CFG_)?(.+)/.exec(name)?.[1]?.toLowerCase().replaceAll('_', '.') ?? name
   const settingKeys = Array.from(names, toKey).filter((key) => /^[a-z][a-z\d.-]*$/.test(key))
   return settingKeys.length > 0 && (roles.includes('broker') || roles.includes('controller')) ? { settingKeys } : {}
+}
+
+/** Returns `folderSettings`. `get` looks up one key, and `resolve` makes a path absolute. */
+export const collectFolderSettings = (
+  roles: readonly NodeRole[],
+  get: (key: string) => string | undefined,
+  resolve = (path: string) => path.replace(/(?<=.)\/$/, ''),
+): Pick<ClusterNode, 'folderSettings'> => {
+  const kafkaKeys = [get('log.dirs') ? 'log.dirs' : 'log.dir', 'metadata.log.dir']
+  const keys = [
+    ...(roles.includes('zookeeper') ? ['dataDir', 'dataLogDir'] : []),
+    ...(roles.includes('broker') || roles.includes('controller') ? kafkaKeys : []),
+  ]
+  const folderSettings = keys.flatMap((key) =>
+    (get(key) ?? '').split(',').flatMap((path) => (path.trim() === '' ? [] : { key, path: resolve(path.trim()) })),
+  )
+  return folderSettings.length === 0 ? {} : { folderSettings }
 }
 
 /** Sources, in addition to its variables, from which the program in a container may read its configuration. */

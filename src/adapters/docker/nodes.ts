@@ -18,6 +18,7 @@ import {
 import { type Instant, type Millis, seconds } from '../../units.ts'
 import { resolveNodeId, toNodeVolumes } from '../nodes/data-folders.ts'
 import {
+  collectFolderVariables,
   detectNodeRoles,
   findZooKeeperConnect,
   isLoopbackAddress,
@@ -309,6 +310,7 @@ const readContainerNode = async (
     image: container.inspected.Config.Image,
     configured: getConfiguredSettings(container),
     ...collectSettingKeys(container.roles, container.env.keys()),
+    ...collectFolderVariables(container.env, container.roles),
     ...(connect === null ? {} : { zookeeperConnect: connect }),
     ...(staleDns === 0 ? {} : { addressTaken: staleDns }),
     ...(hasFixedAddress(container) ? {} : { maySwapAddress: true }),

@@ -26,6 +26,7 @@ import {
   toNodeVolumes,
 } from '../nodes/data-folders.ts'
 import {
+  collectFolderVariables,
   detectNodeRoles,
   findZooKeeperConnect,
   listNodeAddresses,
@@ -298,6 +299,7 @@ const readUnitNode = async (
     volumes: toNodeVolumes(node, volumes),
     configured: getUnitSettings(unit, node.roles, properties),
     ...collectSettingKeys(node.roles, properties.keys()),
+    ...collectFolderVariables(env, node.roles),
     ...(connect === null ? {} : { zookeeperConnect: connect }),
   }
   return { ...node, host: unit.host, unit, uid, view }

@@ -4,7 +4,7 @@
 
 import { compact, unique } from '../../collections.ts'
 import { formatHostPort } from '../../model/connection.ts'
-import type { NodeRole } from '../../model/node.ts'
+import { collectFolderSettings, type NodeRole } from '../../model/node.ts'
 import { GIB, KIB, MIB } from '../../units.ts'
 import type { NodeListener } from './listeners.ts'
 
@@ -84,6 +84,17 @@ export const findConfiguredNodeId = (
 /** Returns metadata.log.dir, or null if it is not set. */
 export const getMetadataLogDir = (env: NodeEnvironment): string | null =>
   getKafkaVariable(env, 'METADATA_LOG_DIR') ?? null
+
+const ZOOKEEPER_FOLDER_VARIABLES: Readonly<Record<string, string>> = {
+  dataDir: 'ZOO_DATA_DIR',
+  dataLogDir: 'ZOO_DATA_LOG_DIR',
+}
+
+export const collectFolderVariables = (env: NodeEnvironment, roles: readonly NodeRole[]) =>
+  collectFolderSettings(roles, (key) => {
+    const variable = ZOOKEEPER_FOLDER_VARIABLES[key]
+    return variable === undefined ? getKafkaVariable(env, key.toUpperCase().replaceAll('.', '_')) : env.get(variable)
+  })
 
 /**
  * Returns the directories of a KRaft node, beginning with that of the metadata log. That is metadata.log.dir, or else

@@ -3,10 +3,10 @@
 
 import { readFile, stat } from 'node:fs/promises'
 import { hostname } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { unique } from '../../collections.ts'
 import { known, unknown } from '../../model/known.ts'
-import { type ClusterNode, collectSettingKeys, type WaitingReason } from '../../model/node.ts'
+import { type ClusterNode, collectFolderSettings, collectSettingKeys, type WaitingReason } from '../../model/node.ts'
 import { poll } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
 import { STALLED_DISK_REASON } from '../log-dir/stalled-disk.ts'
@@ -186,6 +186,11 @@ const readProcessNode = async (
     configured: await readProcessSettings(node),
     ...collectSettingKeys(node.roles, properties.keys()),
     ...(isRunningBroker && (await readRestartFacts(node, properties, running))),
+    ...collectFolderSettings(
+      node.roles,
+      (key) => properties.get(key),
+      (path) => resolve(node.home, path),
+    ),
     ...(zookeeperConnect ? { zookeeperConnect } : {}),
     owner: known(null, 'local processes have no other manager'),
     signals: unknown('logs were not read', PROCESS_TABLE_SOURCE),

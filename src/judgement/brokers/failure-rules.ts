@@ -10,6 +10,7 @@ import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
+import { findVolumeSetting, mayHaveWrongPath } from '../starts/folder-settings.ts'
 import { adviseOnFailedStart } from '../starts/last-change.ts'
 import {
   adviseOnFullDisk,
@@ -122,6 +123,11 @@ const describeUnmountedDiskRepair = ({ id }: ClusterNode, { anonymousMount, stat
   return advise`${asNext(repair)}, or give the broker up: ${kdr('recover', 'multi-broker', '--gone', id.known ? id.value : 'ID')}`
 }
 
+const askForPath = (node: ClusterNode, volume: NodeVolume): string => {
+  const setting = mayHaveWrongPath(volume) ? findVolumeSetting(node, volume) : undefined
+  return setting === undefined ? '' : `first check the path in ${setting.key}. If it is right, `
+}
+
 /** Reports a disk that would be missing at the next start, or that the platform is about to delete. */
 export const classifyByVolume: FailureRule = ({ node }) => {
   const terminating = node.volumes.find(({ backing }) => backing?.phase === 'Terminating')?.backing
@@ -156,7 +162,7 @@ export const classifyByVolume: FailureRule = ({ node }) => {
     'volume',
     'no',
     unmounted.state.why,
-    describeUnmountedDiskRepair(node, unmounted),
+    advise`${askForPath(node, unmounted)}${asNext(describeUnmountedDiskRepair(node, unmounted))}`,
     unmounted.state.by,
   )
 }
@@ -229,7 +235,7 @@ export const classifyByEmptyDisk: FailureRule = (facts) => {
       state.by,
     )
   }
-  return buildFailure('blank-disk', 'yes', because, RECOPY_NOTE, state.by)
+  return buildFailure('blank-disk', 'yes', because, `${askForPath(facts.node, empty)}${RECOPY_NOTE}`, state.by)
 }
 
 /** The default of reserved.broker.max.id. With ZooKeeper, generated ids are above it (broker.id.generation.enable). */
@@ -344,8 +350,12 @@ const checkClusterId = ({ node, survey }: FailureFacts): RepairStatus => {
   const foreignId = ids.find(
     (id) => id.known && id.value !== null && survey.clusterId.known && id.value !== survey.clusterId.value,
   )
-  if (foreignId?.known)
-    return { repaired: false, detail: `the disk of the broker belongs to cluster ${foreignId.value}` }
+  if (foreignId?.known) {
+    const volume = node.volumes.find(({ clusterId }) => clusterId === foreignId)
+    const setting = volume && findVolumeSetting(node, volume)
+    const disk = setting === undefined ? 'the disk of the broker' : `${setting.path} in ${setting.key}`
+    return { repaired: false, detail: `${disk} belongs to cluster ${foreignId.value}` }
+  }
   if (ids.length === 0 || ids.some((id) => !id.known) || !survey.clusterId.known) return REPAIR_UNKNOWN
   return { repaired: true, detail: 'the disk of the broker belongs to this cluster now' }
 }

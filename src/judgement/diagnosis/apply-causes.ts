@@ -18,6 +18,7 @@ import { describeMixedVersions } from '../brokers/versions.ts'
 import { evidenceFor } from '../findings.ts'
 import { findMigrationLeftover } from '../quorum/migration.ts'
 import { findQuorumRepair } from '../quorum/repairs.ts'
+import { adviseOnEmptyFolders } from '../starts/folder-settings.ts'
 import { findSharedIdObstacle } from '../starts/shared-id.ts'
 import { findAnyKraftObstacle } from '../starts/zookeeper-disk.ts'
 import { describeNodeCauses, listNodeCauses } from './causes.ts'
@@ -153,7 +154,10 @@ const describeCauses = ({ verdict, because, instead }: Diagnosis, causes: readon
   const ofNodes = describeNodeCauses(survey, verdict, spellCommands(withStarts), hasRollback)
   const unadvised = ofNodes.filter((clause) => !spellCommands(instead ?? '').includes(spellCommands(clause)))
   const blocking = causes.flatMap((cause) => (cause.blocksRecovery ? [cause.because] : []))
-  return addNew(joinAdvice([withStarts, ...unadvised], '; '), compact([...blocking, describeMixedVersions(survey)]))
+  // The screen cuts a long reason at its end, so the check of a path comes before the quotes from the logs.
+  const folderCheck = adviseOnEmptyFolders(survey, spellCommands(instead ?? ''))
+  const reason = joinAdvice(compact([withStarts, folderCheck, ...unadvised]), '; ')
+  return addNew(reason, compact([...blocking, describeMixedVersions(survey)]))
 }
 
 /** Offers a rollback that may help. Beside a recovery the screen does not show `instead`, so it goes into the reason. */

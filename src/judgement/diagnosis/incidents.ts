@@ -5,7 +5,7 @@
 // "incident" here is the failure of one layer. In its advice, `recovery` is what to run, and `instead` says what to do
 // by hand.
 import { compact, omitUndefined, unique } from '../../collections.ts'
-import { advise, asNext, formatKdrCommand, kdr, type Message, uniqueMessages } from '../../model/advice.ts'
+import { advise, asNext, formatKdrCommand, type Message, uniqueMessages } from '../../model/advice.ts'
 import { NO_RECOVERY, nameRecovery } from '../../model/recovery.ts'
 import {
   DEPENDENCY_LAYERS,
@@ -17,15 +17,11 @@ import {
   type Survey,
 } from '../../model/survey.ts'
 import { sortIds } from '../findings.ts'
-import { adviseOnForeignKraft, adviseRebuildOnNewDisks, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
+import { adviseOnForeignKraft, adviseOnLostZooKeeper, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
 import type { DiagnosisFacts, DiagnosisTableRule, RuleResult } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 import { listUnfinishedChecks } from './unknown.ts'
 import { RESTORE_METADATA_FIRST } from './warnings.ts'
-
-const adviseOnLostZooKeeper = (): Message =>
-  advise`restore the metadata before you change any broker: bring back its disks or, if every ZooKeeper disk is empty,
-    a copy of one (${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}). If there is no copy, ${adviseRebuildOnNewDisks()}`
 
 /** Builds the next command, or the advice for a repair by hand, for one rule that holds. */
 const buildAdvice = (
@@ -36,7 +32,7 @@ const buildAdvice = (
 ): DiagnosisAdvice => {
   // `final` means that the metadata is lost for good.
   if (answer.final === true)
-    return { ...NO_RECOVERY, instead: usesKraft(survey) ? adviseOnForeignKraft() : adviseOnLostZooKeeper() }
+    return { ...NO_RECOVERY, instead: usesKraft(survey) ? adviseOnForeignKraft(survey) : adviseOnLostZooKeeper(survey) }
 
   const cluster = survey.target.cluster === '' ? [] : ['--cluster', survey.target.cluster]
   if (answer.advice !== undefined)

@@ -13,7 +13,13 @@ import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/su
 import { listReporterTopics } from '../../model/tool-topics.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
-import { findClusterMismatch, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
+import {
+  adviseOnLostMetadataLog,
+  adviseOnLostZooKeeper,
+  findClusterMismatch,
+  formatQuorumCommand,
+  usesKraft,
+} from '../quorum/identity.ts'
 import { getQuorumStatus } from '../quorum/status.ts'
 import { findDoubtfulRoles, formatRolesHint } from '../unknown-roles.ts'
 
@@ -53,6 +59,17 @@ const dataUnseen = (because: string, instead: Message): CompleteLossVerdict => (
 export const listDataNodes = ({ members }: SurveyWith<'members'>): readonly ClusterNode[] =>
   members.value.filter(({ roles }) => DATA_NODE_ROLES.some((role) => roles.includes(role)))
 
+/** Advises what to do beside a disk with data. The recovery of a quorum without any copy would only refer back here. */
+const adviseOnKeptDisk = (now: SurveyWith<'members'>): Message => {
+  if (hasQuorum(now)) return kdr('diagnose')
+  const quorum = getQuorumStatus(now)
+  if (!quorum.known || quorum.value.members.some(({ disk }) => disk !== 'blank')) return adviseRecovery(now)
+  if (!usesKraft(now)) return adviseOnLostZooKeeper(now)
+  // A broker that is no controller has a copy of the metadata log.
+  const mayHaveCopy = listDataNodes(now).some(({ roles }) => !roles.includes('controller'))
+  return mayHaveCopy ? adviseRecovery(now) : adviseOnLostMetadataLog(now)
+}
+
 /** Advises the recovery that keeps the remaining data. A lost quorum is repaired first. */
 export const adviseRecovery = (now: Survey): Message =>
   hasQuorum(now) ? kdr('recover', 'multi-broker') : formatQuorumCommand(usesKraft(now) ? 'kraft' : 'zookeeper')
@@ -83,7 +100,7 @@ const checkVolumeLost = (
   const claim = backing === null ? '' : ` (claim ${backing.claim})`
   if (state.known)
     return state.value === 'intact'
-      ? dataKept(`${path} of ${node.name}${claim} has its data`, hasQuorum(now) ? kdr('diagnose') : adviseRecovery(now))
+      ? dataKept(`${path} of ${node.name}${claim} has its data`, adviseOnKeptDisk(now))
       : null
   if (isDeclaredGone(node, declared)) return null
   const goneHint = adviseGivingUpUnseenNodes(now, declared)

@@ -21,6 +21,7 @@ import {
 import type { Survey } from '../../model/survey.ts'
 import { getWorkloadName } from '../../survey/zookeeper.ts'
 import { joinTruncated } from '../findings.ts'
+import { adviseFolderCheckFirst, listForeignFolders, listQuorumFolders } from '../starts/folder-settings.ts'
 import { getKraftView, getZooKeeperView } from '../survey-views.ts'
 import { findOrphanedFolders } from './forgotten-topics.ts'
 import { adviseOnDetachedBrokers, adviseOnForgetfulControllers, adviseOnForgetfulZooKeeper } from './metadata-doubts.ts'
@@ -150,7 +151,11 @@ const adviseOnZooKeeperMetadata = (): Message =>
 
 /** Returns what to do when the quorum has lost the metadata. With ZooKeeper, that is a repair by hand. */
 export const getMetadataLossAdvice = (now: Survey): Message =>
-  getKraftView(now) === null ? adviseOnZooKeeperMetadata() : adviseOnKraftMetadata()
+  getKraftView(now) === null ? adviseQuorumFoldersFirst(now, adviseOnZooKeeperMetadata()) : adviseOnKraftMetadata()
+
+/** Puts the check of the quorum's folders before advice that takes its metadata for lost. */
+export const adviseQuorumFoldersFirst = (now: Survey, advice: Message): Message =>
+  adviseFolderCheckFirst(listQuorumFolders(now), advice)
 
 // The next part checks that the quorum is the one to which the brokers' disks belong. Brokers that join another quorum
 // lose their topics.
@@ -162,14 +167,40 @@ export const adviseRebuildOnNewDisks = (): Message =>
   advise`this is a complete loss: set the old broker disks aside, give every node a new, empty disk,
     then restore a backup with ${kdr('recover', 'complete-loss')}`
 
-const adviseOnForeignZooKeeper = (): Message =>
-  advise`${NO_EDIT_WARNING}. If you have a copy of the data of one ZooKeeper node,
+/** Suspects the folders that differ from those of the brokers, or else the folders of the quorum. */
+const adviseForeignFoldersFirst = (now: Survey, advice: Message): Message => {
+  const foreign = listForeignFolders(now, findBrokersClusterId(now))
+  return foreign.length === 0 ? adviseQuorumFoldersFirst(now, advice) : adviseFolderCheckFirst(foreign, advice)
+}
+
+export const adviseOnLostZooKeeper = (now: Survey): Message =>
+  adviseQuorumFoldersFirst(
+    now,
+    advise`restore the metadata before you change any broker: bring back its disks or, if every ZooKeeper disk is empty,
+    a copy of one (${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}). If there is no copy, ${adviseRebuildOnNewDisks()}`,
+  )
+
+export const adviseOnLostMetadataLog = (now: Survey): Message =>
+  adviseQuorumFoldersFirst(
+    now,
+    advise`attach an old disk of a controller or a broker. If there is none, ${adviseRebuildOnNewDisks()}`,
+  )
+
+const adviseOnForeignZooKeeper = (now: Survey): Message =>
+  adviseForeignFoldersFirst(
+    now,
+    advise`${NO_EDIT_WARNING}. If you have a copy of the data of one ZooKeeper node,
     run ${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}: it stops and empties the nodes that have no data of this cluster.
-    If there is no copy, ${adviseRebuildOnNewDisks()}`
+    If there is no copy, ${adviseRebuildOnNewDisks()}`,
+  )
+
 /** Advises what to do if the KRaft controllers or a broker have the disk of another cluster. */
-export const adviseOnForeignKraft = (): Message =>
-  advise`${NO_EDIT_WARNING}. Give each node its own disk. If those of the controllers are lost, give them empty ones
-    and run ${kdr('recover', 'quorum')}: every broker has a copy of ${METADATA_LOG_DIR}`
+export const adviseOnForeignKraft = (now: Survey): Message =>
+  adviseForeignFoldersFirst(
+    now,
+    advise`${NO_EDIT_WARNING}. Give each node its own disk. If those of the controllers are lost, give them empty ones
+    and run ${kdr('recover', 'quorum')}: every broker has a copy of ${METADATA_LOG_DIR}`,
+  )
 
 export const usesKraft = (now: Survey): boolean => getKraftView(now) !== null
 
@@ -180,7 +211,7 @@ export const formatQuorumCommand = (kind: 'kraft' | 'zookeeper'): Message =>
 export const getClusterMismatchAdvice = (now: Survey): Message => {
   if (findClusterIdMismatch(now, null) === null && findMetadataLossProof(now) !== null)
     return getMetadataLossAdvice(now)
-  return usesKraft(now) ? adviseOnForeignKraft() : adviseOnForeignZooKeeper()
+  return usesKraft(now) ? adviseOnForeignKraft(now) : adviseOnForeignZooKeeper(now)
 }
 
 /** The cluster ids on the disks of brokers and controllers. */

@@ -9,6 +9,7 @@
 //    record of the others.
 //
 // `checkCopyAgainstDisks` then makes sure that the chosen copy is not older than the brokers' disks.
+
 import { compact, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { advise, adviseDoctor, kdrNext } from '../../model/advice.ts'
@@ -20,7 +21,13 @@ import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, isProbeTopic } from '../../model/partitions.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { describeUnreadReplicas } from '../loss/unread-replicas.ts'
-import { adviseRebuildOnNewDisks, findBrokersClusterId } from './identity.ts'
+import { adviseFolderCheckFirst, listForeignFolders } from '../starts/folder-settings.ts'
+import {
+  adviseOnLostMetadataLog,
+  adviseQuorumFoldersFirst,
+  adviseRebuildOnNewDisks,
+  findBrokersClusterId,
+} from './identity.ts'
 
 /** What kdr has read on one controller or broker. */
 export interface NodeMetadata {
@@ -266,7 +273,10 @@ export const chooseMetadataCopy = (
   if (ofOtherCluster.length > 0)
     return {
       blocked: `the disk of ${joinTruncatedNames(ofOtherCluster.map(({ node }) => node))} has the metadata of another cluster`,
-      hint: 'attach its own disk, or an empty one; then run this again',
+      hint: adviseFolderCheckFirst(
+        listForeignFolders(now, clusterId),
+        'attach its own disk, or an empty one; then run this again',
+      ),
     }
 
   const { own, forked, diverged } = rankMetadataCopies(allNodes, clusterId)
@@ -278,7 +288,7 @@ export const chooseMetadataCopy = (
       blocked:
         'no node has a usable copy of the metadata log' +
         (nonEmpty.length === 0 ? '' : `: ${joinTruncated(nonEmpty.map(describeUnusable), 3)}`),
-      hint: advise`attach an old disk of a controller or a broker. If there is none, ${adviseRebuildOnNewDisks()}`,
+      hint: adviseOnLostMetadataLog(now),
     }
   return { target: { ...best, clusterId, own, forked, diverged } }
 }
@@ -325,7 +335,10 @@ export const checkCopyAgainstDisks = (
   if (withLaterEpoch.length > 0)
     return {
       blocked: `${olderText}: it lacks the last leader of ${describe(withLaterEpoch)}`,
-      hint: advise`attach the disk of a node with a later copy. If there is none, ${adviseRebuildOnNewDisks()}`,
+      hint: adviseQuorumFoldersFirst(
+        now,
+        advise`attach the disk of a node with a later copy. If there is none, ${adviseRebuildOnNewDisks()}`,
+      ),
     }
 
   const partitionsInPlace = new Set(

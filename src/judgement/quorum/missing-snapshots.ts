@@ -7,6 +7,7 @@ import { NO_ZOOKEEPER_SNAPSHOT } from '../../model/damaged-files/table.ts'
 import { listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { countMajority } from '../../model/quorum.ts'
 import { joinTruncated, listNames } from '../findings.ts'
+import { adviseFolderCheckFirst, listQuorumFolders } from '../starts/folder-settings.ts'
 import { findLoggedDamage } from '../survey-views.ts'
 
 /**
@@ -25,8 +26,12 @@ export const findMissingSnapshots = (
   const names = joinTruncated(listNames(lacking))
   return {
     because: `version-2 of ${names} had transaction logs, but no snapshot at the last start`,
-    advice: advise`put the snapshot files back into version-2 of ${names}. If they are lost and no log was ever deleted,
+    advice: adviseFolderCheckFirst(
+      // Logs without snapshots are a wrong path only if the two have separate folders.
+      listQuorumFolders(now).some(({ key }) => key === 'dataLogDir') ? listQuorumFolders(now) : [],
+      advise`put the snapshot files back into version-2 of ${names}. If they are lost and no log was ever deleted,
         set snapshot.trust.empty=true in the configuration of each, until it has a snapshot.
         Then run ${kdr('recover', 'zookeeper')}`,
+    ),
   }
 }

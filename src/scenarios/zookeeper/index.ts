@@ -48,7 +48,7 @@ import { findQuorumRefusal } from '../../judgement/quorum/repairs.ts'
 import { classifyQuorumFailure, getQuorumRole } from '../../judgement/quorum/status.ts'
 import { describeLoggedDamage, findLoggedDamage, getKraftView, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { advise, kdr } from '../../model/advice.ts'
-import { METADATA_LOG_DIR } from '../../model/disks.ts'
+import { lacksItsData, METADATA_LOG_DIR } from '../../model/disks.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import {
   isKnownAs,
@@ -230,7 +230,7 @@ const quorumLostRule: DiagnosisRule = {
         }
       const intact = nodes
         .filter(({ signals }) => findLoggedDamage(survey, valueForDisplay(signals, [])) === null)
-        .filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
+        .filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')) && !volumes.some(lacksItsData))
         .map(({ name }) => name)
 
       // If every node of the quorum has lost its data, KRaft still has a copy of the metadata log on each broker.

@@ -5,7 +5,12 @@ import { type Decision, decide, type Step, type StepResolution, waitFor } from '
 import { joinTruncated } from '../../judgement/findings.ts'
 import { mayControllersSwap } from '../../judgement/quorum/address-swap.ts'
 import { listExpiredControllers } from '../../judgement/quorum/expired.ts'
-import { adviseRebuildOnNewDisks, findBrokersClusterId, usesKraft } from '../../judgement/quorum/identity.ts'
+import {
+  adviseQuorumFoldersFirst,
+  adviseRebuildOnNewDisks,
+  findBrokersClusterId,
+  usesKraft,
+} from '../../judgement/quorum/identity.ts'
 import { hasForgottenCluster, hasSecondHistory, type NodeCopy } from '../../judgement/quorum/metadata-copies.ts'
 import { listEnclosedEmptyNodes, sortByPodOrder } from '../../judgement/quorum/pod-order.ts'
 import { canOutvoteRebuild } from '../../judgement/quorum/rebuild-plan.ts'
@@ -237,9 +242,12 @@ export const handOverLostEnsemble = ({ failedQuorum }: QuorumStepInputs): Step =
     title: 'Hand over: the data of the quorum is gone',
     why: 'Nodes that start on empty disks now would elect each other, and the brokers would follow them.',
     budget: { expected: seconds(1) },
-    resolve: async () => {
+    resolve: async (world) => {
       const { blocked, hint } = describeZooKeeperHandOver()
-      return { blocked: `${failedQuorum.value().because}: ${blocked}`, hint }
+      return {
+        blocked: `${failedQuorum.value().because}: ${blocked}`,
+        hint: adviseQuorumFoldersFirst(await world.survey(), hint),
+      }
     },
     preview: ({ blocked }) => blocked,
     done: (_, { blocked }) => ({ state: 'not-started', detail: blocked, fatalReason: blocked }),

@@ -15,6 +15,7 @@ import {
   type NodeVolume,
   readContainerSettings,
 } from '../../../model/node.ts'
+import { collectFolderVariables } from '../../nodes/environment.ts'
 import { formatRetainCommand } from '../claim-retention.ts'
 import type { KubeClient } from '../client.ts'
 import { findLocalDisks } from '../disks/local-disks.ts'
@@ -45,6 +46,7 @@ import {
   hasStatefulRole,
   matchesObjectSelector,
   type RoleSelectors,
+  toVariables,
 } from './roster.ts'
 import { type KubeSnapshot, listObjectEvents, takeKubeSnapshot } from './snapshot.ts'
 
@@ -309,6 +311,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     ...findLocalDisks(entry, volumes, snapshot),
     image: container?.image,
     configured: getContainerSettings(entry.declared ?? container, roles),
+    ...collectFolderVariables(toVariables(container), roles),
     ...collectSettingKeys(
       roles,
       (container?.env ?? []).map(({ name }) => name),

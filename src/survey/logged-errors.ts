@@ -3,7 +3,7 @@
 // have already been removed from the lines.
 import { compact, groupBy, omitUndefined, unique } from '../collections.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
-import type { ClusterNode, LoggedError, RepeatedError } from '../model/node.ts'
+import type { ClusterNode, LoggedError, PartitionFileError, RepeatedError } from '../model/node.ts'
 import { KDR_CLIENT_ID } from '../model/quotas.ts'
 import { type Instant, type Millis, minutes, seconds } from '../units.ts'
 import { findException, HEADER_PATTERN, TRACE_PATTERN } from './stalls.ts'
@@ -192,6 +192,24 @@ const findFailingFetcher = (periods: readonly (readonly string[])[]): string | u
   return first.find((text) => !TOPIC_CHANGE_PATTERN.test(text) && others.every((texts) => texts.includes(text)))
 }
 
+const PARTITION_FILE_PATTERN = /\/([\w.-]+-\d+)\/(\d{20}\.\w+|leader-epoch-checkpoint|partition\.metadata)/
+/** This error names no file. The id "in memory" is the one that the broker has read from partition.metadata. */
+const TOPIC_ID_PATTERN =
+  /does not match the topic I[Dd] for partition ([\w.-]+) (?:received|provided in the request): ([\w-]+)/
+
+const toFileError = (entry: ErrorEntry): PartitionFileError | null => {
+  const [whole, text] = [`${entry.message} ${entry.exception}`, quoteEntry(entry)]
+  const [, mismatched, topicId] = TOPIC_ID_PATTERN.exec(whole) ?? []
+  if (mismatched && topicId) return { partition: mismatched, file: 'partition.metadata', text, topicId }
+  const [, partition, file] = PARTITION_FILE_PATTERN.exec(whole) ?? []
+  return partition && file ? { partition, file, text } : null
+}
+
+const listFileErrors = (entries: readonly ErrorEntry[]): readonly PartitionFileError[] => {
+  const lastByPartition = new Map(compact(entries.map(toFileError)).map((error) => [error.partition, error]))
+  return [...lastByPartition.values()].slice(-MAX_REPEATED_ERRORS)
+}
+
 /**
  * Finds the errors of a broker that serves. Warnings do not count, because a healthy broker logs many. An error between
  * nodes counts only if it is also among the `newest` lines, because every outage leaves some behind. `periods` are
@@ -204,12 +222,19 @@ export const findServingErrors = (
   const listSevere = (some: readonly string[]) =>
     listErrorEntries(omitRefusalsOfKdr(some)).filter(({ isSevere }) => isSevere)
   const fetcher = findFailingFetcher(periods)
-  const [last = fetcher] = listSevere(lines.all).slice(-1).map(quoteEntry)
+  const severe = listSevere(lines.all)
+  const [last = fetcher] = severe.slice(-1).map(quoteEntry)
   if (last === undefined) return undefined
 
   const ongoing = new Set(listSevere(lines.newest).map(toErrorKey))
   const current = listSevere(lines.recent).filter((entry) => !isBetweenNodes(entry) || ongoing.has(toErrorKey(entry)))
-  return { repeated: listRepeated(current).map(({ text }) => text), last, ...omitUndefined({ fetcher }) }
+  const files = listFileErrors(severe)
+  return {
+    repeated: listRepeated(current).map(({ text }) => text),
+    last,
+    ...omitUndefined({ fetcher }),
+    ...(files.length > 0 && { files }),
+  }
 }
 
 /** Matches the lines after a fatal line, which name its cause. The root cause is last. */

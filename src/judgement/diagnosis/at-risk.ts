@@ -78,6 +78,9 @@ const adviseRestart = (
 ): Pick<RuleResult, 'advice' | 'command' | 'scenario'> => {
   const refusal = findStopRefusal(now, id)
   const prefix = first === null ? '' : `${first}, then `
+  // No other broker could take a replica, or the clients.
+  if (refusal !== undefined && now.brokers.known && now.brokers.value.length === 1)
+    return { advice: `${prefix}restart broker ${id} by hand. It is the only broker, so all clients pause meanwhile` }
   if (refusal !== undefined) {
     const protects =
       refusal.protects.length > 0 ? `, or give ${joinTruncated(refusal.protects)} another replica first` : ''

@@ -1,9 +1,13 @@
 // Describes what goes wrong on brokers that serve: errors that they keep logging, and partitions that they deny.
-import { compact, joinTruncated, joinTruncatedBy, unique } from '../../collections.ts'
+
+import { compact, joinTruncated, unique } from '../../collections.ts'
+import { listFileDamages } from '../../model/damaged-files/table.ts'
 import type { SurveyWith } from '../../model/facts.ts'
 import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
+import type { PartitionFileError } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { findLoggedCause } from '../brokers/exit-cause.ts'
+import { getKraftView } from '../survey-views.ts'
 
 /** Quotes an error that a serving broker repeats, unless it is in `quoted`, and names the other brokers with one. */
 export const describeServingErrors = (survey: SurveyWith<'brokers'>, quoted: string) => {
@@ -26,6 +30,38 @@ export const describeServingErrors = (survey: SurveyWith<'brokers'>, quoted: str
   return { brokers: logging.map(({ id }) => id), text }
 }
 
+/** Explains an error about a file of a partition. `repair` is undefined if kdr knows no cure for that error. */
+const explainFileError = (survey: Survey, { partition, file, text, topicId }: PartitionFileError) => {
+  const path = `${partition}/${file}`
+  if (topicId !== undefined)
+    return {
+      because: `its log shows that ${path} had another topic id than the cluster`,
+      repair:
+        `set topic_id in ${path} to ${topicId} if that folder has the records of this topic ` +
+        '(if not, move the folder away while the broker is stopped)',
+    }
+
+  const because = `its log has an error about ${path}: "${text}"`
+  const damage = listFileDamages(getKraftView(survey) !== null).find(({ signature }) => signature?.test(text))
+  const move = damage?.condition === 'always' ? `move ${path} out of the log directory` : undefined
+  const cure = typeof damage?.byHand === 'string' ? damage.byHand : move
+  return { because, repair: cure && `while the broker is stopped: ${cure}` }
+}
+
+/** Returns what the log of a broker says about partitions that it denies, and the repair if kdr knows one. */
+const explainDenial = (survey: Survey, leader: number, partitions: readonly string[]) => {
+  const { signals, servingErrors } = findBrokerNode(survey, leader) ?? {}
+  const logged = signals?.known ? findLoggedCause(signals.value, false) : undefined
+  const fileError = servingErrors?.files?.find(({ partition }) => partitions.includes(partition))
+  if (fileError !== undefined) {
+    const { because, repair = logged?.cause.advice } = explainFileError(survey, fileError)
+    return { because, repair }
+  }
+  if (logged !== undefined)
+    return { because: `its log says "${stripLogTimestamp(logged.line)}"`, repair: logged.cause.advice }
+  return { because: servingErrors && `the last error in its log is "${servingErrors.last}"`, repair: undefined }
+}
+
 /** Describes the first broker that denies partitions which it leads. `repair` is what to do before its restart. */
 export const describeDenyingLeader = (survey: Survey) => {
   const { deniedPartitions: denied = [] } = survey
@@ -33,16 +69,12 @@ export const describeDenyingLeader = (survey: Survey) => {
   if (first === undefined) return null
 
   const { leader, error } = first
-  const own = denied.filter((each) => each.leader === leader)
-  const node = findBrokerNode(survey, leader)
-  const logged = node?.signals.known ? findLoggedCause(node.signals.value, false) : undefined
-  const lastError = node?.servingErrors?.last
+  const own = denied.flatMap((each) => (each.leader === leader ? each.partition : []))
+  const logged = explainDenial(survey, leader, own)
   const because = compact([
-    `broker ${leader} leads ${joinTruncatedBy(own, ({ partition }) => partition, 3)}, but keeps answering ${error}`,
-    logged === undefined
-      ? lastError !== undefined && `the last error in its log is "${lastError}"`
-      : `its log says "${stripLogTimestamp(logged.line)}"`,
+    `broker ${leader} leads ${joinTruncated(own, 3)}, but keeps answering ${error}, so no client can write or read there`,
+    logged.because,
   ]).join('; ')
-  const repair = logged?.cause.advice ?? `read the log of broker ${leader} and repair the cause`
+  const repair = logged.repair ?? `read the log of broker ${leader} and repair the cause`
   return { leader, brokers: unique(denied.map((each) => each.leader)), because, repair }
 }

@@ -49,7 +49,7 @@ const explainFileError = (survey: Survey, { partition, file, text, topicId }: Pa
 }
 
 /** Returns what the log of a broker says about partitions that it denies, and the repair if kdr knows one. */
-const explainDenial = (survey: Survey, leader: number, partitions: readonly string[]) => {
+const explainDeniedPartitions = (survey: Survey, leader: number, partitions: readonly string[]) => {
   const { signals, servingErrors } = findBrokerNode(survey, leader) ?? {}
   const logged = signals?.known ? findLoggedCause(signals.value, false) : undefined
   const fileError = servingErrors?.files?.find(({ partition }) => partitions.includes(partition))
@@ -70,7 +70,7 @@ export const describeDenyingLeader = (survey: Survey) => {
 
   const { leader, error } = first
   const own = denied.flatMap((each) => (each.leader === leader ? each.partition : []))
-  const logged = explainDenial(survey, leader, own)
+  const logged = explainDeniedPartitions(survey, leader, own)
   const because = compact([
     `broker ${leader} leads ${joinTruncated(own, 3)}, but keeps answering ${error}, so no client can write or read there`,
     logged.because,

@@ -21,7 +21,7 @@ import {
 import type { Survey } from '../../model/survey.ts'
 import { getWorkloadName } from '../../survey/zookeeper.ts'
 import { joinTruncated } from '../findings.ts'
-import { adviseFolderCheckFirst, listForeignFolders, listQuorumFolders } from '../starts/folder-settings.ts'
+import { adviseFolderCheckFirst, listFoldersOfOtherCluster, listQuorumFolders } from '../starts/folder-settings.ts'
 import { getKraftView, getZooKeeperView } from '../survey-views.ts'
 import { findOrphanedFolders } from './forgotten-topics.ts'
 import { adviseOnDetachedBrokers, adviseOnForgetfulControllers, adviseOnForgetfulZooKeeper } from './metadata-doubts.ts'
@@ -169,7 +169,7 @@ export const adviseRebuildOnNewDisks = (): Message =>
 
 /** Suspects the folders that differ from those of the brokers, or else the folders of the quorum. */
 const adviseForeignFoldersFirst = (now: Survey, advice: Message): Message => {
-  const foreign = listForeignFolders(now, findBrokersClusterId(now))
+  const foreign = listFoldersOfOtherCluster(now, findBrokersClusterId(now))
   return foreign.length === 0 ? adviseQuorumFoldersFirst(now, advice) : adviseFolderCheckFirst(foreign, advice)
 }
 

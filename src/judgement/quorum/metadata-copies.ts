@@ -21,7 +21,7 @@ import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, isProbeTopic } from '../../model/partitions.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { describeUnreadReplicas } from '../loss/unread-replicas.ts'
-import { adviseFolderCheckFirst, listForeignFolders } from '../starts/folder-settings.ts'
+import { adviseFolderCheckFirst, listFoldersOfOtherCluster } from '../starts/folder-settings.ts'
 import {
   adviseOnLostMetadataLog,
   adviseQuorumFoldersFirst,
@@ -274,7 +274,7 @@ export const chooseMetadataCopy = (
     return {
       blocked: `the disk of ${joinTruncatedNames(ofOtherCluster.map(({ node }) => node))} has the metadata of another cluster`,
       hint: adviseFolderCheckFirst(
-        listForeignFolders(now, clusterId),
+        listFoldersOfOtherCluster(now, clusterId),
         'attach its own disk, or an empty one; then run this again',
       ),
     }

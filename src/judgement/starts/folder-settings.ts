@@ -11,15 +11,15 @@ interface NodeFolder extends FolderSetting {
   readonly node: string
 }
 
-const listFolders = ({ name, folderSettings = [] }: ClusterNode): readonly NodeFolder[] =>
+const listNodeFolders = ({ name, folderSettings = [] }: ClusterNode): readonly NodeFolder[] =>
   folderSettings.map((setting) => ({ ...setting, node: name }))
 
 /** On Kubernetes, a volume is the mount that contains the folder. */
-const findVolume = ({ volumes }: ClusterNode, { path }: FolderSetting): NodeVolume | undefined =>
+const findFolderVolume = ({ volumes }: ClusterNode, { path }: FolderSetting): NodeVolume | undefined =>
   volumes.filter((each) => `${path}/`.startsWith(`${each.path}/`)).sort((a, b) => b.path.length - a.path.length)[0]
 
 export const findVolumeSetting = (node: ClusterNode, volume: NodeVolume): FolderSetting | undefined =>
-  node.folderSettings?.find((setting) => findVolume(node, setting) === volume)
+  node.folderSettings?.find((setting) => findFolderVolume(node, setting) === volume)
 
 /** A volume claim that is deleted or lost is no wrong path. */
 export const mayHaveWrongPath = (volume: NodeVolume): boolean =>
@@ -27,14 +27,14 @@ export const mayHaveWrongPath = (volume: NodeVolume): boolean =>
 
 /** Lists the folders that lack their data, or all of them if none is on a volume of the node. */
 const listEmptyFolders = (node: ClusterNode): readonly NodeFolder[] => {
-  const folders = listFolders(node).map((folder) => ({ folder, volume: findVolume(node, folder) }))
+  const folders = listNodeFolders(node).map((folder) => ({ folder, volume: findFolderVolume(node, folder) }))
   const isElsewhere = node.volumes.length > 0 && folders.every(({ volume }) => volume === undefined)
   return folders.flatMap(({ folder, volume }) => (isElsewhere || (volume && mayHaveWrongPath(volume)) ? folder : []))
 }
 
 /** A controller keeps its log in metadata.log.dir, or else in the first of log.dirs. */
-const listMetadataFolders = (node: ClusterNode): readonly NodeFolder[] => {
-  const folders = listFolders(node)
+const listFoldersWithMetadata = (node: ClusterNode): readonly NodeFolder[] => {
+  const folders = listNodeFolders(node)
   if (node.roles.includes('zookeeper')) return folders
   const own = folders.filter(({ key }) => key === 'metadata.log.dir')
   return node.roles.includes('controller') ? [...own, ...folders].slice(0, 1) : []
@@ -42,13 +42,13 @@ const listMetadataFolders = (node: ClusterNode): readonly NodeFolder[] => {
 
 const listNodes = ({ members }: Survey): readonly ClusterNode[] => valueForDisplay(members, [])
 
-export const listQuorumFolders = (now: Survey): readonly NodeFolder[] => listNodes(now).flatMap(listMetadataFolders)
+export const listQuorumFolders = (now: Survey): readonly NodeFolder[] => listNodes(now).flatMap(listFoldersWithMetadata)
 
 /** Lists the folders with the data of another cluster than `clusterId`. */
-export const listForeignFolders = (now: Survey, clusterId: string | null): readonly NodeFolder[] =>
+export const listFoldersOfOtherCluster = (now: Survey, clusterId: string | null): readonly NodeFolder[] =>
   listNodes(now).flatMap((node) =>
-    listFolders(node).filter((folder) => {
-      const id = findVolume(node, folder)?.clusterId
+    listNodeFolders(node).filter((folder) => {
+      const id = findFolderVolume(node, folder)?.clusterId
       return id?.known === true && id.value !== null && id.value !== clusterId
     }),
   )

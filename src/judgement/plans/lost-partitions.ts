@@ -5,7 +5,7 @@
 // `gone` lists the brokers that the operator has given up.
 import { listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { isKnownAs, valueOrSafeChoice } from '../../model/known.ts'
-import { formatPartition, getTargetReplicas, type PartitionRow } from '../../model/partitions.ts'
+import { formatPartition, getEffectiveMinIsr, getTargetReplicas, type PartitionRow } from '../../model/partitions.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
 import { listReturnedBrokers } from '../brokers/gone-brokers.ts'
 import { buildPlacement, findMinIsrObstacle, type ReplicaMove, replaceLostReplicas } from './reassignment.ts'
@@ -26,7 +26,8 @@ export type LostPartitionVerdict = { readonly start: EmptyStart } & (
   | { readonly can: 'advise'; readonly kind: ProtectedTopicKind }
   /** `unnamed`: `--gone` lacks these brokers. `returned`: they are up again. `disk`: kdr sees data on their disks. */
   | { readonly can: 'unnamed' | 'returned' | 'disk'; readonly brokers: readonly number[] }
-  | { readonly can: 'not-yet'; readonly because: string }
+  /** `isUnread`: the obstacle is a fact that kdr could not read. */
+  | { readonly can: 'not-yet'; readonly because: string; readonly isUnread: boolean }
 )
 
 /**
@@ -99,7 +100,8 @@ export const judgeLostPartitions = (
       kind === 'unread'
         ? "kdr could not read whether its topic is tiered or the Schema Registry's"
         : findMinIsrObstacle(now.partitions.value, start)
-    if (because !== null) return { start, can: 'not-yet', because }
+    const isUnread = kind === 'unread' || !getEffectiveMinIsr(now.partitions.value, { topic, replicas: after }).known
+    if (because !== null) return { start, can: 'not-yet', because, isUnread }
     return kind === null || kind === 'unread' ? { start, can: 'start-empty' } : { start, can: 'advise', kind }
   })
 }

@@ -7,7 +7,7 @@
 import type { PartitionBackupFinder, PartitionBackupMatch } from '../../backup/choose/partition-backups.ts'
 import { joinTruncatedBy } from '../../collections.ts'
 import { OutdatedGuardsError } from '../../engine/expired-lock.ts'
-import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Guard, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, onCode } from '../../errors.ts'
 import {
   type GoneBrokers,
@@ -20,7 +20,11 @@ import { buildRefusal } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { indexSavedReplicas, type StateBeforeOutage } from '../../judgement/loss/election-loss.ts'
-import { type EmptyStart, judgeLostPartitions } from '../../judgement/plans/lost-partitions.ts'
+import {
+  type EmptyStart,
+  judgeLostPartitions,
+  type LostPartitionVerdict,
+} from '../../judgement/plans/lost-partitions.ts'
 import { isDataProvenLost } from '../../judgement/plans/unclean-election.ts'
 import { kdr } from '../../model/advice.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents.ts'
@@ -163,6 +167,16 @@ const checkStartedEmpty = (
     : { state: 'done', detail: `started ${namePartitions(starts)} empty` }
 }
 
+const NOTHING_TO_START = { nothing: 'kdr has no lost partition to start empty' }
+
+/** The run may go on, because a later step stops it for every lost partition that is left. */
+const explainWaitingPartitions = (verdicts: readonly LostPartitionVerdict[]): StepResolution<never> => {
+  const [why] = verdicts.flatMap((each) =>
+    each.can === 'not-yet' && each.isUnread ? `kdr cannot start ${each.start.name} empty yet: ${each.because}` : [],
+  )
+  return why === undefined ? NOTHING_TO_START : { unknown: why, mayContinue: true }
+}
+
 /** Builds the step that starts those partitions empty whose replicas were all on the brokers of `--gone`. */
 export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources: EmptyStartSources): Step => {
   const isLost = (now: Survey, start: EmptyStart) => areOldDisksLost(now, start, getDeclared())
@@ -206,14 +220,16 @@ export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources
       const needed = ['partitions', 'members', 'brokers', 'reassigning'] as const
       if (!hasFacts(now, ...needed)) return explainUnread(now, ...needed)
       const gone = listStillGone(now, getDeclared().gone)
-      const starts = judgeLostPartitions(now, gone).flatMap(({ can, start }) => (can === 'start-empty' ? start : []))
-      if (starts.length === 0) return { nothing: 'kdr has no lost partition to start empty' }
+      const verdicts = judgeLostPartitions(now, gone).filter(({ can }) => can === 'start-empty' || can === 'not-yet')
+      if (verdicts.length === 0) return NOTHING_TO_START
       const confirmed = resolveStillGone(now, getDeclared())
       if (!('target' in confirmed)) return confirmed
       // A live broker that the plan leaves out could cost a partition a replica.
       const others = listAllBrokerIds(now).filter((id) => !gone.includes(id))
       const unread = findUnknownStatus(now, others)
       if (unread !== null) return unread
+      const starts = verdicts.flatMap(({ can, start }) => (can === 'start-empty' ? start : []))
+      if (starts.length === 0) return explainWaitingPartitions(verdicts)
 
       if (read === undefined || starts.some(({ name }) => !read?.names.has(name))) {
         const evidence = await readLostPartitionEvidence(world, now, starts, sources)

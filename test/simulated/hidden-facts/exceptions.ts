@@ -37,6 +37,12 @@ export const EXCEPTIONS: readonly Exception[] = [
     before: /run without data and are a majority/,
   },
   {
+    reason:
+      'A broker that is gone shows no node or disk. Only data that kdr sees outweighs the --gone of the operator.',
+    allows: { 'guard blank-disk': ['brokers.member', 'members.volumes.state'] },
+    before: /^they have had a leader since, or have a disk again/,
+  },
+  {
     reason: 'Ids are unread while their servers are down or unmounted. kdr compares the ids that it has.',
     allows: { 'guard other-cluster': ['clusterId', 'members.volumes.clusterId'], 'guard right-pair': ['clusterId'] },
   },

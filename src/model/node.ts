@@ -440,6 +440,8 @@ export interface ClusterNode {
   readonly settingKeys?: readonly string[]
   /** A settings file, keystore or truststore that has changed since the running broker read it at its start. */
   readonly changedFile?: string
+  /** The addresses of all `listeners` in the file of a running broker, if the platform knows them. */
+  readonly listenAddresses?: readonly string[]
   /** With `changedFile`: those of `addresses` for which its keystore now has a valid certificate. */
   readonly renewedAddresses?: readonly string[]
   /** With `renewedAddresses`: set if the platform shows that no client is connected to any of its listeners. */

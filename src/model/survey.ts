@@ -52,13 +52,15 @@ export interface SurveyedBroker {
    * Whether the broker answers at its advertised address; false: nothing answers there, or another broker does. Omitted
    * if it answers nowhere, or has no known address.
    */
-  readonly advertised?: Known<boolean>
+  readonly advertised?: Known<boolean> | undefined
   /** Set if the broker answers but knows nothing of its cluster: no controller has reached it since its start. */
   readonly uninformed?: true
   /** With `uninformed`: the id of the controller, whose log shows that its connections to this broker time out. */
   readonly cutOffFromController?: number
   /** Set if those connections fail at once instead: the address that the controller uses. */
   readonly failingAddress?: string
+  /** With `failingAddress`: set if its settings make it listen there, but no program does. It has failed to bind. */
+  readonly hasUnboundListener?: true
   /** Set if the broker is silent, and the other brokers show that it hangs: the leaders whose ISRs it stays out of. */
   readonly droppedBy?: readonly number[]
   /** The broker's release of Kafka, as in `BrokerServerInfo`. Omitted if it has not answered. */

@@ -30,15 +30,17 @@ const buildTimeoutPattern = (id: number): RegExp =>
 /** The controller may use an old answer of DNS for 30 s. Connections that fail after that have another cause. */
 const MIN_UPTIME_MS = seconds(30) + RETRY_WINDOW_MS
 
-/** Returns the address at which the controller's connections to this broker keep failing at once, if they do. */
-const findFailingAddress = (lines: readonly string[], id: number, now: Instant): string | undefined => {
+/** Returns the address at which the controller's connections to this broker keep failing at once, or null. */
+const findFailingAddress = (lines: readonly string[], id: number, now: Instant) => {
   // The second form shows that another program listens there. Only some setups have it in the main log.
   const pattern = new RegExp(
     String.raw`(?<=\[Controller id=\d+, targetBrokerId=${id}\] (?:Connection to node \d+ \(|Error connecting to node ))[^\s)]+` +
       String.raw`|(?<= to broker )\S+(?= \(id: ${id} .{0,100}\)\. Reconnecting)`,
   )
   const isRecent = listLogTimes(lines, pattern, now).some((loggedAt) => loggedAt >= now - RETRY_WINDOW_MS)
-  return isRecent ? pattern.exec(lines.findLast((line) => pattern.test(line)) ?? '')?.[0].replace(/^\//, '') : undefined
+  const last = lines.findLast((line) => pattern.test(line)) ?? ''
+  const address = isRecent ? pattern.exec(last)?.[0].replace(/^\//, '') : undefined
+  return address === undefined ? null : { address, isRefused: last.includes('Connection to node') }
 }
 
 /**
@@ -78,8 +80,12 @@ export const findCutOffBrokers = async (
   const judge = (broker: SurveyedBroker): SurveyedBroker => {
     if (isSuspect(broker, WINDOW_MS) && countTimeouts(broker.id) >= MIN_TIMEOUTS)
       return { ...broker, cutOffFromController: controller }
-    const address = isSuspect(broker, MIN_UPTIME_MS) ? findFailingAddress(log.value, broker.id, now) : undefined
-    return address === undefined ? broker : { ...broker, cutOffFromController: controller, failingAddress: address }
+    const failing = isSuspect(broker, MIN_UPTIME_MS) ? findFailingAddress(log.value, broker.id, now) : null
+    if (failing === null) return broker
+    const cutOff = { ...broker, cutOffFromController: controller, failingAddress: failing.address }
+    // Java writes a resolved address as `name/ip:port`.
+    const isOwn = findNode(broker.id)?.listenAddresses?.includes(failing.address.replace(/^.*\//, '')) === true
+    return failing.isRefused && isOwn ? { ...cutOff, hasUnboundListener: true } : cutOff
   }
   return known(brokers.value.map(judge), brokers.by)
 }

@@ -141,10 +141,14 @@ const readRestartFacts = async (
   node: ProcessNode,
   properties: ReadonlyMap<string, string>,
   { pid, startedAt }: NodeProcess,
-): Promise<Pick<ClusterNode, 'changedFile' | 'renewedAddresses' | 'hasNoClients'>> => {
-  const changes = await readChangedFiles({ ...node, properties, startedAt }, systemClock.now())
+): Promise<Pick<ClusterNode, 'changedFile' | 'renewedAddresses' | 'hasNoClients' | 'listenAddresses'>> => {
+  const listenAddresses = listBoundAddresses(node, properties)
+  const changes = {
+    listenAddresses,
+    ...(await readChangedFiles({ ...node, properties, startedAt }, systemClock.now())),
+  }
   if (changes.renewedAddresses === undefined) return changes
-  const addresses = [...node.listeners, ...listBoundAddresses(node, properties)]
+  const addresses = [...node.listeners, ...listenAddresses]
   return (await isWithoutClients(pid, addresses, systemClock)) ? { ...changes, hasNoClients: true } : changes
 }
 

@@ -154,7 +154,10 @@ const describePlatformCause = (node: ClusterNode | undefined): string => {
 export const computeUptime = (survey: Survey, node: ClusterNode): number | null =>
   node.startedAt.known && node.startedAt.value !== null ? survey.takenAt - node.startedAt.value : null
 
-const explainMissingMetadata = ({ cutOffFromController: controller, failingAddress }: SurveyedBroker): string => {
+const explainMissingMetadata = (broker: SurveyedBroker): string => {
+  const { cutOffFromController: controller, failingAddress } = broker
+  if (broker.hasUnboundListener)
+    return `it does not listen at ${failingAddress}, perhaps because that port was in use at its start. It needs a restart`
   if (failingAddress !== undefined)
     return `the controller, broker ${controller}, does not reach it at ${failingAddress}, its address in advertised.listeners`
   return controller === undefined

@@ -15,6 +15,7 @@ import {
   type DependencyLayer,
   type DiagnosisClue,
   findBrokerById,
+  findBrokerNode,
   type ProblemVerdict,
   type Survey,
   type UnfinishedRestore,
@@ -281,6 +282,15 @@ export const listBrokerEvidence = (
  */
 export const nameDiagnosedBroker = (id: number): readonly string[] => ['--broker', `${id}`, '--if-needed']
 
+/** Whether the address at which the controller fails has been freed or corrected since, and kdr may restart the broker. */
+const needsOnlyRestart = (survey: Survey, id: number): boolean => {
+  const { failingAddress, hasUnboundListener } = findBrokerById(survey, id) ?? {}
+  const isEdited = failingAddress !== undefined && findBrokerNode(survey, id)?.changedFile !== undefined
+  return (
+    (hasUnboundListener === true || isEdited) && silentAwareMinIsrGuard().check(survey, { broker: id }).length === 0
+  )
+}
+
 /** Advises a check of the network if every broker that is down is only cut off from the controller. Otherwise null. */
 const adviseOnCutOffBrokers = (facts: DiagnosisFacts): string | null => {
   const { down } = groupBrokersNotUp(facts)
@@ -288,7 +298,7 @@ const adviseOnCutOffBrokers = (facts: DiagnosisFacts): string | null => {
   const isOnlyCause = controllers.length === down.length && down.every((id) => facts.status.get(id)?.status === 'hung')
   // `adviseNetworkCheck` is written for followers and leaders. Here the controller takes the place of the leader.
   const links = down.map((broker) => ({ broker, row: { leader: controllers[0] ?? -1 } }))
-  if (down.length === 0 || !isOnlyCause) return null
+  if (down.length === 0 || !isOnlyCause || down.every((id) => needsOnlyRestart(facts.survey, id))) return null
   return down.every((id) => findBrokerById(facts.survey, id)?.failingAddress !== undefined)
     ? `correct advertised.listeners of ${nameBrokers(down)}, or end the program or the firewall that blocks that port. Then restart with`
     : `${adviseNetworkCheck(links)}. If the network works, restart with`

@@ -246,6 +246,8 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
         reachable: known(false, 'projected'),
         certificateExpiredAt: undefined,
         showsOldCertificate: undefined,
+        // The new process advertises the address that its file has by then.
+        advertised: undefined,
       }),
     done: (now, { broker, member, uid }) => {
       const observed = observeNode(now, member)

@@ -1,6 +1,7 @@
 // A broker runs but serves no client, and the operator has corrected its file. Only a restart is missing.
 import { describe, expect, it } from 'vitest'
 import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
+import { appendLog } from '../../../src/adapters/simulated/lifecycle.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import type { ClusterNode } from '../../../src/model/node.ts'
@@ -21,6 +22,11 @@ interface Fault {
   readonly node: Partial<ClusterNode>
   readonly ping: (ping: BrokerPing) => BrokerPing
   readonly hidesMetadata?: boolean
+}
+
+const UNINFORMED: Omit<Fault, 'node'> = {
+  hidesMetadata: true,
+  ping: (ping) => ({ ...ping, id: null, uninformed: true }),
 }
 
 /** Broker 1 has the fault until its process ends. */
@@ -78,11 +84,7 @@ describe('a broker without metadata', () => {
   const open = async (node: Fault['node'], brokers = 1) => {
     const simulation = await openWithRecords({ mode: 'zookeeper', brokers, registries: 0, topics: TOPICS })
     getSimNode(simulation.state, 'kafka1').startedAt = simulation.clock.now() - seconds(30)
-    return addFault(simulation, {
-      node,
-      hidesMetadata: true,
-      ping: (ping) => ({ ...ping, id: null, uninformed: true }),
-    })
+    return addFault(simulation, { node, ...UNINFORMED })
   }
 
   it('is restarted soon after its start if its file has changed', async () => {
@@ -101,6 +103,34 @@ describe('a broker without metadata', () => {
 
   it('is not stopped beside other brokers while the ISRs are unread', async () => {
     expect((await expectNoStop(await open(CHANGED, 3))).why).toContain('partitions')
+  })
+})
+
+it('restarts a broker that still advertises the address from before the correction', async () => {
+  const simulation = await openWithRecords({ mode: 'kraft', registries: 0 })
+  const node = getSimNode(simulation.state, 'kafka1')
+  const { boot } = node
+  Object.defineProperty(node, 'misadvertised', { get: () => node.boot === boot })
+  await expectNextHeals(addFault(simulation, { node: CHANGED, ping: (ping) => ping }))
+})
+
+describe('a broker that the controller fails to connect to', () => {
+  const REFUSED = '[Controller id=1, targetBrokerId=1] Connection to node 1 (/127.0.0.1:9093) could not be established.'
+  const TAKEN = 'Controller 1 epoch 2 fails to send request to broker 127.0.0.1:9093 (id: 1 rack: null). Reconnecting.'
+  const OWN = { listenAddresses: ['127.0.0.1:9093'] }
+
+  it.each([
+    ['nothing listens at its own address', REFUSED, OWN, true],
+    ['its file has changed', REFUSED, CHANGED, true],
+    ['another program still has its port', TAKEN, OWN, false],
+    ['it advertises another address than its own', REFUSED, { listenAddresses: ['127.0.0.1:9094'] }, false],
+  ])('needs more than a restart unless that is proven: %s', async (_, line, node, needsOnlyRestart) => {
+    const simulation = await openWithRecords({ mode: 'zookeeper', brokers: 1, registries: 0, topics: TOPICS })
+    await simulation.clock.sleep(minutes(3))
+    appendLog(simulation.state, getSimNode(simulation.state, 'kafka1'), [`WARN ${line}`])
+    const { because, recovery } = await diagnoseNow(addFault(simulation, { node, ...UNINFORMED }))
+    expect(because).toContain('no controller has reached it')
+    expect(recovery !== null).toBe(needsOnlyRestart)
   })
 })
 

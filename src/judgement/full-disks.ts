@@ -56,7 +56,7 @@ export const describeLargestTopics = ({
  */
 export const MAKE_ROOM_ADVICE =
   "grow the disks, copy their data to larger ones, or remove files that are not Kafka's. " +
-  'Once the brokers run, back topics up, and then delete them or lower their retention'
+  'Once the brokers run, make a backup. Then delete topics or lower their retention, which loses records'
 
 /** Adds which disks are full and what fills them. The recovery that the diagnosis names stays the same. */
 export const addFullDisks = (diagnosis: Diagnosis, now: Survey): Diagnosis => {

@@ -297,6 +297,20 @@ const openUnreachableDisks = async (): Promise<CurableIncident> => {
   }
 }
 
+/** The only replica of a partition is on a disk that is not mounted, and the operator has given its broker up. */
+const openLostOnlyReplica = async (): Promise<CurableIncident> => {
+  const topics = [{ name: 'orders', partitions: 1, assignments: [[3]], configs: { 'min.insync.replicas': '1' } }]
+  const simulation = openSimulation({ topics })
+  const disasters = getDisasters(simulation)
+  await writeOrders(simulation, 0, 5)
+  disasters.unmount('kafka3')
+  await simulation.clock.sleep(seconds(30))
+  return toIncident(simulation, { scenario: multiBrokerRunbook, gone: [3] }, () => {
+    disasters.mount('kafka3')
+    disasters.revive('kafka3')
+  })
+}
+
 const BROKER_CAUSES: readonly VanishingCause[] = [
   {
     name: 'a frozen broker continues',
@@ -362,6 +376,12 @@ const BROKER_CAUSES: readonly VanishingCause[] = [
         state.disks.delete(1)
         getSimNode(state, 'kafka1').disk = 'blank'
       }),
+  },
+  {
+    name: 'a broker that was given up returns with the only replica of a partition',
+    steps: ['start-empty'],
+    unverified: 'the run has seen the only replica without its disk',
+    open: openLostOnlyReplica,
   },
   {
     name: 'a colleague elects a leader after Kafka has erased the eligible ones',

@@ -95,7 +95,7 @@ const describeManualOptions = (full: readonly StillFullDisk[]): string => {
   const later = retentionAdvice === null ? '' : `: ${retentionAdvice.words} (${retentionAdvice.command})`
   return (
     `${ways.join('; or ')}. Then run this again. Never delete segments by hand. ` +
-    `Once ${runs}, back topics up, and then delete them or lower their retention, else ${disk} fills up again${later}. ` +
+    `Once ${runs}, make a backup. Then delete topics or lower their retention, else ${disk} fills up again${later}. ` +
     describeRetentionCost(retentionAdvice)
   )
 }

@@ -439,7 +439,7 @@ export interface ClusterNode {
   /** The keys of all settings in the file or environment of a broker or controller. It has no values. */
   readonly settingKeys?: readonly string[]
   /** A settings file, keystore or truststore that has changed since the running broker read it at its start. */
-  readonly changedFile?: string
+  readonly changedFile?: string | undefined
   /** The addresses of all `listeners` in the file of a running broker, if the platform knows them. */
   readonly listenAddresses?: readonly string[]
   /** With `changedFile`: those of `addresses` for which its keystore now has a valid certificate. */

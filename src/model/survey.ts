@@ -54,13 +54,13 @@ export interface SurveyedBroker {
    */
   readonly advertised?: Known<boolean> | undefined
   /** Set if the broker answers but knows nothing of its cluster: no controller has reached it since its start. */
-  readonly uninformed?: true
+  readonly uninformed?: true | undefined
   /** With `uninformed`: the id of the controller, whose log shows that its connections to this broker time out. */
-  readonly cutOffFromController?: number
+  readonly cutOffFromController?: number | undefined
   /** Set if those connections fail at once instead: the address that the controller uses. */
-  readonly failingAddress?: string
+  readonly failingAddress?: string | undefined
   /** With `failingAddress`: set if its settings make it listen there, but no program does. It has failed to bind. */
-  readonly hasUnboundListener?: true
+  readonly hasUnboundListener?: true | undefined
   /** Set if the broker is silent, and the other brokers show that it hangs: the leaders whose ISRs it stays out of. */
   readonly droppedBy?: readonly number[]
   /** The broker's release of Kafka, as in `BrokerServerInfo`. Omitted if it has not answered. */

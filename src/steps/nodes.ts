@@ -28,7 +28,7 @@ import {
 import { findNodeByName, type Survey } from '../model/survey.ts'
 import type { OperatorWriter, PlatformWriter } from '../ports/platform.ts'
 import type { WriteWorld } from '../ports/world.ts'
-import { projectNode, projectOperator } from '../survey/projection.ts'
+import { projectNode, projectOperator, projectProcessEnded } from '../survey/projection.ts'
 
 /** Returns the state of the node, or null if the node or its state could not be read. */
 export const getNodeState = (node: ClusterNode | undefined) => (node?.state.known === true ? node.state.value : null)
@@ -77,7 +77,11 @@ export const holdNodeDown = (world: WriteWorld, name: string, signal: AbortSigna
   getOperatorWriter(world).hold(name, (manifest) => world.saveEvidence(`held-${name}.json`, manifest), signal)
 
 export const withNodeStopped = (now: Survey, name: string, state: 'stopped' | 'pending' = 'stopped'): Survey =>
-  projectNode(now, name, { state: known(state, 'projected'), uid: known(null, 'projected') })
+  projectNode(projectProcessEnded(now, name), name, {
+    state: known(state, 'projected'),
+    uid: known(null, 'projected'),
+    changedFile: undefined,
+  })
 
 export const withNodeRunning = (now: Survey, name: string): Survey =>
   projectNode(now, name, {

@@ -69,6 +69,27 @@ export const projectBroker = (survey: Survey, id: number, change: Partial<Survey
     brokers.map((broker) => (broker.id === id ? { ...broker, ...markProjected(change) } : broker)),
   )
 
+/** What kdr has seen of the running process of a broker. The next process reads its files, and registers, anew. */
+const WITHOUT_PROCESS_FACTS: Partial<SurveyedBroker> = {
+  advertised: undefined,
+  uninformed: undefined,
+  cutOffFromController: undefined,
+  failingAddress: undefined,
+  hasUnboundListener: undefined,
+  certificateExpiredAt: undefined,
+  showsOldCertificate: undefined,
+}
+
+/** Projects that the node's process has ended, so that no later step judges the next process by this one. */
+export const projectProcessEnded = (survey: Survey, name: string): Survey => {
+  const { brokers } = survey
+  if (!brokers.known) return survey
+  const forget = (broker: SurveyedBroker) =>
+    isKnownAs(broker.member, name) ? { ...broker, ...WITHOUT_PROCESS_FACTS } : broker
+  // Nothing is predicted about the brokers yet, so they keep their source.
+  return { ...survey, brokers: { ...brokers, value: brokers.value.map(forget) } }
+}
+
 export const RUNNING_NODE: Partial<ClusterNode> = {
   state: asProjected('running'),
   uid: asProjected(PROJECTED_SOURCE),

@@ -244,10 +244,6 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
     expect: (now, { broker, member, revives }) =>
       projectBroker(withNodeStopped(now, member, revives ? 'pending' : 'stopped'), broker, {
         reachable: known(false, 'projected'),
-        certificateExpiredAt: undefined,
-        showsOldCertificate: undefined,
-        // The new process advertises the address that its file has by then.
-        advertised: undefined,
       }),
     done: (now, { broker, member, uid }) => {
       const observed = observeNode(now, member)

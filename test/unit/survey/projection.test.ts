@@ -1,9 +1,11 @@
 // Projections say so, leave the rest alone, and never make known what was not.
 import { describe, expect, it } from 'vitest'
+import { getBrokerStatus } from '../../../src/judgement/brokers/status.ts'
 import { listNonPreferredLeaders } from '../../../src/judgement/plans/reassignment.ts'
 import type { PartitionRow } from '../../../src/model/partitions.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
+import { withNodeStopped } from '../../../src/steps/nodes.ts'
 import {
   projectBroker,
   projectBrokerBack,
@@ -12,9 +14,12 @@ import {
   projectPreferredLeaders,
   projectQuorumNodeUp,
 } from '../../../src/survey/projection.ts'
+import { hours, minutes } from '../../../src/units.ts'
 import { withFacts } from '../../helpers/facts.ts'
 import {
   asKnown,
+  changeBroker,
+  changeNode,
   makeHealthySurvey,
   makeRow,
   makeTable,
@@ -31,6 +36,20 @@ const lone = (change: Partial<PartitionRow>): Survey => ({
 })
 
 describe('the cluster states that a dry run predicts', () => {
+  it.each([
+    ['has run for an hour', { startedAt: asKnown(makeHealthySurvey().takenAt - hours(1)) }],
+    [
+      'has a renewed keystore',
+      { startedAt: asKnown(makeHealthySurvey().takenAt - minutes(1)), changedFile: 'node.pem' },
+    ],
+  ])('do not take a restarted broker for its fenced predecessor, which %s', (_, node) => {
+    const fenced = changeBroker(changeNode(makeHealthySurvey(), 'kafka2', node), 2, { uninformed: true })
+    expect(getBrokerStatus(fenced, 2).status).toBe('hung')
+    const restarted = projectQuorumNodeUp(withNodeStopped(fenced, 'kafka2'), 'kafka2')
+    expect(getBrokerStatus(restarted, 2).status).toBe('up')
+    expect(getBrokerStatus(withNodeStopped(fenced, 'kafka1'), 2).status).toBe('hung')
+  })
+
   it('change one node or broker, and mark the new values as predicted', () => {
     const survey = projectBroker(projectNode(makeHealthySurvey(), 'kafka2', { state: asKnown('stopped') }), 2, {
       registered: asKnown(false),

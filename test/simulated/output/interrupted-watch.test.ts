@@ -7,7 +7,7 @@ import type { RunEvent } from '../../../src/engine/events.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { SignalName } from '../../../src/model/verdict.ts'
-import { readRunSummary } from '../../../src/report/history.ts'
+import { type RunSummary, readRunSummary } from '../../../src/report/history.ts'
 import { renderMarkdownReport } from '../../../src/report/page.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
@@ -18,6 +18,11 @@ import { openStaggeredOutage } from '../staggered-outage.ts'
 const isStartOf = (step: string) => (event: RunEvent) => event.type === 'step.started' && event.step === step
 
 const boot = async (id: string) => (await RUNBOOK_CASES.find((each) => each.id === id)!.open()).boot()
+
+const measureSecondsToProof = (lines: RunSummary['lines']) => {
+  const proof = lines.findLast((line) => line.type === 'step.settled' && line.proves === 'recovery')!
+  return (Date.parse(proof.at) - Date.parse(lines[0]!.at)) / 1000
+}
 
 /** Sends the signal at the first event for which `isDue` holds, and returns every view of the run. */
 const interrupt = async <Options>(deps: RunDeps<Options>, signal: SignalName, isDue = isStartOf('check-stability')) => {
@@ -32,6 +37,7 @@ const interrupt = async <Options>(deps: RunDeps<Options>, signal: SignalName, is
   return {
     result,
     report,
+    lines: summary.lines,
     listed: toRunListJson(summary),
     page: renderMarkdownReport(report).join('\n'),
     screen: formatRunEnding(summary.finished!, summary.started).join('\n'),
@@ -49,12 +55,18 @@ describe('a signal during the final watch', () => {
     ['complete-loss', 'SIGINT'],
   ] as const)('keeps the time and the loss of a recovery of %s (%s)', async (id, signal) => {
     const whole = await executeRun(await boot(id))
-    const { result, report, listed, page, screen } = await interrupt(await boot(id), signal)
-    const { rtoSeconds, rpoRecords, rpoSeconds, verdict } = whole
+    const { result, report, listed, page, screen, lines } = await interrupt(await boot(id), signal)
+    const { rpoRecords, rpoSeconds, verdict } = whole
+    // The real threads of a restore end in any order, so two runs of a rebuild need not take the same time.
+    const rtoSeconds = measureSecondsToProof(lines)
+    const outageBeforeRun = verdict.incidentTime!.seconds - whole.rtoSeconds!
 
     expect(result).toMatchObject({ outcome: 'stopped', exit: 'stopped', rtoSeconds, rpoRecords, rpoSeconds })
     expect(result.verdict).toMatchObject({ cause: signal, finalWatch: 'unfinished', loss: verdict.loss })
-    expect(result.verdict.incidentTime).toEqual(verdict.incidentTime)
+    expect(result.verdict.incidentTime).toEqual({
+      ...verdict.incidentTime,
+      seconds: expect.closeTo(outageBeforeRun + rtoSeconds, 3),
+    })
     expect(listed).toMatchObject({ result: expect.stringContaining('the watch was not finished'), rtoSeconds })
     expect(screen).toMatch(/^STOPPED after the checks had passed.*^Not checked: whether the cluster stays healthy/ms)
     expect(screen).toMatch(/^Loss: (none|(at most )?the last)/m)

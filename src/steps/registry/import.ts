@@ -47,6 +47,7 @@ import {
   withSchemasRestored,
 } from './assess.ts'
 import { createIdJump, type IdJump } from './id-jump.ts'
+import { RESERVES_IDS } from './past-jumps.ts'
 
 /** Lists the mode of each instance, with null for one that kdr could not read. */
 const listInstanceModes = (now: Survey): readonly (string | null)[] =>
@@ -326,6 +327,7 @@ const importSchemas = (incident: RegistryDecision): Step => {
           schemas: manifest.versions.length,
           configs: manifest.configs,
           modes: computeFinalModes(manifest),
+          ...RESERVES_IDS,
         },
       }
     },

@@ -14,6 +14,12 @@ const SKIP_STEPS = ['', 'first-', 'written-', 'last-', 'abandon-'].map((prefix) 
 const REPLAY_STEPS = ['replay-schemas', 'restore-schemas', 'copy-schemas', 'overwrite-schema-ids']
 const IMPORT_STEP = 'import-schemas'
 
+/**
+ * A part of the target of a step that journals its ids before it raises the counter. If the run has no such line, that
+ * step has not jumped, however it has ended.
+ */
+export const RESERVES_IDS = { reservesIds: true } as const
+
 const getPlainField = (value: unknown, name: string): unknown => (isPlainObject(value) ? value[name] : undefined)
 
 const toIds = (id: unknown, offset = 0): readonly GivenSchemaIds[] =>
@@ -55,10 +61,11 @@ const readJumpsOfRun = (lines: readonly JournalLine[]) => {
       .find((line) => /^step\.(acted|intent)$/.test(line.type) && getPlainField(line, 'key') === key)
     return next?.type === 'step.acted' && next.receipt !== undefined
   }
+  const reservesIds = ({ target }: (typeof intents)[number]) => getPlainField(target, 'reservesIds') === true
   return {
     ids: [...lines.flatMap(readIdsOfLine), ...(intents.length > 0 ? [readRestoredIds(lines)] : [])],
     hasReserved,
-    isVague: !hasReserved && !intents.every(hasReceipt),
+    isVague: !hasReserved && !intents.every((intent) => reservesIds(intent) || hasReceipt(intent)),
   }
 }
 

@@ -36,6 +36,7 @@ import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { hours, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
 import { createIdJump, type IdJump } from './id-jump.ts'
+import { RESERVES_IDS } from './past-jumps.ts'
 
 interface SavedSchemas {
   /** The registry's topic. */
@@ -167,7 +168,7 @@ const appendSchemas = (
         nextId !== null && 'new schemas get ids above every id that kdr has seen in use',
         isIncomplete && 'kdr could not read every topic, so records may use ids that it has not seen',
       ])
-      return { target: { topic, records: records.length, changes } }
+      return { target: { topic, records: records.length, changes, ...RESERVES_IDS } }
     },
     preview: ({ topic, records, changes }) => ({
       sentence: `restore the registry's missing data (${plural(records, 'record')} in topic ${topic})`,
@@ -265,7 +266,8 @@ const overwriteClashes = (
       const listedIds = new Set(found.value().clashing.map(toAmbiguousIdKey))
       const clashes = listedIds.size === 0 ? [] : ((await compare(world, false))?.clashes ?? [])
       if (clashes.length === 0) return { nothing: 'no saved id has another meaning' }
-      if (clashes.every(({ live }) => listedIds.has(toIdKey(live)))) return { target: found.value() }
+      if (clashes.every(({ live }) => listedIds.has(toIdKey(live))))
+        return { target: { ...found.value(), ...RESERVES_IDS } }
       return { blocked: 'more ids have got a second meaning since kdr listed them: start a new run' }
     },
     preview: ({ clashing }) => ({

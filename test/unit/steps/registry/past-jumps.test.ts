@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { createFileRunStore } from '../../../../src/adapters/system/run-store.ts'
 import type { StoredJournalEntry } from '../../../../src/engine/events.ts'
-import { readPastJumps } from '../../../../src/steps/registry/past-jumps.ts'
+import { RESERVES_IDS, readPastJumps } from '../../../../src/steps/registry/past-jumps.ts'
 import { makeRunStarted, writeRunJournal } from '../../../helpers/runs.ts'
 import { createTestFolder } from '../../../helpers/temp-folder.ts'
 
@@ -59,6 +59,16 @@ it.each([
 ])('does not know how far %s has jumped', (_, entries) => {
   expect(read([RESTORED, ...entries])).toMatchObject({ highestId: 7, unread: [expect.stringContaining(EARLIER)] })
 })
+
+it.each(['import-schemas', 'replay-schemas'])(
+  'knows that a %s of today without a reservation has not jumped',
+  (step) => {
+    expect(read([RESTORED, intent(step, RESERVES_IDS)])).toMatchObject({ highestId: 7, unread: [] })
+    expect(read([RESTORED, intent(step), intent(step, RESERVES_IDS)]).unread).toEqual([
+      expect.stringContaining(EARLIER),
+    ])
+  },
+)
 
 it.each([
   [{ identity: 'before the rebuild' }, 1001],

@@ -40,7 +40,7 @@ import { hours, plural, seconds } from '../../units.ts'
 import { saveCopy } from '../data/replace-topic.ts'
 import { surveyUntil } from '../polling.ts'
 import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET } from './context.ts'
-import { listUnstablePartitions, TRANSACTION_END_TIMEOUT_MS } from './transactions.ts'
+import { adviseOnOpenTransaction, listUnstablePartitions, TRANSACTION_END_TIMEOUT_MS } from './transactions.ts'
 
 /** The highest offset in Kafka. To leave a partition out of an archive, kdr starts to read it there. */
 const MAX_OFFSET = 2n ** 63n - 1n
@@ -171,7 +171,7 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
       const unread = explainUnreadSide(now, 'source', 'topics') ?? explainUnreadSide(now, 'target', 'groups')
       if (unread !== null) return { unknown: unread }
       const [unstable] = await listUnstablePartitions(world, now)
-      if (unstable !== undefined) return { unknown: unstable.text }
+      if (unstable !== undefined) return { unknown: unstable.text, hint: adviseOnOpenTransaction(now) }
 
       const signal = createSharedSignal(world.clock.deadline(hours(2)))
       // The `cut` says where things stood at the failover: `end` is the standby's end offset, and `copied` is the last

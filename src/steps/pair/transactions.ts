@@ -35,6 +35,10 @@ export const listUnstablePartitions = async (world: ReadWorld, now: Survey) => {
     })
 }
 
+/** The diagnosis tells whether a transaction hangs, and how to end it. */
+export const adviseOnOpenTransaction = (now: Survey) =>
+  advise`${asNext(kdrOn(getPair(now).to.cluster, 'diagnose'))}, then ${kdr('runs', 'resume')}`
+
 /** Builds the step that waits for the transactions that are open when it begins. Later ones are normal traffic. */
 export const verifyStableOffsets = (): Step =>
   inspect<null>({
@@ -71,7 +75,7 @@ export const verifyStableOffsets = (): Step =>
       if (open.length === 0) return { target: null }
 
       const { cluster } = getPair(initial).to
-      const hint = advise`${asNext(kdrOn(cluster, 'diagnose'))}, then ${kdr('runs', 'resume')}`
+      const hint = adviseOnOpenTransaction(initial)
       // If kdr could read none of these partitions, it does not know that a transaction hangs.
       if (open.every(({ end }) => end === null)) return { unknown: describe(), hint }
       return { blocked: `${cluster} is active, but read_committed consumers are stuck: ${describe()}`, hint }

@@ -151,6 +151,31 @@ it.each([
   },
 )
 
+it('advises a diagnosis of the old primary if a transaction there never ends, and resumes the failback afterwards', async () => {
+  const pair = await openPair()
+  await pair.losePrimary()
+  await pair.run('failover')
+  await pair.returnPrimary()
+  pair.isProducing = false
+  const { kafka } = pair.sims.a.ports
+  const { offsets: read } = kafka
+  const offsets: typeof read = async (query, ...rest) =>
+    (await read(query, ...rest)).map((row) =>
+      query.kind === 'last-stable' && row.topic === 'orders' ? { ...row, offset: known(1n, 'ListOffsets') } : row,
+    )
+  const hang = () => Object.assign(kafka, { offsets })
+
+  const stopped = await pair.run('failback', before('find-stranded', hang))
+  expect(stopped).toMatchObject({
+    exit: 'unknown',
+    why: 'a transaction is open in orders-0',
+    hint: 'kdr diagnose --cluster east, then kdr runs resume',
+  })
+
+  Object.assign(kafka, { offsets: read })
+  expect(await pair.resume('failback')).toMatchObject(RECOVERED)
+})
+
 it('refuses to block writes by a message size limit if a producer has used transactions', async () => {
   const pair = await openPair({
     writeBlock: { kind: 'size' },

@@ -134,11 +134,10 @@ export const SCHEDULE = [
   },
   {
     when: 'release',
-    files: [
-      'long/(removed-segments|damaged-files-versions|single-broker-healed|(multi-broker|lost-partitions)-versions)',
-    ],
+    files: ['long/(removed-segments|damaged-files-versions|single-broker-healed|multi-broker-versions)'],
     titleTurns: KRAFT_FIRST,
   },
+  { when: 'release', files: ['long/lost-partitions-versions'], titleTurns: ['with KRaft', 'with ZooKeeper'] },
   { when: 'release', files: ['long/expired-certificates'], titleTurns: ['with ZooKeeper', 'three combined nodes'] },
   {
     when: 'release',

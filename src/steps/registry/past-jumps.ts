@@ -15,8 +15,8 @@ const REPLAY_STEPS = ['replay-schemas', 'restore-schemas', 'copy-schemas', 'over
 const IMPORT_STEP = 'import-schemas'
 
 /**
- * A part of the target of a step that journals its ids before it raises the counter. If the run has no such line, that
- * step has not jumped, however it has ended.
+ * Marks the target of a step that journals `schema-ids.reserved` before it raises the id counter. If the journal lacks
+ * that event, the step has not raised the counter. Steps of kdr 0.9.0 and older have no such mark.
  */
 export const RESERVES_IDS = { reservesIds: true } as const
 

@@ -8,12 +8,14 @@
 // - reporter: a restore left out the topic of a metrics reporter.
 // - shards: a restore with --shard 1/2 recreated two topics. The files in `restores` are from the time of its load.
 // - schema-ids: a registry lost its schemas, whose highest id was 5000 in the context `team`.
+// - reserving-replay: the same, but the intent in its journal says that the replay reserves its ids first.
+// - from-run: a group had jumped over purged records, and kdr recover offsets --from-run set it back.
 // - proven-election: a saved state proved that two unclean elections lost no acknowledged record.
 // - set-back: an unclean election cut a log from 20 to 10 records, and kdr recover offsets --after-loss followed.
 // - empty-start: --gone named the only replica of a partition with three records.
 // - ended-watch: the operator pressed Ctrl-C during the final watch.
 // - pair: only the record in `__kdr_pair`, after a failback that had only counted the copies of a partition.
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
@@ -21,6 +23,7 @@ import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
 import { readSurveysBeforeOutage } from '../../src/backup/choose/newest-logs.ts'
 import { readStoreInventory } from '../../src/backup/prune/inventory.ts'
 import { findLossHolds } from '../../src/backup/prune/lost-records.ts'
+import { readLeftOffsets } from '../../src/backup/recover/run-offsets.ts'
 import { withTopicLoads } from '../../src/backup/recover/topic-loads.ts'
 import { judgeNotedLoss } from '../../src/backup/resets/noted-losses.ts'
 import { readAllNotes } from '../../src/backup/resets/notes.ts'
@@ -36,6 +39,7 @@ import { listJournalledFindings, listPastRepairs } from '../../src/steps/data/re
 import { readPastJumps } from '../../src/steps/registry/past-jumps.ts'
 import { readPairRecord } from '../../src/survey/pair/record.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { createTestFolder } from '../helpers/temp-folder.ts'
 import { openSimulation } from '../simulated/harness.ts'
 import { appendRecord } from '../simulated/pair-mirror.ts'
 import { unpackReleasedSamples } from './release-samples.ts'
@@ -66,7 +70,7 @@ it('reads all journals whole', () => {
   const runs = readdirSync(folder)
     .filter((name) => existsSync(join(folder, name, 'state')))
     .flatMap(readRuns)
-  expect(runs).toMatchObject(Array(11).fill({ broken: null, torn: false, state: 'finished' }))
+  expect(runs).toMatchObject(Array(14).fill({ broken: null, torn: false, state: 'finished' }))
 })
 
 describe('a loss in more than three partitions', () => {
@@ -132,6 +136,28 @@ it('reads the reserved schema ids from the store, and from the journal', async (
   const lines = readLastRun('schema-ids').lines.filter(({ type }) => type === 'schema-ids.reserved')
   expect(lines).toMatchObject([{ highestId: 6000, contexts: [':.team:'] }])
   expect(readPastJumps({ runs: openRuns('schema-ids'), own: null })).toEqual(reserved)
+})
+
+it.each([
+  ['reserving-replay', []],
+  ['schema-ids', [expect.stringContaining('does not say how far the ids have jumped')]],
+])('reads in %s whether a replay that is killed after its intent may have jumped', (name, unread) => {
+  const { run, lines } = readLastRun(name)
+  const state = createTestFolder('killed-replay')
+  cpSync(join(folder, name, 'state'), state, { recursive: true })
+  const journal = join(state, 'runs', run, 'journal.ndjson')
+  const intent = lines.findIndex((line) => line.type === 'step.intent' && line.step === 'replay-schemas')
+  const written = readFileSync(journal, 'utf8').split('\n')
+  writeFileSync(journal, `${written.slice(0, intent + 1).join('\n')}\n`)
+  expect(readPastJumps({ runs: createFileRunStore(state), own: null }).unread).toEqual(unread)
+})
+
+it('reads the offsets that a recovery has left for a group, and the run that took them', () => {
+  const [setting, recovery] = readRuns('from-run')
+  expect(setting?.started?.options).toMatchObject({ data: { fromRun: recovery?.run } })
+  expect(readLeftOffsets(openRuns('from-run'), recovery!.run, 'billing')).toMatchObject({
+    snapshot: { kind: 'run', offsets: [{ topic: 'orders', partition: 0, offset: 1n }] },
+  })
 })
 
 it.each([

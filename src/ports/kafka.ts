@@ -3,7 +3,7 @@
 // reason.
 
 import type { ClusterCapabilities } from '../model/capabilities.ts'
-import type { AclBinding, GroupDescription } from '../model/contents.ts'
+import type { AclBinding, ClientQuota, GroupDescription } from '../model/contents.ts'
 import type { CoordinatorKind } from '../model/coordinators.ts'
 import type { Known } from '../model/known.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from '../model/partitions.ts'
@@ -284,6 +284,8 @@ export interface KafkaReader {
   readonly mayDescribeAllTransactions?: (signal: AbortSignal) => Promise<boolean>
   /** Lists the ACLs that mark a restore's fence. The list is empty if the cluster has no ACLs. */
   readonly fenceMarkers?: (signal: AbortSignal) => Promise<Known<readonly AclBinding[]>>
+  /** The same as `quotas` in kafka-backup.ts, over the connections that a survey has already opened. */
+  quotas(signal: AbortSignal): Promise<Known<readonly ClientQuota[]>>
   groups(signal: AbortSignal): Promise<readonly GroupInfo[]>
   /** ListGroups from this broker (`host:port`), without a retry. */
   coordinatorGroups(endpoint: string, signal: AbortSignal): Promise<Known<CoordinatorGroups>>

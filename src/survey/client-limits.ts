@@ -127,9 +127,7 @@ export const readClientLimits = async (scope: LimitScope, survey: Survey): Promi
   const [ofBrokers, topicSettings, quotas, newestBatchBytes] = await Promise.all([
     readSettings(scope, 'broker', brokers, BROKER_KEYS),
     readSettings(scope, 'topic', refusedTopics, Object.keys(BROKER_KEY_BY_TOPIC_KEY)),
-    readOrEmpty(scope, 'DescribeClientQuotas', async (signal) =>
-      valueForDisplay(await scope.backup.quotas(signal), []),
-    ),
+    readOrEmpty(scope, 'DescribeClientQuotas', async (signal) => valueForDisplay(await scope.kafka.quotas(signal), [])),
     measureLimitedTopics(scope, survey),
   ])
   const brokerSettings = ofBrokers.map(({ name, key, value }) => ({ broker: Number(name), key, value }))

@@ -322,13 +322,13 @@ const testAclsAndQuotas = (get: () => ClusterSubject): void => {
         )
         .sort()
     // The read may go to another broker than the write did.
-    await eventually(
-      get(),
-      'the quotas are read back',
-      async () =>
-        formatQuotas(requireKnown(await get().ports.backup.quotas(newDeadline(get())))).join() ===
-        formatQuotas(quotas).join(),
-    )
+    for (const port of [get().ports.backup, get().ports.kafka])
+      await eventually(
+        get(),
+        'the quotas are read back',
+        async () =>
+          formatQuotas(requireKnown(await port.quotas(newDeadline(get())))).join() === formatQuotas(quotas).join(),
+      )
   })
 
   it('returns an empty list of SCRAM users for a cluster that has none', async () => {

@@ -454,6 +454,10 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
     callBroker('kafka.fenceMarkers', signal, ({ address }) =>
       known([...(cluster.security.acls?.values() ?? [])].filter(isFenceMarker), `DescribeAcls from ${address}`),
     ),
+  quotas: (signal) =>
+    callBroker('kafka.quotas', signal, ({ address }) =>
+      known([...cluster.security.quotas.values()], `DescribeClientQuotas from ${address}`),
+    ),
   groups: (signal) =>
     callBroker('kafka.groups', signal, async () => {
       await connectToAllBrokers(cluster, 'not every broker listed its groups', 'groups-incomplete', signal)

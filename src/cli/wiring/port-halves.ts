@@ -68,6 +68,7 @@ export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
     'controllerMetadata',
     'mayDescribeAllTransactions',
     'fenceMarkers',
+    'quotas',
     'coordinatorGroups',
     'committedOffsets',
     'coordinatorErrors',

@@ -75,6 +75,7 @@ const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> 
   transactions: [],
   mayDescribeAllTransactions: [],
   fenceMarkers: [['DESCRIBE', 'cluster']],
+  quotas: [['DESCRIBE_CONFIGS', 'cluster']],
   groups: [['DESCRIBE', 'cluster']],
   coordinatorGroups: [['DESCRIBE', 'cluster']],
   // This permission is optional: the diagnosis names the groups that it could not read, and goes on.

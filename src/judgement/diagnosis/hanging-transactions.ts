@@ -1,6 +1,7 @@
 // Finds transactions that will never end: they are open on a partition, but their coordinator does not list that
-// partition. This happens when an unclean election loses a transaction marker (KIP-704, KAFKA-20716). Consumers with
-// read_committed cannot read past them.
+// partition. This happens when an unclean election loses a transaction marker (KIP-704, KAFKA-20716), or when a
+// coordinator drops the marker for a partition without a leader (KAFKA-20734). Consumers with read_committed cannot
+// read past them.
 
 import type { OpenTransaction } from '../../model/survey.ts'
 

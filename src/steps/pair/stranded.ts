@@ -27,6 +27,7 @@ import {
 } from '../../judgement/pair.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { isUnknownBecause, valueOrSafeChoice } from '../../model/known.ts'
+import { formatMoveCommand } from '../../model/pair/move-command.ts'
 import type { ReturnedPartition, StrandedFindings } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -40,7 +41,12 @@ import { hours, plural, seconds } from '../../units.ts'
 import { saveCopy } from '../data/replace-topic.ts'
 import { surveyUntil } from '../polling.ts'
 import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET } from './context.ts'
-import { adviseOnOpenTransaction, listUnstablePartitions, TRANSACTION_END_TIMEOUT_MS } from './transactions.ts'
+import {
+  adviseOnOpenTransaction,
+  doAllHang,
+  listUnstablePartitions,
+  TRANSACTION_END_TIMEOUT_MS,
+} from './transactions.ts'
 
 /** The highest offset in Kafka. To leave a partition out of an archive, kdr starts to read it there. */
 const MAX_OFFSET = 2n ** 63n - 1n
@@ -90,12 +96,15 @@ const countReadTwice = (now: Survey, partitions: readonly ReturnedPartition[]): 
 
 /**
  * Describes why the old primary's logs may still change: growing topics, and open transactions. A transaction that was
- * open at the failure ends only after its timeout, and may turn out to be committed.
+ * open at the failure ends only after its timeout, and may turn out to be committed. One that hangs never ends.
  */
-const listWritesUnderWay = async (world: ReadWorld, now: Survey): Promise<readonly string[]> => [
-  ...listGrowingTopics(now, 'target', listPairTopics(now)).map((topic) => `${topic} is not quiet yet`),
-  ...(now.contents.known ? (await listUnstablePartitions(world, now)).map(({ text }) => text) : [now.contents.why]),
-]
+const listWritesUnderWay = async (world: ReadWorld, now: Survey): Promise<readonly string[]> => {
+  const growing = listGrowingTopics(now, 'target', listPairTopics(now)).map((topic) => `${topic} is not quiet yet`)
+  if (!now.contents.known) return [...growing, now.contents.why]
+  const open = await listUnstablePartitions(world, now)
+  const mayEnd = open.length > 0 && !doAllHang(await world.survey(['transactions']), open)
+  return [...growing, ...(mayEnd ? open.map(({ text }) => text) : [])]
+}
 
 /**
  * Returns the partitions in which the forward mirror ran again after the failover, and copied stranded records to the
@@ -171,7 +180,9 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
       const unread = explainUnreadSide(now, 'source', 'topics') ?? explainUnreadSide(now, 'target', 'groups')
       if (unread !== null) return { unknown: unread }
       const [unstable] = await listUnstablePartitions(world, now)
-      if (unstable !== undefined) return { unknown: unstable.text, hint: adviseOnOpenTransaction(now) }
+      // The run may have changed nothing yet. Then the repair's run hides it from `kdr runs resume`.
+      const goOn = formatMoveCommand('failback', getPair(now).settings.name)
+      if (unstable !== undefined) return { unknown: unstable.text, hint: adviseOnOpenTransaction(now, goOn) }
 
       const signal = createSharedSignal(world.clock.deadline(hours(2)))
       // The `cut` says where things stood at the failover: `end` is the standby's end offset, and `copied` is the last

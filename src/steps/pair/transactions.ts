@@ -3,9 +3,10 @@
 //
 // `now` and `initial` are surveys of that cluster.
 import { inspect, type Step } from '../../engine/step.ts'
+import { listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getPair, listPairTopics } from '../../judgement/pair.ts'
-import { advise, asNext, kdr, kdrOn } from '../../model/advice.ts'
+import { advise, asNext, kdr, kdrOn, type Message } from '../../model/advice.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -35,9 +36,15 @@ export const listUnstablePartitions = async (world: ReadWorld, now: Survey) => {
     })
 }
 
-/** The diagnosis tells whether a transaction hangs, and how to end it. */
-export const adviseOnOpenTransaction = (now: Survey) =>
-  advise`${asNext(kdrOn(getPair(now).to.cluster, 'diagnose'))}, then ${kdr('runs', 'resume')}`
+/** Tells whether a transaction is proven to hang in each of these partitions, so that no wait will end them. */
+export const doAllHang = ({ transactions }: Survey, open: readonly { readonly name: string }[]): boolean => {
+  const hanging = listProvenHanging(valueOrSafeChoice(transactions, []))
+  return open.every(({ name }) => hanging.some(({ partition }) => partition === name))
+}
+
+/** The diagnosis tells whether a transaction hangs, and how to end it. `goOn` continues the move after that. */
+export const adviseOnOpenTransaction = (now: Survey, goOn: Message) =>
+  advise`${asNext(kdrOn(getPair(now).to.cluster, 'diagnose'))}, then ${goOn}`
 
 /** Builds the step that waits for the transactions that are open when it begins. Later ones are normal traffic. */
 export const verifyStableOffsets = (): Step =>
@@ -54,13 +61,12 @@ export const verifyStableOffsets = (): Step =>
       let open = await listUnstablePartitions(world, initial)
       // A partition stays in `open` until its last stable offset reaches the high watermark that it had at first. The
       // wait also ends early if every remaining transaction is known to hang.
-      const isWaitOver = async ({ transactions }: Survey) => {
+      const isWaitOver = async (now: Survey) => {
         const firstWatermarks = new Map(open.map(({ name, highWatermark }) => [name, highWatermark]))
         open = (await listUnstablePartitions(world, initial))
           .map((row) => ({ ...row, highWatermark: firstWatermarks.get(row.name) ?? row.highWatermark }))
           .filter(({ name, end, highWatermark }) => firstWatermarks.has(name) && (end ?? -1n) < (highWatermark ?? 0n))
-        const hanging = valueOrSafeChoice(transactions, []).filter(({ hangs }) => hangs === true)
-        return open.every(({ name }) => hanging.some(({ partition }) => partition === name))
+        return doAllHang(now, open)
       }
 
       const describe = () => joinTruncated(open.map(({ text }) => text))
@@ -75,7 +81,7 @@ export const verifyStableOffsets = (): Step =>
       if (open.length === 0) return { target: null }
 
       const { cluster } = getPair(initial).to
-      const hint = adviseOnOpenTransaction(initial)
+      const hint = adviseOnOpenTransaction(initial, kdr('runs', 'resume'))
       // If kdr could read none of these partitions, it does not know that a transaction hangs.
       if (open.every(({ end }) => end === null)) return { unknown: describe(), hint }
       return { blocked: `${cluster} is active, but read_committed consumers are stuck: ${describe()}`, hint }

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { known, unknown } from '../../../src/model/known.ts'
-import { seconds } from '../../../src/units.ts'
+import { minutes, seconds } from '../../../src/units.ts'
 import { failBack, failOver, openPair, RECOVERED } from '../failover-setup.ts'
 import type { SimPair } from '../pair.ts'
 import { appendRecord, REPLAY_FILTER, readLog } from '../pair-mirror.ts'
@@ -169,11 +169,39 @@ it('advises a diagnosis of the old primary if a transaction there never ends, an
   expect(stopped).toMatchObject({
     exit: 'unknown',
     why: 'a transaction is open in orders-0',
-    hint: 'kdr diagnose --cluster east, then kdr runs resume',
+    hint: 'kdr diagnose --cluster east, then kdr failback shop',
   })
 
   Object.assign(kafka, { offsets: read })
   expect(await pair.resume('failback')).toMatchObject(RECOVERED)
+})
+
+it('does not wait in a failback for a transaction that is proven to hang on the old primary', async () => {
+  const pair = await openPair()
+  await pair.losePrimary()
+  await pair.run('failover')
+  await pair.returnPrimary()
+  pair.isProducing = false
+  const { clock, kafka } = pair.sims.a.ports
+  // Kafka 4.3 can complete a transaction without writing its markers (KAFKA-20734).
+  const completed = { transactionalId: 'pay', producerId: 4711n, state: 'CompleteCommit' }
+  Object.assign(kafka, { transactions: async () => [completed] })
+  let began = 0
+  const hang = () => {
+    began = clock.now()
+    const producer = { producerId: 4711n, producerEpoch: 0, lastTimestamp: began, openSince: 1n }
+    pair.a.hanging.set(pair.a.partition('orders', 0)!, producer)
+  }
+
+  expect(await pair.run('failback', before('find-stranded', hang))).toMatchObject({
+    exit: 'unknown',
+    why: 'a transaction is open in orders-0',
+    hint: 'kdr diagnose --cluster east, then kdr failback shop',
+  })
+  expect(clock.now() - began).toBeLessThan(minutes(2))
+
+  pair.a.hanging.clear()
+  expect(await pair.run('failback')).toMatchObject(RECOVERED)
 })
 
 it('refuses to block writes by a message size limit if a producer has used transactions', async () => {

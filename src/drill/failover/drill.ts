@@ -22,6 +22,7 @@ import { getMirrorDirection, type PairPorts, type PairSide } from '../../ports/p
 import { poll, retry } from '../../ports/retry.ts'
 import type { PairSideWriter } from '../../ports/world.ts'
 import { readMirrorLink } from '../../survey/mirror/pair-state.ts'
+import { describeMirrorLogs } from '../../survey/mirror/records.ts'
 import { formatDuration, formatInstant, type Millis, minutes, seconds } from '../../units.ts'
 import { createPhaseTimer } from '../drill.ts'
 import { readTopicRecords } from '../ledger.ts'
@@ -239,11 +240,31 @@ class PairDrill {
     return result.outcome === 'recovered' && this.#active === to
   }
 
+  /**
+   * Stops the transactional producer, and waits until its last transaction has its markers. Kafka 4.3 drops a marker
+   * for a partition without a leader (KAFKA-20734). So a transaction that is unfinished at the kill could hang for ever
+   * after the restart, and the drill would fail by chance.
+   */
+  async #finishTransactions(): Promise<void> {
+    await this.#load.stopWriting('transactional')
+    const rows = this.#load.topics
+      .filter(({ kind }) => kind === 'transactional')
+      .flatMap(({ name: topic, partitions }) =>
+        Array.from({ length: partitions }, (_, partition) => ({ topic, partition })),
+      )
+    const isStable = async () =>
+      [...(await describeMirrorLogs(this.#a.side.ports, rows, this.#request.signal)).values()].every(
+        (log) => log.known && log.value.end >= log.value.highWatermark,
+      )
+    if (!(await this.#waitFor(isStable, 20))) this.#findings.push('a transaction of the drill has not ended')
+  }
+
   /** Injects the fault, and kills the primary. Returns the descriptions of what it has broken. */
   async #breakPair(fault: PairDrillFault): Promise<readonly string[]> {
     const { faults, signal } = this.#request
     const mirrorFaults = fault === 'kill-primary' ? [] : await faults.inject(fault, {}, signal)
     if (fault !== 'kill-primary') await this.#sleep(MIRROR_OUTAGE_MS)
+    await this.#finishTransactions()
     this.#faultAt = formatInstant(this.#a.side.ports.clock.now())
     const brokers = await faults.inject('kill-primary', {}, signal)
     // Restore the network link, so that the mirror finds the primary dead instead of hanging.

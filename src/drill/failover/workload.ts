@@ -56,6 +56,12 @@ interface WorkloadGroup {
   readonly read: number[]
 }
 
+interface TopicWriter {
+  readonly kind: DrillTopic['kind']
+  readonly stop: AbortController
+  readonly ended: Promise<void>
+}
+
 export class PairWorkload {
   readonly topics: readonly DrillTopic[]
   /** Every record that was sent. The value of a record is its index here, and no record is sent twice. */
@@ -66,7 +72,7 @@ export class PairWorkload {
   readonly #counts = new Map<DrillTopic, number>()
   /** Has an entry `ALIAS TOPIC` for each cluster and topic with an acknowledged write. */
   readonly #written = new Set<string>()
-  #writers = { stop: new AbortController(), ended: Promise.resolve<unknown>(null) }
+  #writers: readonly TopicWriter[] = []
   #consumer: DrillConsumer | null = null
 
   constructor(clock: Clock) {
@@ -137,8 +143,10 @@ export class PairWorkload {
   moveTo(cluster: WorkloadCluster): void {
     void this.stopWriting()
     void this.stopReading()
-    const stop = new AbortController()
-    this.#writers = { stop, ended: Promise.all(this.topics.map((topic) => this.#write(cluster, topic, stop.signal))) }
+    this.#writers = this.topics.map((topic) => {
+      const stop = new AbortController()
+      return { kind: topic.kind, stop, ended: this.#write(cluster, topic, stop.signal) }
+    })
     this.#consumer = this.startGroup(cluster, this.live)
   }
 
@@ -180,10 +188,11 @@ export class PairWorkload {
     )
   }
 
-  /** Resolves when no record is in flight. */
-  async stopWriting(): Promise<void> {
-    this.#writers.stop.abort()
-    await this.#writers.ended
+  /** Stops all producers, or the one of this kind. Resolves when none of their records is in flight. */
+  async stopWriting(only?: DrillTopic['kind']): Promise<void> {
+    const writers = this.#writers.filter(({ kind }) => only === undefined || kind === only)
+    for (const { stop } of writers) stop.abort()
+    await Promise.all(writers.map(({ ended }) => ended))
   }
 
   async stopReading(): Promise<void> {

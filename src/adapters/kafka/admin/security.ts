@@ -226,9 +226,13 @@ export const listClientQuotas = async (
   cluster: ClusterClient,
   signal: AbortSignal,
 ): Promise<Known<readonly ClientQuota[]>> => {
-  const { by: endpoint } = await cluster.metadata([], signal)
+  const metadata = await cluster.metadata([], signal)
+  // Behind a request for settings that is still waiting, this one blocks no further thread of a broker.
+  const pendingBroker = cluster.findPendingConfigsBroker()
+  const endpoint = pendingBroker ?? metadata.by
+  const lane = pendingBroker === undefined ? 'quotas' : 'configs'
   return readOrUnknown(`DescribeClientQuotas from ${endpoint}`, signal, async (by) => {
-    const answer = await cluster.request(endpoint, 'configs', DescribeClientQuotas, null, signal)
+    const answer = await cluster.request(endpoint, lane, DescribeClientQuotas, null, signal)
     return knownUnlessRefused(answer, answer.quotas, by)
   })
 }

@@ -82,6 +82,7 @@ export type RequestLane =
   | 'read'
   | 'configs'
   | 'defaults'
+  | 'quotas'
   | 'controller'
   | 'disk'
   | 'groups'
@@ -174,11 +175,12 @@ export class ClusterClient {
       ? { ...this.#settings, tls: null, sasl: null }
       : this.#settings
     // A timeout normally destroys a link ('breaks'). A link for configs stays open instead ('lingers'), so that
-    // `findPendingConfigsBroker` can see whether the broker still owes its response.
+    // `findPendingConfigsBroker` can see whether the broker still owes its response. So does one for quotas, because
+    // each new connection could block another thread of the broker while ZooKeeper is down.
     const link = new BrokerLink(
       endpoint.replace(PLAINTEXT_PREFIX, ''),
       settings,
-      lane === 'configs' ? 'lingers' : 'breaks',
+      lane === 'configs' || lane === 'quotas' ? 'lingers' : 'breaks',
       this.#getThrottle(endpoint, lane),
     )
     this.#links.set(key, link)

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
+import { readJournal } from '../../src/engine/journal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
@@ -66,14 +67,24 @@ describe('a recovery with three unclean elections', () => {
     const assigned = listReplicas()
     const deps = composeRun(simulation, { scenario: multiBrokerRunbook }).deps as RunDeps<unknown>
     const store = await replay({ deps, clusters: [simulation.state], backups: createMemoryStore() }, cut)
+    const listElected = () =>
+      simulation.world.elections.filter(({ unclean }) => unclean).map(({ partition }) => `events-${partition}`)
+    // If 0.8.0 was killed right after an election, no kdr has seen it work, so it counts only as requested.
+    const { lines } = readJournal(store.find(run))
+    const unconfirmed = listElected().filter(
+      (name) => !lines.some((line) => line.type === 'step.settled' && line.key === `elect-unclean[${name}]`),
+    )
 
     const result = await executeRun({ ...deps, ...RESUME, store }, run)
 
     // There is no upper bound for the records that only the lost disk held.
     expect(result, result.why).toMatchObject({ exit: 'breached', outcome: 'unverified' })
-    expect(result.why).toContain('of events-0, events-1, events-2: the operator accepted this loss')
-    const elected = simulation.world.elections.filter(({ unclean }) => unclean).map(({ partition }) => partition)
-    expect(elected).toEqual([0, 1, 2])
+    expect(listElected()).toEqual(['events-0', 'events-1', 'events-2'])
+    const confirmed = listElected().filter((name) => !unconfirmed.includes(name))
+    expect(result.why.split('; ').slice(1)).toEqual([
+      expect.stringContaining(`of ${confirmed.join(', ')}: the operator accepted this loss`),
+      ...unconfirmed.map((name) => `kdr has requested an unclean election of ${name}`),
+    ])
     expect(simulation.world.lost().map(({ value }) => value?.toString())).toEqual([last, last, last])
     expect(listReplicas()).toEqual(assigned)
   }
@@ -81,6 +92,7 @@ describe('a recovery with three unclean elections', () => {
   const killed = readRecordedCuts(at('open/unclean-elections'), [
     'step.settled elect-unclean[events-0]',
     'step.intent elect-unclean[events-1]',
+    'step.acted elect-unclean[events-1]',
   ])
 
   it.each(killed.cuts)('elects each partition once, after line $lines ($name)', (cut) => expectFinished(killed, cut))

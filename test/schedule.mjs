@@ -60,7 +60,8 @@ export const SCHEDULE = [
       'unit/adapters/log-dir/(copy-replicas|replicas-by-shell|minimal-images|data-files)',
       'released/(commands|opens-*)',
       // They write or damage many archives.
-      'unit/backup/(protect/chains|read/unlisted-archives|shards/seal)',
+      'unit/backup/(protect/chains|read/unlisted-archives|shards/seal|prune/lost-records|choose/candidates)',
+      'unit/operations/resets/truncations',
       'unit/backup/(create/create-backup|stored-files|damage|prune/remove|format/encryption)',
       // They search through random histories or damaged input.
       'unit/backup/(merge/(merge-archives|random-histories)|create/cut|damaged-parsers)',
@@ -80,6 +81,7 @@ export const SCHEDULE = [
       'simulated/*/(recover-purged|rolled-back-logs|deleted-schema|recover-data-history|getting-started|prune-trial-topics)',
       'simulated/*/diagnose-(clients|unfinished-restore)',
       'simulated/*/(skipped-ids|restore-writing-client|kraft-names)',
+      'simulated/*/(recover-again|recover-groups|wide-topics|repeated-jumps|restore-disk-space)',
     ],
   },
 
@@ -95,7 +97,7 @@ export const SCHEDULE = [
       'simulated/*/(operator|stall-evidence|zookeeper-sets|removed-segments|one-diagnosis|elections|expired-certificates)',
       'simulated/*/(*kill|plan|disk-full|stuck-partitions|coordinators|stalled-disk|unclean-elections)',
       'simulated/searches/(disturbed-calls|seeds|life|losses|random-faults|follow-next|every-scenario|unreachable-broker)',
-      'simulated/*/(schema-registry|named-recovery)',
+      'simulated/*/(schema-registry|named-recovery|lost-partitions|election-endings|brokers-follow)',
     ],
   },
 

@@ -284,7 +284,7 @@ export interface KafkaReader {
   readonly mayDescribeAllTransactions?: (signal: AbortSignal) => Promise<boolean>
   /** Lists the ACLs that mark a restore's fence. The list is empty if the cluster has no ACLs. */
   readonly fenceMarkers?: (signal: AbortSignal) => Promise<Known<readonly AclBinding[]>>
-  /** The same as `quotas` in kafka-backup.ts, over the connections that a survey has already opened. */
+  /** Lists all client quotas. A diagnosis reads them here, so that it need not connect the client for backups. */
   quotas(signal: AbortSignal): Promise<Known<readonly ClientQuota[]>>
   groups(signal: AbortSignal): Promise<readonly GroupInfo[]>
   /** ListGroups from this broker (`host:port`), without a retry. */

@@ -180,7 +180,7 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
       const unread = explainUnreadSide(now, 'source', 'topics') ?? explainUnreadSide(now, 'target', 'groups')
       if (unread !== null) return { unknown: unread }
       const [unstable] = await listUnstablePartitions(world, now)
-      // The run may have changed nothing yet. Then the repair's run hides it from `kdr runs resume`.
+      // `kdr runs resume` finds a run without changes only while it is the latest, and a repair would be a later run.
       const goOn = formatMoveCommand('failback', getPair(now).settings.name)
       if (unstable !== undefined) return { unknown: unstable.text, hint: adviseOnOpenTransaction(now, goOn) }
 

@@ -227,7 +227,7 @@ export const listClientQuotas = async (
   signal: AbortSignal,
 ): Promise<Known<readonly ClientQuota[]>> => {
   const metadata = await cluster.metadata([], signal)
-  // Behind a request for settings that is still waiting, this one blocks no further thread of a broker.
+  // If a broker still owes an answer about settings, queue behind that request, so as not to block a second thread.
   const pendingBroker = cluster.findPendingConfigsBroker()
   const endpoint = pendingBroker ?? metadata.by
   const lane = pendingBroker === undefined ? 'quotas' : 'configs'

@@ -28,6 +28,7 @@ import { manifest } from './parts/manifest.mjs'
 import { memory } from './parts/memory.mjs'
 import { protect, requests } from './parts/protect.mjs'
 import { recover } from './parts/recover.mjs'
+import { recoverTopics } from './parts/recover-topics.mjs'
 import { restore } from './parts/restore.mjs'
 import { compressible, restoreMemory } from './parts/restore-memory.mjs'
 import { SHAPE_NAMES, shapes, shapesScale, zstdNodes } from './parts/shapes.mjs'
@@ -47,6 +48,7 @@ const PARTS = {
   'corpus-zk': corpus('runbook'),
   'corpus-chart': corpus('chart'),
   recover: () => recover,
+  'recover-topics': () => recoverTopics,
   'broker-starts': brokerStarts,
   failover: () => failover,
   restore,

@@ -36,6 +36,8 @@ export interface KdrErrorOptions {
   readonly cause?: unknown
   /** The file of a backup that kdr cannot read. */
   readonly file?: string
+  /** The holder of the lock that kdr cannot take. */
+  readonly holder?: string | undefined
   /** The lines of the message, if it has several. */
   readonly lines?: readonly string[]
 }
@@ -47,6 +49,7 @@ export class KdrError extends Error {
   readonly exit: ExitName
   readonly hint: Message | undefined
   readonly file: string | undefined
+  readonly holder: string | undefined
   readonly lines: readonly Message[]
   /**
    * The message with its kdr commands as data, so that the CLI can add the flags that select the cluster. The plain
@@ -60,6 +63,7 @@ export class KdrError extends Error {
     this.exit = options.exit ?? 'failed'
     this.hint = options.hint
     this.file = options.file
+    this.holder = options.holder
     this.text = message
     this.lines = options.lines ?? [message]
   }

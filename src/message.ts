@@ -25,8 +25,13 @@ export interface ShellLine {
   readonly line: string
 }
 
+/** Words that name the records which a repair by hand gives up. They are stored as a part of the text around them. */
+export interface NamedLoss {
+  readonly loss: string
+}
+
 /** A part of a text as a screen lays it out. */
-export type LayoutPart = TextPart | ShellLine
+export type LayoutPart = TextPart | ShellLine | NamedLoss
 
 /**
  * Where advice sends the operator if it names no repair: to `kdr diagnose`, to `kdr doctor`, to the flags that approve

@@ -78,6 +78,22 @@ const findLastSurveyWithTopic = async (
   return before?.has === true ? before.at : -1
 }
 
+/**
+ * Returns a function that says when the surveys last had a lost topic, and when they first lacked it. A time is
+ * undefined if no survey shows it.
+ */
+export const createDeletionDater = (history: SavedSurveyHistory) => {
+  const { surveys } = history
+  const idsAt = createTopicIdCache(history)
+  return async (topic: LostTopicIdentity) => {
+    const after = surveys[await findLastSurveyWithTopic(history, topic, idsAt)]?.takenAt
+    const lastSeenAt = Math.max(after ?? 0, topic.seenAt)
+    for (const [at, { takenAt }] of surveys.entries())
+      if (takenAt > lastSeenAt && (await idsAt(at))?.has(topic.id) === false) return { after, before: takenAt }
+    return { after, before: undefined }
+  }
+}
+
 /** Returns a copy of the survey that has these partitions, and their topics, instead of its own. */
 const replacePartitions = (survey: SavedSurvey, rows: readonly SavedPartition[]): SavedSurvey => ({
   ...survey,

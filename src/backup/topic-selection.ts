@@ -33,6 +33,12 @@ export const isRepartitionTopic = (topic: string): boolean => topic.endsWith('-r
 /** Returns whether this is a changelog topic of Kafka Streams. */
 export const isChangelogTopic = (topic: string): boolean => topic.endsWith('-changelog')
 
+/** Returns whether Kafka Streams has created this topic for itself. A reset of its application deletes it. */
+export const isStreamsInternalTopic = (topic: string): boolean =>
+  isRepartitionTopic(topic) ||
+  isChangelogTopic(topic) ||
+  /-subscription-(?:registration|response)(?:-\d+)?-topic$/i.test(topic)
+
 /** Returns whether a pattern is a complete topic name, without wildcards. */
 export const isLiteralTopicName = (glob: string): boolean => !/[*?]/.test(glob)
 
@@ -48,7 +54,8 @@ const createExclusionCheck = (globs: readonly string[]): ((name: string) => stri
     // kdr's own test topics are left out unless they are named exactly. A drill does that for the topic with its test
     // records.
     if (isProbeTopic(name) && !globs.includes(name)) return 'a canary of kdr'
-    if (isMirrorStateTopic(name) && !globs.includes(name)) return MIRROR_STATE_REASON
+    // A name such as `flink.checkpoints.internal` may be an application's, so only the restore leaves it out.
+    if (name.startsWith('mm2-') && isMirrorStateTopic(name) && !globs.includes(name)) return MIRROR_STATE_REASON
     return patterns.length === 0 || patterns.some((pattern) => pattern.test(name)) ? null : 'no pattern matches it'
   }
 }
@@ -154,7 +161,7 @@ interface RestoreTopicSelection {
 }
 
 const explainUnrestoredTopic = (name: string, reporterTopics: readonly string[]): string => {
-  if (isMirrorStateTopic(name)) return `${MIRROR_STATE_REASON}; name the topic to restore it`
+  if (isMirrorStateTopic(name)) return `by its name, ${MIRROR_STATE_REASON}; name the topic to restore it`
   if (isToolTopic(name, reporterTopics)) return `${TOOL_TOPIC_REASON}; name the topic to restore it`
   return 'kdr never restores internal topics of Kafka, kdr or a Kubernetes operator'
 }
@@ -212,12 +219,13 @@ export const listExcludedTopics = ({ left_out }: Pick<ArchiveManifest, 'left_out
 
 /**
  * Returns the topics that --topic has left out of a backup: no restore of it brings them back. Does not count the
- * topics of Kafka, kdr, Kubernetes operators and the cluster's tools: a whole restore leaves those out anyway.
+ * topics of Kafka, kdr, MirrorMaker, Kubernetes operators and the cluster's tools: a whole restore leaves those out.
  */
 export const listTopicsLeftOutOfBackup = ({ left_out }: Pick<ArchiveManifest, 'left_out'>): readonly string[] =>
   left_out
     .flatMap(({ topic, why }) => (why === EXCLUDED_REASON ? [] : [topic]))
-    .filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic) && !isToolTopic(topic))
+    .filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic))
+    .filter((topic) => !isMirrorStateTopic(topic) && !isToolTopic(topic))
 
 export const getBackupScope = (manifest: Pick<ArchiveManifest, 'chain' | 'left_out'>) => {
   if (isSavedCopy(manifest)) return 'saved-copy'

@@ -29,6 +29,8 @@ export interface Invocation<Options = CommonOptions> {
    * suggests then keep naming the cluster that the operator asked about.
    */
   readonly isOtherCluster?: boolean
+  /** True if a schedule repeats the command every minute. It then sends fewer requests that can block a broker. */
+  readonly isMinutelyJob?: boolean
   /**
    * True if the command rebuilds a lost cluster. kdr then logs in to Kafka with `rebuildLogin` of the configuration,
    * unless a flag gives another login.

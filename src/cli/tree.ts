@@ -130,7 +130,7 @@ const COMMANDS: readonly CommandRow[] = [
     () => import('./commands/diagnose/diagnose.ts'),
   ],
   [
-    'recover [scenario] [name]',
+    'recover [scenario] [names...]',
     'find what is broken and recover it; asks before every change',
     () => import('./commands/recover/recover.ts'),
   ],

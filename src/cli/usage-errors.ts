@@ -5,8 +5,7 @@
 import type { CommanderError } from 'commander'
 import { isTypingError } from '../config/suggest.ts'
 import { type KdrError, usageError } from '../errors.ts'
-import { advise, formatKdrCommand, joinAdvice, kdr, kdrNext, type Message } from '../model/advice.ts'
-import { splitCommand } from '../model/typed-command.ts'
+import { advise, kdr, kdrNext, type Message } from '../model/advice.ts'
 import { ALL_SCENARIOS } from '../scenarios/index.ts'
 import { adviseOnPractice, formatNamespaceHint } from './flags.ts'
 import { SCENARIO_IDS_TEXT } from './tree.ts'
@@ -105,27 +104,8 @@ const findUsageHint = ({ code }: CommanderError, quoted: string, argv: readonly 
   return undefined
 }
 
-/** These flags approve one attempt, so no advised command repeats them. */
-const GRANT_FLAGS = ['--allow', '--confirm', '--accept-loss', '--force', '--take-over']
-
-/** Explains `kdr recover topic a b`, or returns null for any other command. Each topic has its own loss to approve. */
-const explainSeveralTopics = (argv: readonly string[]): KdrError | null => {
-  const { args, flags } = splitCommand(argv)
-  const [command, scenario, ...topics] = args
-  if (command !== 'recover' || scenario !== 'topic' || topics.length < 2 || argv.includes('-n')) return null
-  const kept = flags.flatMap(({ name, words }) => (GRANT_FLAGS.includes(name) ? [] : words))
-  const commands = topics.map((topic) => formatKdrCommand([command, scenario, topic, ...kept]))
-  return usageError(
-    `a recovery takes one topic, but got ${topics.length}: ${topics.join(', ')}`,
-    advise`one after the other: ${joinAdvice(commands, '; ')}`,
-  )
-}
-
 /** Converts an error of commander into a usage error with a hint. `argv` has the words after `kdr`. */
 export const toUsageError = (error: CommanderError, argv: readonly string[]): KdrError => {
-  const severalTopics = error.code === 'commander.excessArguments' ? explainSeveralTopics(argv) : null
-  if (severalTopics !== null) return severalTopics
-
   const [problem = '', suggestion] = error.message.replace(/^error: /, '').split(/\s*\(Did you mean (?:one of )?/)
   const quoted = /'([^']*)'/.exec(problem)?.[1] ?? ''
 

@@ -173,7 +173,8 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
 
   restore: 'How kdr backup restore and complete-loss restore a backup. A cluster can have its own.',
   'restore.first': 'Topics to restore and open before the others, as payments*. --first replaces the list.',
-  'restore.fence': 'false: complete-loss keeps no client out with DENY ACLs, as with --no-fence. Default: true.',
+  'restore.fence':
+    'false: complete-loss and the recovery of topics keep no client out with DENY ACLs, as with --no-fence. Default: true.',
 
   escalation: 'Whom to call during an incident. A cluster can have its own.',
   patience: 'A question that waits this long also calls people. Default: 2m.',
@@ -239,6 +240,8 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   'objectives.topic': 'The targets for the recovery of a topic.',
   rto: 'How long the recovery may take.',
   rpo: 'How many records may be lost. Default: 0.',
+  'topic.rpo':
+    'The period whose records may be lost. Any such loss misses a number of records. Default: as for complete-loss.',
   'multi-broker.rpo': 'How many records may be lost, or a period, which any loss misses. Default: 0.',
   'complete-loss.rto': 'How long a rebuild or a restore may take. Default: 4h.',
   'complete-loss.rpo': 'The period whose records may be lost. Default: 1h.',

@@ -1,7 +1,7 @@
 // Finds and reads the configuration file, and has the types of a cluster's settings. Flags override the environment,
 // the environment overrides the file, and the file overrides the defaults. The functions here get the environment and
 // the current folder as arguments, instead of reading them from the process.
-import { existsSync } from 'node:fs'
+import { existsSync, lstatSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import { advise, kdrNext } from '../model/advice.ts'
@@ -124,25 +124,44 @@ export const resolveStateDir = (env: ConfigEnvironment): string =>
   join(env['XDG_STATE_HOME'] || join(env['HOME'] || '/', '.local', 'state'), 'kdr')
 
 /** The paths where kdr looks for a configuration, in order, if the operator names none. */
-export const listConfigSearchPaths = (env: ConfigEnvironment, cwd: string): readonly string[] => [
+export const listConfigSearchPaths = (env: ConfigEnvironment, cwd: string): readonly [string, string] => [
   join(cwd, 'kdr.yaml'),
   join(env['XDG_CONFIG_HOME'] || join(env['HOME'] || '/', '.config'), 'kdr', 'config.yaml'),
 ]
 
 /**
+ * A configuration can name programs that kdr runs, and other users may write to the current folder. So a file that kdr
+ * finds there must belong to this user or to root. As in git, root also accepts a file of the user who has run sudo.
+ */
+const requireTrustedOwner = (path: string, env: ConfigEnvironment): void => {
+  const user = process.geteuid?.() ?? 0
+  const trusted = [0, user === 0 ? Number(env['SUDO_UID']) : user]
+  // The owner of a link chooses the file, so both count.
+  const stranger = [lstatSync(path).uid, statSync(path).uid].find((owner) => !trusted.includes(owner))
+  if (stranger === undefined) return
+  throw usageError(
+    `${path} belongs to another user (uid ${stranger}), and a configuration can make kdr run programs`,
+    'if you trust that file, name it with --config or KDR_CONFIG',
+    'config-untrusted',
+  )
+}
+
+const searchConfigFile = (env: ConfigEnvironment, cwd: string): ConfigFileText | null => {
+  const [inCurrentFolder, ofUser] = listConfigSearchPaths(env, cwd)
+  const found = findConfigFile(inCurrentFolder)
+  if (found === null) return findConfigFile(ofUser)
+  requireTrustedOwner(found.path, env)
+  return found
+}
+
+/**
  * Finds, reads and validates the configuration. Without a file, it is empty. Throws `config-not-found` if a named file
- * does not exist, and `bad-config` if a file is invalid.
+ * does not exist, `config-untrusted` for another user's file in the current folder, and `bad-config` for an invalid one.
  */
 export const loadConfig = ({ file, env, cwd, registerSecrets }: ConfigRequest): LoadedConfig => {
   const home = env['HOME'] || null
   const namedFile = file ?? (env['KDR_CONFIG'] || undefined)
-  const found =
-    namedFile === undefined
-      ? listConfigSearchPaths(env, cwd).reduce<ConfigFileText | null>(
-          (first, path) => first ?? findConfigFile(path),
-          null,
-        )
-      : readNamedConfigFile(namedFile, cwd)
+  const found = namedFile === undefined ? searchConfigFile(env, cwd) : readNamedConfigFile(namedFile, cwd)
 
   return {
     path: found?.path ?? null,

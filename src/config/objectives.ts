@@ -36,7 +36,7 @@ export const objectivesSectionSchema = strictObjectSchema({
 export const resolveObjectives = (
   section: v.InferOutput<typeof objectivesSectionSchema> = {},
 ): ConfiguredObjectives => {
-  const { 'complete-loss': loss, quorum, controllers, ...others } = section
+  const { 'complete-loss': loss, quorum, controllers, topic, ...others } = section
   // `quorum` and `controllers` are other names of the scenario `zookeeper`.
   const counted = Object.entries({ ...others, zookeeper: { ...quorum, ...others.zookeeper, ...controllers } })
   return {
@@ -44,6 +44,11 @@ export const resolveObjectives = (
       counted.map(([id, each]) => [id, { ...omitUndefined({ rto: each?.rto }), ...toRpo(each?.rpo) }]),
     ),
     'complete-loss': omitUndefined({ rto: loss?.rto, rpoWindow: loss?.rpo }),
+    // No one can count the records that went with a deleted topic, so any such loss misses a target in records.
+    topic: {
+      ...omitUndefined({ rto: topic?.rto, rpoWindow: topic?.rpo === undefined ? loss?.rpo : 0 }),
+      ...toRpo(topic?.rpo),
+    },
     // A restore is the longest part of a complete loss, and is measured against its time.
     'restore-backup': omitUndefined({ rto: loss?.rto }),
   }

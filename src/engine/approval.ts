@@ -24,7 +24,7 @@ import type { Survey } from '../model/survey.ts'
 import { plural } from '../units.ts'
 import { ALL_PARTITIONS, formatPartitionRanges, joinPartitions, mergeAcceptLossFlags } from './accepted-loss.ts'
 import { askAgain, noteOnce } from './ask-again.ts'
-import { explainChangedTarget } from './changed-target.ts'
+import { explainChangedClusterId, explainChangedTarget } from './changed-target.ts'
 import type { RunContext } from './context.ts'
 import type { AskedGate, GateRequirements } from './events.ts'
 import { waitForLockRenewal } from './expired-lock.ts'
@@ -480,10 +480,12 @@ const runGuardsWithRetry = async (
 
 /**
  * Checks that the survey still shows the cluster on which the run began, and throws if it shows another one. A
- * different kubectl context or a recreated namespace counts as another cluster. Returns a failure, so that the caller
- * can retry, if the identity could not be read.
+ * different kubectl context or a recreated namespace counts as another cluster, and so does another cluster id after a
+ * resume. Returns a failure, so that the caller can retry, if the identity could not be read.
  */
-const checkTargetIdentity = ({ past }: RunContext, { target }: Survey): StepFailure | null => {
+const checkTargetIdentity = ({ past }: RunContext, { target, clusterId }: Survey): StepFailure | null => {
+  const replaced = explainChangedClusterId(past, clusterId.known ? clusterId.value : null)
+  if (replaced !== null) throw new StepFailure('refused', replaced.why, replaced.hint)
   if (target.identity === past.identity) return null
   if (target.identity === '')
     return new StepFailure('unknown', `kdr cannot tell whether this is still the target of the run, ${past.identity}`)

@@ -115,7 +115,8 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
   }
   return {
     // In a survey, `rights` has the consumer groups with their offsets, and `members` has the nodes.
-    take: ({ partitions, rights, contents, members, brokers }: Survey): void => {
+    take: ({ partitions, rights, contents, members, brokers }: Survey, clusterId = sample.clusterId): void => {
+      const isNewId = clusterId !== sample.clusterId
       // If a survey has not read a part again, it reuses the previous survey's object. The count is then unchanged.
       const counted = previous?.partitions === partitions ? sample : countUnhealthyPartitions(partitions)
       const consumerLag =
@@ -126,14 +127,14 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
       // If the survey has not read the nodes again, an outage lasts until a broker reports its partitions.
       const hasAnswered = counted !== sample && counted.partitions !== null
       const outage = previous?.members === members ? sample.outage === true && !hasAnswered : isEveryBrokerDown(members)
-      sample = { ...counted, consumerLag, outage }
+      sample = { ...counted, consumerLag, outage, ...omitUndefined({ clusterId }) }
       previous = { partitions, rights, contents, members }
       // Only the first sight of the nodes shows the failure. Later, kdr may have stopped a node itself.
       if (!hasSeenNodes) downNodes = listDownNodes({ members, brokers })
       hasSeenNodes ||= members.known
 
       const sampledAt = clock.now()
-      if (sampledAt < nextRecordAt) return
+      if (sampledAt < nextRecordAt && !isNewId) return
       const recordedBefore = recorded
       flush()
       if (recorded !== recordedBefore)
@@ -475,7 +476,7 @@ export class RunContext {
       incident: openIncidentLog(journal, this.losses, thisRun, earlier, () => readJournal(folder).lines),
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)
-        this.samples.take(now)
+        this.samples.take(now, this.#findLastingClusterId(now))
         this.sharedSurvey.note(now, aspects)
         this.answers.noteSurvey(now)
         return now
@@ -491,6 +492,13 @@ export class RunContext {
         journal.record({ type: 'change.confirmed', task, target: encodeJournalValue(target, deps.selection) }),
       interruptSignal: deps.interrupt.signal,
     }
+  }
+
+  /** Returns the cluster id of the survey, unless it is unknown or the run may still replace it. */
+  #findLastingClusterId({ clusterId }: Survey): string | undefined {
+    const { replacesClusterIdUntil: step } = this.deps.scenario
+    const isLasting = step === undefined || this.passed.has(step)
+    return isLasting && clusterId.known ? clusterId.value : undefined
   }
 
   /**

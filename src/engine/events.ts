@@ -287,6 +287,8 @@ type DurableEntry<Word> =
   /** Written when the cluster's numbers have changed. A number is null if it is unknown, or the run did not read it. */
   | {
       readonly type: 'cluster.sampled'
+      /** Kafka's cluster id, once the run knows it. A resume demands the same one. An older kdr does not write it. */
+      readonly clusterId?: string
       /** How many partitions the next two numbers are about. An older kdr does not write it. */
       readonly partitions?: number | null
       readonly underReplicated: number | null

@@ -93,6 +93,12 @@ const findFirstStop = (lines: Lines, running: readonly string[] | null) => {
   return { at: first?.at ?? null, isExact }
 }
 
+/** Finds the time by which the first of the recovered topics had been deleted. */
+const findFirstDeletion = (lines: Lines) => {
+  const [at] = lines.flatMap((line) => (line.type === 'step.settled' && line.deletion?.before) || []).sort()
+  return at === undefined ? null : { at, isExact: false }
+}
+
 /** The runbooks that have an RTO, but may follow no failure. */
 const PLANNED_RUNBOOK_IDS: readonly string[] = [
   'verify',
@@ -122,7 +128,7 @@ export const measureIncident = (lines: Lines, otherRuns: readonly Lines[], end: 
   // Only the recovery of a cluster has `earlierRuns`. Other runs bring no node back.
   const failure =
     first.faultAt === undefined
-      ? findFirstStop(own.earlierRuns ? all : [], end.running)
+      ? (findFirstDeletion(all) ?? findFirstStop(own.earlierRuns ? all : [], end.running))
       : { at: first.faultAt, isExact: true }
 
   const [failedAt, firstRunAt] = [parseInstant(failure.at ?? first.at), parseInstant(first.at)]

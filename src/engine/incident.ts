@@ -12,7 +12,7 @@ import {
 } from '../model/loss.ts'
 import { isSameCluster, type TargetIdentity, toSharedIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
-import { ABANDON_RUNBOOK_ID, formatRunId, isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
+import { ABANDON_RUNBOOK_ID, formatRunId, isRoutineRun, isRunOfScenario } from '../model/run-id.ts'
 import type { Diagnosis, Verdict } from '../model/survey.ts'
 import type { RunStore } from '../ports/run-store.ts'
 import type { IncidentLog } from '../ports/world.ts'
@@ -92,12 +92,9 @@ const hasEndedIncident = ({ lines }: IncidentRun): boolean =>
 /** kdr reads this many of the newest journals however old they are, because an old run may have been resumed. */
 const MIN_JOURNALS = 200
 
-/**
- * Reads the newest recoveries, the needed ones, and all that these have joined. The runs of `kdr verify` are not read,
- * because its `--watch` leaves a journal every minute.
- */
+/** Reads the newest recoveries, the needed ones, and all that these have joined. */
 const readRecoveries = (runs: RunStore, isOwn: ClusterTest, isNeeded = (_run: string) => false): IncidentRun[] => {
-  const listed = runs.list().filter((run) => !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
+  const listed = runs.list().filter((run) => !isRoutineRun(run))
   const wanted = new Set(listed.filter((run, at) => at < MIN_JOURNALS || isNeeded(run)))
   const recoveries: IncidentRun[] = []
   // The loop also visits the runs that it adds.
@@ -183,9 +180,7 @@ export const findIncidentEnd = ({ runs, healthyAt }: IncidentSources, repair: In
       listJoinedRuns(other).includes(repair.run))
   const isOwn: ClusterTest = ({ identity }) => toSharedIdentity({ ...started, identity }) === toSharedIdentity(started)
   // Ids begin with the second of the start. An older run may have been resumed since.
-  const later = runs
-    .list()
-    .filter((run) => run >= repair.run.slice(0, 'YYYYMMDD-HHMMSS'.length) && !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
+  const later = runs.list().filter((run) => run >= repair.run.slice(0, 'YYYYMMDD-HHMMSS'.length) && !isRoutineRun(run))
   const by = [...listJoinedRuns(repair), ...later.slice(-MAX_LATER_RUNS).reverse()].find(
     (run) => run !== repair.run && readRecovery(runs, run, isOwn).some(endsIncident),
   )

@@ -44,6 +44,8 @@ export interface ChangePlan {
   readonly endsAt: string | null
   /** What the operator must do before these changes. */
   readonly needs?: readonly FollowUp[]
+  /** Set if one answer at a terminal approves the changes that the run needs. */
+  readonly asksOnce?: boolean
   /** The version of the plan, counted from 1. It grows whenever the list of changes turns out differently. */
   readonly revision: number
 }

@@ -162,6 +162,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], v.ObjectEntries>> = 
   'evidence.kept': { file: text, sha256: text },
   note: { text: text },
   'cluster.sampled': {
+    clusterId: v.nullish(text),
     partitions: v.nullish(number),
     underReplicated: v.nullable(number),
     leaderless: v.nullable(number),

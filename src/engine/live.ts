@@ -28,6 +28,7 @@ import { encodeJournalValue, isSameTarget, MissingFieldError } from './journal-v
 import {
   buildOperatorHalt,
   isFatalRunError,
+  isFinalRefusal,
   listFailureChoices,
   RunHalt,
   StepFailure,
@@ -233,9 +234,9 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
 
       // Something else has failed than what this run recovers, so no retry can help.
       if (failure.isSecondFailure) throw toRunHalt(failure, context.changed)
-      // The very first step has found nothing to recover. Offering to check again would be the same as a new run.
-      if (failure.kind === 'blocked' && step.id === context.order[0] && !context.changed)
-        throw toRunHalt(failure, false)
+      // Before the first change, looking again is the same as a new run. So kdr offers it only where waiting may help:
+      // not after a task has found that the run must not go on, as when the backup lacks the topic.
+      if (!context.changed && isFinalRefusal(failure)) throw toRunHalt(failure, false)
 
       const choices = listFailureChoices(step, failure)
       const answer = await deps.failureHandler.choose(

@@ -118,6 +118,11 @@ export const toRunHalt = (failure: StepFailure, changed: boolean): RunHalt => {
   return new RunHalt(message, 'failed', failure.exit ?? 'failed', hint)
 }
 
+/** The errors of the operator's input and of a backup. No change of the cluster ends them. */
+const INPUT_EXITS: ReadonlySet<ExitName | null> = new Set(['usage', 'corrupt', 'wrongKey', 'noSuchStore'])
+
+export const isFinalRefusal = ({ kind, exit }: StepFailure): boolean => kind === 'blocked' || INPUT_EXITS.has(exit)
+
 /**
  * Lists the operator's choices after a failed step. `look` checks the cluster again, and `retry` repeats the action. No
  * choice bypasses a safety check, and there is no retry while the state is unknown.

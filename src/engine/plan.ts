@@ -1,5 +1,5 @@
 // Makes the plan that an operator sees at a terminal: the list of the changes that the run has yet to make. The plan
-// only informs. Every change still has its own safety checks and its own question.
+// only informs. Every change still has its own safety checks and its own approval.
 //
 // 1. At the first question, also after a resume, kdr makes a dry run of the run's steps, called a rehearsal
 //    (rehearsal.ts). The rehearsal skips the steps that are finished, and reuses the branches that the run has chosen
@@ -165,7 +165,8 @@ export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
     const isNew = fingerprint(changes) !== fingerprint(expected)
     const doneCount = [...begunKeys].filter((key) => !changes.some((change) => change.key === key)).length
 
-    plan = { done: doneCount, changes, endsAt, needs, revision: plan.revision + (isNew ? 1 : 0) }
+    const { asksOnce = false } = context.deps.scenario
+    plan = { done: doneCount, changes, endsAt, needs, asksOnce, revision: plan.revision + (isNew ? 1 : 0) }
     begunKeys.add(current.key)
     if (isNew) context.journal.show(toPlanEvent(plan))
     return plan

@@ -63,6 +63,8 @@ export interface RehearsalState {
 export interface RehearsalResult extends RunResult, Pick<ChangePlan, 'changes' | 'endsAt'> {
   /** The problem is missing information, which another survey may have. */
   readonly lacksData: boolean
+  /** The recovery would begin, and a later step would refuse. */
+  readonly isRefusedLater: boolean
 }
 
 /** A rehearsal measures neither time nor loss. */
@@ -76,8 +78,8 @@ const REHEARSED = {
 } as const
 
 /**
- * Previews a run: exit 0 if it could begin, 5 if something refuses, 7 if something important is unknown. `adapt` can
- * leave out steps and branches.
+ * Previews a run: exit 0 if nothing would stop it, 5 if something refuses, 7 if something important is unknown.
+ * `adapt` can leave out steps and branches.
  */
 export const rehearse = async <Options>(
   given: RehearsalDeps<Options>,
@@ -179,6 +181,7 @@ export const rehearse = async <Options>(
     changes,
     endsAt,
     lacksData,
+    isRefusedLater: isRefusedLater(rehearsal),
   }
 }
 
@@ -192,27 +195,27 @@ const findProblemWithOneRole = async (deps: RehearsalDeps<never>, halt: RunHalt)
   const { observeWithOneRole: observe, ...rest } = deps
   if (observe === undefined) return halt
   const result = await rehearse({ ...rest, observe, events: () => {} })
-  return result.exit === 'ok' ? null : { ...result, message: result.why }
+  return result.exit === 'ok' || result.isRefusedLater ? null : { ...result, message: result.why }
 }
 
-/** Returns how the rehearsal ends. If the failure is only assumed, a refusal on the way is part of the preview. */
-const judgeRehearsal = async (
-  { deps, halt, isOver }: RehearsalState,
-  other: OtherRecovery | null,
-): Promise<RehearsalEnding> => {
-  const failsCommand = halt !== null && (!deps.assumesFailure || isOver || halt.outcome !== 'refused')
-  if (other !== null) {
-    // A cluster that is really broken, or a wrong flag, still fails the command. The layout of its nodes does not.
-    const problem = failsCommand ? await findProblemWithOneRole(deps, halt) : null
-    if (problem !== null) return { ...pick(problem, ['outcome', 'exit', 'message', 'verdict']), hint: other.rehearsal }
-    const verdict = buildVerdict({ cause: 'other-recovery', detail: other.because })
-    const message = `${REHEARSED.message}; this failure needs another recovery: ${other.because}`
-    return { ...REHEARSED, message, hint: other.rehearsal, verdict }
+const isRefusedLater = ({ halt, isOver }: RehearsalState): boolean => halt?.outcome === 'refused' && !isOver
+
+/** Returns how the rehearsal ends: with its first problem, unless the assumed failure needs another recovery. */
+const judgeRehearsal = async (rehearsal: RehearsalState, other: OtherRecovery | null): Promise<RehearsalEnding> => {
+  const { deps, halt } = rehearsal
+  if (other === null) {
+    if (halt === null) return REHEARSED
+    // The repair of an assumed failure, such as a shorter retention, would harm the healthy cluster.
+    const hint = deps.assumesFailure && isRefusedLater(rehearsal) ? null : halt.hint
+    return { ...pick(halt, ['outcome', 'exit', 'message', 'verdict']), hint }
   }
-  if (halt === null) return REHEARSED
-  if (failsCommand) return halt
-  const detail = `in this failure, a person would have to help: ${halt.message}`
-  return { ...REHEARSED, message: `${REHEARSED.message}; ${detail}`, verdict: buildVerdict({ detail }) }
+
+  // A cluster that is really broken, or a wrong flag, still fails the command. The layout of its nodes does not.
+  const problem = halt === null || isRefusedLater(rehearsal) ? null : await findProblemWithOneRole(deps, halt)
+  if (problem !== null) return { ...pick(problem, ['outcome', 'exit', 'message', 'verdict']), hint: other.rehearsal }
+  const verdict = buildVerdict({ cause: 'other-recovery', detail: other.because })
+  const message = `${REHEARSED.message}; this failure needs another recovery: ${other.because}`
+  return { ...REHEARSED, message, hint: other.rehearsal, verdict }
 }
 
 /** Returns the name of the scenario if its dry run has ended early on a healthy cluster, and otherwise null. */

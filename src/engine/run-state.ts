@@ -41,6 +41,8 @@ export interface RunState
   /** The targets with which the run began. An older kdr did not journal the period of an RPO. */
   readonly objectives: Partial<RecoveryObjectives>
   readonly location?: PlatformLocation | undefined
+  /** The id of the Kafka cluster that the run has seen first, or null if the journal has none. */
+  readonly clusterId: string | null
   /** The words of the command that began the run, if the journal has them. */
   readonly command?: readonly string[] | undefined
   readonly startedAt: number
@@ -92,6 +94,7 @@ const createRunStateDraft = () => ({
   steps: new Map<string, PastStep>(),
   choices: new Map<string, string>(),
   skipped: new Map<string, string>(),
+  clusterId: null as RunState['clusterId'],
   changed: false,
   hasChangedCluster: false,
   changedAt: null as RunState['changedAt'],
@@ -160,7 +163,10 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     findings: new Map(
       settled.map((line) => [
         line.key,
-        { ...pick(line, ['coverage', 'isLossUpperBound', 'followUps']), shortfalls: readShortfalls(line, lines) },
+        {
+          ...pick(line, ['coverage', 'isLossUpperBound', 'deletion', 'followUps']),
+          shortfalls: readShortfalls(line, lines),
+        },
       ]),
     ),
     ...draft,
@@ -255,6 +261,10 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
         effect: 'read',
       })
       draft.proved.clear()
+      return
+    case 'cluster.sampled':
+      // A later id is that of a cluster which has replaced the run's own.
+      draft.clusterId ??= line.clusterId ?? null
       return
     case 'rto.used':
       draft.rtoMarks.add(line.percent)

@@ -16,24 +16,25 @@ import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation
 import { shellQuote } from '../model/escaping.ts'
 import { splitChecksum, withChecksum } from '../model/formats/checksum.ts'
 import { nameCommand } from '../model/kdr-command.ts'
+import { toKnown } from '../model/known.ts'
 import { isAnyNodeDown, isMissedAnswer } from '../model/missed-answers.ts'
 import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { formatRunId } from '../model/run-id.ts'
 import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
 import type { Survey } from '../model/survey.ts'
-import { raceAbort } from '../ports/async.ts'
+import { callWithin, raceAbort } from '../ports/async.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
-import { formatDuration, type Millis } from '../units.ts'
+import { formatDuration, type Millis, seconds } from '../units.ts'
 import { findAbandonment, runAbandonedError } from './abandonment.ts'
 import { adviseAfterRun, concludeAdvice } from './advice.ts'
 import { ApprovalMissingError } from './approval.ts'
 import { askAgain, noteOnce } from './ask-again.ts'
-import { explainChangedTarget } from './changed-target.ts'
+import { explainChangedClusterId, explainChangedTarget } from './changed-target.ts'
 import { buildRunStarted, RunContext } from './context.ts'
 import type { JournalEntry } from './events.ts'
 import { findIncidentRuns, type IncidentRun, omitRebuiltCluster } from './incident.ts'
 import type { RunDeps, RunResult } from './interaction.ts'
-import { Journal, readJournal } from './journal.ts'
+import { Journal, readJournal, tryReadJournal } from './journal.ts'
 import {
   decodeJournalValue,
   encodeJournalValue,
@@ -180,15 +181,20 @@ export const executeRun = <Options>(
 ): Promise<RunResult> => (resumed === undefined ? startRun(deps) : resumeRun(deps, resumed, amend))
 
 /**
- * Finds the earlier runs for the same failure of the cluster. Returns undefined if this run is not a recovery of a
+ * Finds the earlier runs for the same failure. Returns undefined if there are none, unless this run is the recovery of a
  * cluster.
  */
 const findEarlierRuns = (deps: RunDeps<never>, target: TargetIdentity, resumed?: string) => {
   const { scenario, ports, store, incidentSources = { runs: store, healthyAt: null } } = deps
-  return scenario.joinsIncident
-    ? findIncidentRuns(incidentSources, target, ports.clock.now(), resumed, scenario.abandons?.run)
-    : undefined
+  const [{ runs }, now] = [incidentSources, ports.clock.now()]
+  if (scenario.joinsIncident) return findIncidentRuns(incidentSources, target, now, resumed, scenario.abandons?.run)
+  const earlier = scenario.findEarlierRuns?.(runs, deps.options, { target, now, own: resumed }) ?? []
+  return earlier.length === 0 ? undefined : earlier.map((run) => ({ run, ...tryReadJournal(runs.find(run)) }))
 }
+
+/** The journal of a cluster's recovery names its earlier runs. That field also marks it as such a recovery. */
+const listJournalledRuns = ({ scenario }: RunDeps<never>, earlier: readonly IncidentRun[] | undefined) =>
+  scenario.joinsIncident ? earlier?.map(({ run }) => run) : undefined
 
 const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
   const deps = given as unknown as RunDeps<never>
@@ -223,7 +229,7 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
           ownSteps: outlineOwnSteps(deps.ownSteps),
           sharedIn: deps.sharing?.store,
           faultAt: deps.faultAt,
-          earlierRuns: earlier?.map((each) => each.run),
+          earlierRuns: listJournalledRuns(deps, earlier),
         }),
       }),
     )
@@ -234,6 +240,16 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
     await deps.sharing?.end()
     await lock.release()
   }
+}
+
+const OPENING_ID_TIMEOUT_MS = seconds(5)
+
+/** Returns null if no broker answers at once. The check before each change then compares the ids. */
+const readOpeningClusterId = async ({ ports: { kafka, clock }, interrupt }: RunDeps<never>): Promise<string | null> => {
+  const read = (signal: AbortSignal) => kafka.partialMetadata([], signal)
+  const answer = callWithin(clock, OPENING_ID_TIMEOUT_MS, read, { parent: interrupt.signal })
+  const metadata = await toKnown(answer, 'Metadata', interrupt.signal)
+  return metadata.known ? metadata.value.clusterId : null
 }
 
 /**
@@ -266,10 +282,10 @@ const resumeRun = async <Options>(
   const deps = { ...given, scenario, options, ownSteps, selection } as unknown as RunDeps<never>
 
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
-  if (!isSameCluster(target, past.identity)) {
-    const { why, hint } = explainChangedTarget(past, target)
-    throw new KdrError(why, { code: 'target-changed', exit: 'refused', hint })
-  }
+  const changed = isSameCluster(target, past.identity)
+    ? explainChangedClusterId(past, past.clusterId && (await readOpeningClusterId(deps)))
+    : explainChangedTarget(past, target)
+  if (changed !== null) throw new KdrError(changed.why, { code: 'target-changed', exit: 'refused', hint: changed.hint })
   if (past.finished !== null && isRunFinal(past.finished))
     throw new KdrError(`run ${run} has finished: ${past.finished.outcome}`, {
       code: 'run-finished',
@@ -293,7 +309,7 @@ const resumeRun = async <Options>(
       fence: lock.holder.fence,
       reason: deps.reason ?? null,
       ...(copy && { copy: copy.complete ? 'complete' : 'incomplete' }),
-      ...omitUndefined({ sharedIn: deps.sharing?.store, earlierRuns: earlier?.map((each) => each.run) }),
+      ...omitUndefined({ sharedIn: deps.sharing?.store, earlierRuns: listJournalledRuns(deps, earlier) }),
       ...toOutlineField(deps.scenario.outline),
     })
 

@@ -44,6 +44,7 @@ const collectFindings = ({ findings, undoneWork }: RunContext) => {
     shortfalls: all.flatMap(({ shortfalls = [] }) => shortfalls),
     coverage: [...coverage.values()],
     ...(all.some(({ isLossUpperBound }) => isLossUpperBound) && { isLossUpperBound: true as const }),
+    ...omitUndefined({ deletion: all.findLast(({ deletion }) => deletion)?.deletion }),
     ...(followUps.length > 0 && { followUps }),
   }
 }
@@ -97,13 +98,16 @@ const getLossWindow = ({
   return rpoWindow === undefined || lostWindow === null ? null : { lost: lostWindow, target: rpoWindow }
 }
 
+/** Whether the run has caused its loss without an acceptance. The records of deleted topics were gone before it. */
+const isLossUnaccepted = (context: RunContext): boolean =>
+  context.acceptedLosses.partitions.size === 0 && collectFindings(context).deletion === undefined
+
 /** Tells whether the RPO is missed. A lost period within the objective also misses it, unless it was accepted. */
 const missesRpo = (context: RunContext, records: number | null): boolean => {
-  const { deps, acceptedLosses } = context
   const window = getLossWindow(context)
   if (window?.lost.known === true && window.lost.value > 0)
-    return window.lost.value > window.target || acceptedLosses.partitions.size === 0
-  return (records ?? 0) > deps.scenario.objectives.rpoRecords
+    return window.lost.value > window.target || isLossUnaccepted(context)
+  return (records ?? 0) > context.deps.scenario.objectives.rpoRecords
 }
 
 /** Returns why kdr cannot tell how much was lost, or null if it can, in records or as a period. */
@@ -121,8 +125,9 @@ const describeUnknownLoss = ({ records }: Loss, why: string): string =>
 const describeLossWindow = (context: RunContext): string => {
   const window = getLossWindow(context)
   if (window?.lost.known !== true || window.lost.value === 0) return ''
-  const acceptance = context.acceptedLosses.partitions.size === 0 ? '; no one accepted this loss' : ', as accepted'
-  return `; the records of ${formatLossPeriod(context, window.lost.value)} are lost${acceptance}`
+  const lost = `; the records of ${formatLossPeriod(context, window.lost.value)} are lost`
+  if (isLossUnaccepted(context)) return `${lost}; no one accepted this loss`
+  return context.acceptedLosses.partitions.size === 0 ? lost : `${lost}, as accepted`
 }
 
 const MAX_NAMED_SHORTFALLS = 3

@@ -303,7 +303,8 @@ export const settleStep = async (
   const warned = listWarningFollowUps(result.warning, result.detail)
   const findings = omitUndefined({
     shortfalls: step.shortfalls?.(result.survey, target),
-    isLossUpperBound: step.isLossUpperBound?.() || undefined,
+    isLossUpperBound: step.isLossUpperBound?.(target) || undefined,
+    deletion: step.deletion?.(target),
     coverage: step.coverage?.(result.survey, target),
     followUps: warned.length === 0 ? followUps : [...(followUps ?? []), ...warned],
   })

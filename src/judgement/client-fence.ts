@@ -4,6 +4,7 @@
 // In Kafka's authorizers, a DENY overrides every ALLOW, and only super users are exempt. The brokers do not reveal
 // `super.users`, so kdr cannot know in advance which clients get through.
 import { compact, joinTruncated, unique } from '../collections.ts'
+import { type AclLookup, ANY_USER, indexAcls, listPrefixes, listPrincipals } from '../model/acls.ts'
 import { type AclBinding, type TopicContents, toAclKey } from '../model/contents.ts'
 import {
   FENCE_PROBE_PREFIX,
@@ -13,7 +14,6 @@ import {
   selectFenceAcls,
   toFenceMarker,
 } from '../model/fence-acls.ts'
-import { type AclLookup, ANY_USER, indexAcls, listPrefixes, listPrincipals } from './acls.ts'
 
 export interface FenceNames {
   readonly topics: readonly string[]

@@ -7,13 +7,13 @@
 //   `to` have the names of the source and the target.
 // - Messages and the configuration call the write block the fence.
 import { unique } from '../collections.ts'
+import { listWriters } from '../model/acls.ts'
 import { type AclBinding, type GroupContents, type TopicContents, toAclKey } from '../model/contents.ts'
 import { valueOrSafeChoice } from '../model/known.ts'
 import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../model/pair/mirror.ts'
 import type { PairRecord, WriteBlock } from '../model/pair/pair.ts'
 import type { PairView, Survey } from '../model/survey.ts'
 import { areBrokersHeldDown } from '../survey/pair/observe-pair.ts'
-import { listWriters } from './acls.ts'
 import { listUnsupported, type MirrorUse } from './mirror-support.ts'
 
 /** Returns the pair's part of the survey. Throws if the survey is not of a pair. */
@@ -54,7 +54,7 @@ export const getPairRecord = (now: Survey): PairRecord => {
   }
   // The default counts as `seeded`: the mirror to the standby is already in use, and needs no start offsets from kdr.
   const flags = { isSourceClosed: false, unfenced: false, unplanned: false, seeded: true, stranded: null }
-  const lists = { copiedBack: [], fencedTopics: [] }
+  const lists = { copiedBack: [], fencedTopics: [], userDenials: {} }
 
   return (
     valueOrSafeChoice(record, null) ?? {
@@ -145,17 +145,17 @@ export const listWriteBlockAcls = (writeBlock: WriteBlock, topics: readonly stri
     })),
   )
 
-/** Lists the topics on which kdr sees the whole write block (`every`), or any part of it (`some`). */
+const hasAcl = ({ rights }: Survey, acl: AclBinding): boolean =>
+  rights.known && rights.value.acls.known && rights.value.acls.value.has(toAclKey(acl))
+
+/** Lists the topics on which kdr sees the whole write block. */
 export const listWriteBlockedTopics = (
   side: Survey,
   writeBlock: WriteBlock,
   topics: readonly string[],
-  extent: 'every' | 'some',
-): readonly string[] => {
-  const acls = side.rights.known ? side.rights.value.acls : side.rights
-  return topics.filter((topic) => {
-    if (writeBlock.kind === 'acl')
-      return listWriteBlockAcls(writeBlock, [topic])[extent]((acl) => acls.known && acls.value.has(toAclKey(acl)))
+): readonly string[] =>
+  topics.filter((topic) => {
+    if (writeBlock.kind === 'acl') return listWriteBlockAcls(writeBlock, [topic]).every((acl) => hasAcl(side, acl))
     const overrides = listTopicsOf(side).get(topic)?.overrides
     return (
       writeBlock.kind === 'size' &&
@@ -163,14 +163,32 @@ export const listWriteBlockedTopics = (
       overrides.value.get(SIZE_LIMIT_KEY) === BLOCKING_SIZE_LIMIT
     )
   })
-}
+
+/** That includes deleted topics, whose ACLs remain. */
+const listBlockableTopics = (now: Survey) => unique([...listPairTopics(now), ...getPairRecord(now).fencedTopics])
 
 /**
- * Lists the topics that have any part of the write block on `side`. That includes deleted topics, whose ACLs remain.
+ * Divides the ACLs of one side that look like a write block into the `user`'s and those of the `block`. Where kdr has
+ * set no write block, they are the user's, unless they block every application on every topic.
  */
-export const listTopicsToOpen = (now: Survey, side: Survey): readonly string[] => {
-  const topics = unique([...listPairTopics(now), ...getPairRecord(now).fencedTopics])
-  return listWriteBlockedTopics(side, getPair(now).settings.writeBlock, topics, 'some')
+export const divideDenials = (now: Survey, which: 'source' | 'target') => {
+  const { source, from, to, settings } = getPair(now)
+  const [side, { alias }] = which === 'source' ? [source, from] : [now, to]
+  const present = listWriteBlockAcls(settings.writeBlock, listBlockableTopics(now)).filter((acl) => hasAcl(side, acl))
+  const noted = getPairRecord(now).userDenials[alias]
+  const userKeys = new Set(noted ?? (judgeWriteAccess(now, which) === 'fenced' ? [] : present.map(toAclKey)))
+  return {
+    user: present.filter((acl) => userKeys.has(toAclKey(acl))),
+    block: present.filter((acl) => !userKeys.has(toAclKey(acl))),
+  }
+}
+
+/** Lists the topics that have any part of the write block on one side. */
+export const listTopicsToOpen = (now: Survey, which: 'source' | 'target'): readonly string[] => {
+  const { source, settings } = getPair(now)
+  return settings.writeBlock.kind === 'acl'
+    ? unique(divideDenials(now, which).block.map(({ resourceName }) => resourceName))
+    : listWriteBlockedTopics(which === 'source' ? source : now, settings.writeBlock, listBlockableTopics(now))
 }
 
 /** Lists the writers of these topics that a write block of ACLs does not name. */
@@ -239,7 +257,7 @@ export const judgeWriteAccess = (now: Survey, which: 'source' | 'target'): Write
   if (areBrokersHeldDown(side)) return 'down'
   if (explainUnseenWriteBlock(side, settings.writeBlock) !== null) return 'unknown'
   const topics = listMovedTopics(now)
-  const blocked = listWriteBlockedTopics(side, settings.writeBlock, topics, 'every')
+  const blocked = listWriteBlockedTopics(side, settings.writeBlock, topics)
   return topics.length > 0 && blocked.length === topics.length ? 'fenced' : 'open'
 }
 

@@ -6,12 +6,12 @@
 // 2. If the login is denied an operation, it is no super user, and so depends on ACLs.
 // 3. If the login has ACLs for everything, only `super.users` in the brokers' configuration can tell.
 import { compact, unique } from '../collections.ts'
+import { ANY_USER, indexAcls, listPrincipals } from '../model/acls.ts'
 import { type AclBinding, ALLOW_EVERYONE_KEY } from '../model/contents.ts'
 import { isKnownAs, isUnknownBecause, type Known, known, listKnownValues, unknown } from '../model/known.ts'
 import { findCommonSetting } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import type { AclOperations } from '../ports/kafka-backup.ts'
-import { ANY_USER, indexAcls, listPrincipals } from './acls.ts'
 
 /** A name that no topic has. kdr asks for its permissions on it, to learn what it may do with a newly created topic. */
 export const SAMPLE_NEW_TOPIC = 'kdr-sample-of-a-new-topic'
@@ -30,6 +30,8 @@ export interface LoginFacts {
 export interface RebuildLoginVerdict {
   readonly state: 'survives' | 'lost' | 'unknown'
   readonly because: string
+  /** Set if only a SCRAM password would be lost. kdr cannot see whether the deployment creates that user. */
+  readonly isSuspected?: true
 }
 
 export const REBUILD_LOGIN_FIX =
@@ -96,6 +98,7 @@ export const judgeRebuildLogin = (facts: LoginFacts, survey: Survey): RebuildLog
     return {
       state: 'lost',
       because: `an empty cluster would refuse ${login}, so kdr could not restore anything: only this cluster has ${losses.join('; and ')}`,
+      ...(!isKnownAs(needsAcls, true) && { isSuspected: true }),
     }
   if (!needsAcls.known)
     return { state: 'unknown', because: `kdr cannot tell whether ${login} works on an empty cluster: ${needsAcls.why}` }

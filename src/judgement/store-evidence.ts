@@ -1,7 +1,7 @@
 // Judges what the backup store shows about a cluster, for the diagnosis and for `kdr verify`. A cluster that has lost
 // everything looks like a new one, so only the store can show that data is missing.
 
-import { joinTruncated, joinTruncatedBy } from '../collections.ts'
+import { compact, joinTruncated, joinTruncatedBy } from '../collections.ts'
 import { advise, joinAdvice, kdr, type Message } from '../model/advice.ts'
 import { toEvidence } from '../model/evidence.ts'
 import { isKnownTrue, type Known } from '../model/known.ts'
@@ -9,6 +9,13 @@ import { formatBoundedLoss } from '../model/loss.ts'
 import { describeSchemaVersion, type SchemaKey } from '../model/schema-registry.ts'
 import { type Diagnosis, isKafkaFailing, type Survey, withDiagnosisReason } from '../model/survey.ts'
 import { plural } from '../units.ts'
+import {
+  addDeletedTopics,
+  countLostTopicOffsets,
+  describeLostTopics,
+  NO_DELETIONS,
+  type TopicDeletions,
+} from './deleted-topics.ts'
 import { evidenceAgainst, failCheck, type GradedOutcome, inconclusiveCheck, passCheck, skipCheck } from './findings.ts'
 import { describeUndecodableTopics } from './schema-ids.ts'
 
@@ -65,6 +72,7 @@ export interface TopicComparison {
   /** A reset that no restore has undone and no operator has accepted. */
   readonly reset: ClusterReset | null
   readonly smallLoss?: SmallLoss
+  readonly deletions?: TopicDeletions
   /** How many recent backups kdr has not searched for a loss that has no note. */
   readonly unsearched?: number
 }
@@ -97,11 +105,29 @@ export const describeReset = ({ source, formerClusterId, topics, logs, lacks }: 
 }
 
 /** `kdr assess` compares only offsets and epochs, so it has no details of a loss of unknown size. */
-export const describeSmallLoss = ({ backup, topics, suspected, records, isMinimum }: SmallLoss): Message => {
+const describeSmallLoss = ({ backup, topics, suspected, records, isMinimum }: SmallLoss): Message => {
   const lost = `${formatBoundedLoss(records, isMinimum, 'backed-up record')} of ${joinTruncated(topics, 3)}`
   if (!isMinimum) return advise`${lost}; for details: ${kdr('assess', '--against', backup)}`
   const others = suspected.length === 0 ? '' : `, and perhaps those of ${joinTruncated(suspected, 3)}`
   return `${lost}${others}; the exact number is unknown, and the last backup before the loss is ${backup}`
+}
+
+interface OpenLosses {
+  readonly smallLoss?: SmallLoss | null
+  readonly deletions?: TopicDeletions
+}
+
+/** Counts the records of the losses that are no reset. */
+export const countOpenLosses = ({ smallLoss, deletions = NO_DELETIONS }: OpenLosses): number =>
+  (smallLoss?.records ?? 0) + countLostTopicOffsets(deletions)
+
+/** Describes the losses that are no reset, or returns null if there are none. */
+export const describeOpenLosses = ({ smallLoss, deletions = NO_DELETIONS }: OpenLosses): Message | null => {
+  const losses = compact<Message>([
+    deletions.lost.length > 0 && describeLostTopics(deletions),
+    smallLoss && describeSmallLoss(smallLoss),
+  ])
+  return losses.length === 0 ? null : joinAdvice(losses, '; also ')
 }
 
 export const formatAccessRestore = (backup: string): Message =>
@@ -196,11 +222,10 @@ type StoreFinding =
   | { readonly kind: 'lost-schemas'; readonly lost: LostSchemas }
   /** With `unread-and-empty`, nothing speaks against a complete loss. */
   | { readonly kind: 'unread' | 'unread-and-empty'; readonly what: string }
-  | { readonly kind: 'small-loss'; readonly loss: SmallLoss }
+  | { readonly kind: 'small-loss'; readonly text: Message; readonly loss: SmallLoss | undefined }
   | { readonly kind: 'nothing-missing'; readonly compared: number; readonly omission?: string }
 
-const describeUnsearchedBackups = (count: number): string =>
-  `losses before ${plural(count, 'older backup')}: kdr searches only the newest ones for a loss that it has not noted`
+const UNSEARCHED_BACKUPS = 'older backups: kdr has compared the cluster with recent backups only'
 
 /** Returns the most serious thing that the evidence shows. */
 export const judgeStoreEvidence = ({ topics, lostSchemas, hasUserRecords }: StoreEvidence): StoreFinding => {
@@ -211,10 +236,13 @@ export const judgeStoreEvidence = ({ topics, lostSchemas, hasUserRecords }: Stor
     const what = `whether the backup store has topics that the cluster lacks: ${topics.why}`
     return { kind: isKnownTrue(hasUserRecords) ? 'unread' : 'unread-and-empty', what }
   }
-  if (topics.value.smallLoss !== undefined) return { kind: 'small-loss', loss: topics.value.smallLoss }
-  const { compared, unsearched } = topics.value
+  const { compared, unsearched, smallLoss, deletions } = topics.value
+  const lost = describeOpenLosses(topics.value)
+  if (lost !== null) return { kind: 'small-loss', text: lost, loss: smallLoss }
+  if (deletions?.unread !== undefined)
+    return { kind: 'unread', what: `whether topics that consumers need were deleted: ${deletions.unread}` }
   return lostSchemas.known
-    ? { kind: 'nothing-missing', compared, ...(unsearched && { omission: describeUnsearchedBackups(unsearched) }) }
+    ? { kind: 'nothing-missing', compared, ...(unsearched && { omission: UNSEARCHED_BACKUPS }) }
     : { kind: 'unread', what: `whether the registry has the schemas of the backups: ${lostSchemas.why}` }
 }
 
@@ -240,7 +268,9 @@ export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Di
     return finding.omission === undefined ? diagnosis : { ...diagnosis, storeOmission: finding.omission }
   if (finding.kind === 'small-loss') {
     const hasOtherAdvice = diagnosis.recovery !== null || diagnosis.instead !== null
-    return hasOtherAdvice ? diagnosis : { ...diagnosis, instead: adviseOnSmallLoss(finding.loss) }
+    return hasOtherAdvice || finding.loss === undefined
+      ? diagnosis
+      : { ...diagnosis, instead: adviseOnSmallLoss(finding.loss) }
   }
   if (finding.kind === 'lost-schemas') return { ...diagnosis, storedData: 'missing' }
   if (finding.kind === 'reset') {
@@ -257,11 +287,16 @@ export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Di
     : unread
 }
 
-/** Adds the line `Lost:`, which stays beside a more serious finding. */
-export const addLostRecordsLine = (diagnosis: Diagnosis, { topics }: StoreEvidence): Diagnosis =>
-  topics.known && topics.value.smallLoss !== undefined
-    ? { ...diagnosis, lostRecords: describeSmallLoss(topics.value.smallLoss) }
-    : diagnosis
+/** Adds the lines `Lost:` and `Deleted:`, which stay beside a more serious finding. */
+export const addLostRecordsLine = (diagnosis: Diagnosis, { topics }: StoreEvidence): Diagnosis => {
+  if (!topics.known) return diagnosis
+  const lostRecords = describeOpenLosses(topics.value)
+  const withLoss = lostRecords === null ? diagnosis : { ...diagnosis, lostRecords }
+  const { smallLoss, deletions: { topics: gone, lost } = NO_DELETIONS } = topics.value
+  // A rollback also removes topics. The advice on that loss covers them.
+  const deleted = gone.filter((topic) => lost.includes(topic) || !smallLoss?.suspected.includes(topic.name))
+  return addDeletedTopics(withLoss, { topics: deleted, lost })
+}
 
 /** Grades the evidence for `kdr verify`. */
 export const checkStoredData = (evidence: StoreEvidence): GradedOutcome => {
@@ -274,7 +309,7 @@ export const checkStoredData = (evidence: StoreEvidence): GradedOutcome => {
     case 'unread-and-empty':
       return { result: 'UNKNOWN', detail: `${EMPTY_CLUSTER_DOUBT}; not known: ${finding.what}` }
     case 'small-loss':
-      return failCheck(advise`the cluster has lost ${describeSmallLoss(finding.loss)}`)
+      return failCheck(advise`the cluster has lost ${finding.text}`)
     case 'unread':
       return inconclusiveCheck(`not known: ${finding.what}`)
     case 'nothing-missing':

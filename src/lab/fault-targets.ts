@@ -11,6 +11,7 @@ import type { ClusterNode, NodeRole, NodeState } from '../model/node.ts'
 import { ALL_FAULTS, type Fault, impossibleFaultError, type NodeFaultAction } from '../ports/faults.ts'
 import type { PlatformReader } from '../ports/platform.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../units.ts'
+import type { LabLogin } from './properties.ts'
 
 /** A broker that a fault may hit. `target` is its process, container or pod. */
 export interface FaultCandidate<Target> {
@@ -24,17 +25,21 @@ export interface FaultCandidate<Target> {
 /**
  * How to reach a lab's brokers. `dial` opens a connection, for example through Kubernetes. The default is plain TCP.
  */
-export type LabKafkaAccess = { readonly bootstrap: readonly string[]; readonly dial?: PlatformReader['dial'] }
+export type LabKafkaAccess = {
+  readonly bootstrap: readonly string[]
+  readonly dial?: PlatformReader['dial']
+  readonly sasl?: LabLogin | null
+}
 
 export const dialDirectly = (host: string, port: number) => connect({ host, port })
 
 export type LabKafka = ReturnType<typeof openKafka>
 
 export const withLabKafka = <T>(
-  { bootstrap, dial = dialDirectly }: LabKafkaAccess,
+  { bootstrap, dial = dialDirectly, sasl = null }: LabKafkaAccess,
   use: (kafka: LabKafka) => Promise<T>,
 ): Promise<T> => {
-  const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(15) })
+  const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl, dial, requestTimeout: seconds(15) })
   return use(kafka).finally(() => kafka.close())
 }
 

@@ -18,7 +18,7 @@ import { systemClock } from '../adapters/system/clock.ts'
 import { generateClusterId } from '../adapters/system/cluster-id.ts'
 import { SIGKILL_TIMEOUT_MS } from '../adapters/system/platforms.ts'
 import { compact } from '../collections.ts'
-import { KdrError } from '../errors.ts'
+import { KdrError, onCode } from '../errors.ts'
 import { LAB_MIRROR, type LabPair, type LabStandbyOptions, type LabStatus } from '../model/lab.ts'
 import { poll } from '../ports/retry.ts'
 import { formatDuration } from '../units.ts'
@@ -26,11 +26,12 @@ import { unmountLabDisks } from './disk-faults.ts'
 import { isDockerLab } from './docker/lab-file.ts'
 import { removeDockerLab } from './docker/project.ts'
 import { startDockerLab } from './docker/up.ts'
+import { withLabKafka } from './fault-targets.ts'
 import { ensureClassArchive, ensureKafkaJars, ensureMirrorJars, type LabTask, requireJava } from './kafka-runtime.ts'
 import { getLabStateFile, labNotFoundError, readLabStatus, resolveLabFolder } from './labs.ts'
 import { formatLabBootstrap, type ProcessLabInput, type ProcessLabPlan, planProcessLab } from './plan.ts'
 import { isApplicationServing, isRegistryServing, probeBrokerIds, probeZooKeeperServing } from './probe.ts'
-import { getLabPorts, LAB_LOOPBACK, listLabPortOffsets } from './properties.ts'
+import { buildLoginProperties, getLabPorts, LAB_LOOPBACK, listLabPortOffsets } from './properties.ts'
 import { writeLabSampleData } from './sample-data.ts'
 import {
   claimLabFolder,
@@ -157,7 +158,7 @@ type LabelNode = (node: ProcessNode) => string | null
 const startLabNodes = async (
   plan: ProcessLabPlan,
   nodes: readonly ProcessNode[],
-  { progress, signal }: LabTask,
+  { progress, signal, login }: LabTask & Pick<LabUpOptions, 'login'>,
 ): Promise<void> => {
   const started = performance.now()
   const elapsed = () => formatDuration(performance.now() - started)
@@ -190,8 +191,15 @@ const startLabNodes = async (
 
   const [brokers, zookeepers, registries] = [withRole('broker'), withRole('zookeeper'), withRole('schema-registry')]
   const kafkaNodes = nodes.filter(({ roles }) => hasKafkaRole(roles))
+  const listBrokers = (address: string) =>
+    login === undefined
+      ? probeBrokerIds(address)
+      : withLabKafka({ bootstrap: [address], sasl: login }, (kafka) => kafka.partialMetadata([], signal)).then(
+          (metadata) => metadata.brokers,
+          onCode(null, 'no-broker-answered'),
+        )
   const listsAllBrokers = async (address: string, node: ProcessNode) =>
-    !brokers.includes(node) || (await probeBrokerIds(address))?.length === brokers.length
+    !brokers.includes(node) || (await listBrokers(address))?.length === brokers.length
   await start(zookeepers, probeZooKeeperServing, (node) => (node === zookeepers.at(-1) ? 'ZooKeeper' : null))
   await start(kafkaNodes, listsAllBrokers, (node) => (brokers.includes(node) ? node.name : null))
   await start(registries, isRegistryServing, (node) => (node === registries.at(-1) ? 'Schema Registry' : null))
@@ -251,11 +259,17 @@ export const startLab = async (options: LabUpOptions): Promise<LabStatus> => {
   return readLabStatus(name, home)
 }
 
-const chooseProfile = ({ standby, isSingleBroker, brokerIds, profile = 'tidy' }: LabUpOptions): LabProfileSpec => {
+const chooseProfile = ({
+  standby,
+  isSingleBroker,
+  login,
+  brokerIds,
+  profile = 'tidy',
+}: LabUpOptions): LabProfileSpec => {
   if (standby !== undefined) return buildPairProfile(standby.brokers)
-  return isSingleBroker
-    ? SINGLE_BROKER_PROFILE
-    : { ...LAB_PROFILE_SPECS[profile], ...(brokerIds && { ids: brokerIds }) }
+  if (!isSingleBroker) return { ...LAB_PROFILE_SPECS[profile], ...(brokerIds && { ids: brokerIds }) }
+  const brokerProperties = { ...SINGLE_BROKER_PROFILE.brokerProperties, ...(login && buildLoginProperties(login)) }
+  return { ...SINGLE_BROKER_PROFILE, brokerProperties }
 }
 
 /** Fetches what the lab needs, and claims its ports. */

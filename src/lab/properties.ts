@@ -154,6 +154,28 @@ export const addLoginListener = (properties: LabProperties, bound: string, adver
   'super.users': 'User:ANONYMOUS',
 })
 
+export interface LabLogin {
+  readonly mechanism: 'plain'
+  readonly username: string
+  readonly password: string
+}
+
+/** Builds the settings with which every listener of a broker, also that of its controller, demands this login. */
+export const buildLoginProperties = ({ username, password }: LabLogin): Readonly<Record<string, string>> => {
+  const jaas =
+    'org.apache.kafka.common.security.plain.PlainLoginModule required ' +
+    `username="${username}" password="${password}" user_${username}="${password}";`
+  return {
+    'listener.security.protocol.map': 'PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT',
+    'inter.broker.listener.name': 'PLAINTEXT',
+    'sasl.enabled.mechanisms': 'PLAIN',
+    'sasl.mechanism.inter.broker.protocol': 'PLAIN',
+    'sasl.mechanism.controller.protocol': 'PLAIN',
+    'listener.name.plaintext.plain.sasl.jaas.config': jaas,
+    'listener.name.controller.plain.sasl.jaas.config': jaas,
+  }
+}
+
 /** Builds the properties of a broker. `number` is the node's number, which may differ from the broker's id. */
 export const buildBrokerProperties = (
   topology: LabTopology,

@@ -20,7 +20,7 @@ import { advise, kdr } from '../model/advice.ts'
 import type { LabProfile, LabService, LabStandbyOptions, LabVersion } from '../model/lab.ts'
 import type { LabTask } from './kafka-runtime.ts'
 import { probeLoopbackPort } from './probe.ts'
-import { LAB_LOOPBACK, type LabControllerMode } from './properties.ts'
+import { LAB_LOOPBACK, type LabControllerMode, type LabLogin } from './properties.ts'
 
 export interface LabUpOptions extends LabTask {
   readonly name: string
@@ -42,6 +42,8 @@ export interface LabUpOptions extends LabTask {
   readonly brokerIds?: readonly number[]
   /** Starts one broker in place of the profile's, to try out a real backup. It works only with processes. */
   readonly isSingleBroker?: true
+  /** With `isSingleBroker`: the only login that the broker accepts. */
+  readonly login?: LabLogin
   /** The services in addition to the brokers and their quorum. Connect is available only in Docker. */
   readonly with?: readonly LabService[]
   /** A second cluster, and a mirror to it. Not with ZooKeeper, and only for the tidy profile. */

@@ -1,11 +1,11 @@
 // Runs a temporary lab of one broker, into which a drill restores a real backup. It holds real records, so it must not
-// outlive the kdr that started it.
+// outlive the kdr that started it, and its broker accepts only a random login.
 //
 // Each one has a hidden folder among the labs, so that no other command takes it for a cluster. Three things remove it:
 // 1. kdr itself, also after a failure or a first Ctrl-C.
 // 2. A watchdog, if kdr is killed or exits at once. The watchdog is a shell that waits for the end of a pipe from kdr.
 // 3. The next kdr that starts such a lab, if the machine went down with both.
-import { createHash } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { readProcessStart } from '../adapters/system/actor.ts'
@@ -15,6 +15,7 @@ import { shellQuote } from '../model/escaping.ts'
 import { INSTALL_PATHS } from './installed.ts'
 import { findLab, type LabInfo, labNotFoundError } from './labs.ts'
 import { startLab, takeLabDown } from './lifecycle.ts'
+import type { LabLogin } from './properties.ts'
 import type { LabUpOptions } from './setup-claims.ts'
 
 const LAB_NAME = 'drill'
@@ -86,17 +87,18 @@ const startWatchdog = async (folder: string): Promise<() => Promise<unknown>> =>
  */
 export const withTemporaryLab = async <T>(
   options: Pick<LabUpOptions, 'kafka' | 'home' | 'cache' | 'kafkaHome' | 'progress' | 'signal'>,
-  use: (lab: LabInfo) => Promise<T>,
+  use: (lab: LabInfo, login: LabLogin) => Promise<T>,
 ): Promise<T> => {
   const folder = getTemporaryLabFolder(options.home)
   const dismissWatchdog = await startWatchdog(folder)
 
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 })
-    await startLab({ ...options, name: LAB_NAME, home: folder, platform: 'process', isSingleBroker: true })
+    const login: LabLogin = { mechanism: 'plain', username: 'kdr-drill', password: randomUUID() }
+    await startLab({ ...options, name: LAB_NAME, home: folder, platform: 'process', isSingleBroker: true, login })
     const lab = findLab(LAB_NAME, folder)
     if (lab === null) throw labNotFoundError(LAB_NAME)
-    return await use(lab)
+    return await use(lab, login)
   } finally {
     await removeTemporaryFolder(folder)
     await dismissWatchdog()

@@ -8,6 +8,7 @@
 // - advise`stop it, then run ${kdr('diagnose')}` asks for a repair by hand first, so no command is next.
 // - advise`${kdrNext('doctor')} shows what is missing` is a sentence around the next command.
 // - advise`undo it: ${shellLine(rollback)}` has a command of another tool, which the screen keeps on one line.
+// - advise`that deletes ${nameLoss(records)}` costs records, so the screen asks for a decision before it.
 //
 // To spell advice means to turn it into a string with those flags, which `spellCommands` does. The compiler refuses
 // advice in a plain template, with `+` and in `join`.
@@ -21,6 +22,7 @@ import type {
   AdvisedCommand,
   LayoutPart,
   Message,
+  NamedLoss,
   Referral,
   ShellLine,
   TextPart,
@@ -43,6 +45,13 @@ export const isCommandPart = (part: TextPart): part is AdvisedCommand => typeof 
 
 export const isShellLine = (part: LayoutPart): part is ShellLine => typeof part !== 'string' && 'line' in part
 
+export const isNamedLoss = (part: LayoutPart): part is NamedLoss => typeof part !== 'string' && 'loss' in part
+
+const toTextPart = (part: LayoutPart): TextPart => {
+  if (isNamedLoss(part)) return part.loss
+  return isShellLine(part) ? part.line : part
+}
+
 /** Merges neighbouring strings, and omits empty ones. */
 export const mergeProse = <Part>(parts: readonly (string | Part)[]): readonly (string | Part)[] => {
   const merged: (string | Part)[] = []
@@ -62,7 +71,7 @@ class AdviceValue implements AdviceFields {
 
   constructor(layout: readonly LayoutPart[], next: AdvisedCommand | null, referral: Referral | null) {
     this.layout = layout
-    this.parts = mergeProse<AdvisedCommand>(layout.map((part) => (isShellLine(part) ? part.line : part)))
+    this.parts = mergeProse<AdvisedCommand>(layout.map(toTextPart))
     this.next = next
     this.referral = referral
   }
@@ -109,6 +118,9 @@ export const listLayoutParts = (message: Message): readonly LayoutPart[] =>
 
 /** Wraps a command of another tool, such as kubectl. Use it alone or inside `advise`. */
 export const shellLine = (line: string): Advice => createAdvice([{ line }], null)
+
+/** Wraps the words for the records that a repair by hand deletes or skips. Use it inside `advise`. */
+export const nameLoss = (loss: string): Advice => createAdvice([{ loss }], null)
 
 /** Merges neighbouring strings. Parts without a command become a plain string. */
 export const buildMessage = (parts: readonly LayoutPart[], next: AdvisedCommand | null = null): Message =>

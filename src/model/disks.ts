@@ -96,9 +96,11 @@ export const isOldDiskFolder = (name: string): boolean => name.startsWith(OLD_DI
 
 /**
  * Files that are no data: from a formatter before it writes meta.properties, from `mkfs`, and from ZooKeeper images at
- * every start.
+ * every start. A broker's hidden files are no data either: `rm -rf DIR/*` leaves them behind.
  */
 export const NON_DATA_FILES = [
+  '.lock',
+  '.kafka_cleanshutdown',
   'bootstrap.checkpoint',
   'meta.properties.tmp',
   'lost+found',

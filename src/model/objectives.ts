@@ -7,9 +7,9 @@ export interface RecoveryObjectives {
   /** The largest acceptable loss of acknowledged records. */
   readonly rpoRecords: number
   /**
-   * The longest acceptable period whose records are lost, provided that the operator has accepted the loss. If a step
-   * reports a lost period, this objective applies instead of `rpoRecords`. Counted records have no times, so any such
-   * loss misses it.
+   * The longest acceptable period whose records are lost, provided that the operator has accepted the loss or that
+   * they went with a deleted topic. If a step reports a lost period, this objective applies instead of `rpoRecords`.
+   * Counted records have no times, so any such loss misses it.
    */
   readonly rpoWindow?: Millis
 }

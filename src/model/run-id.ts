@@ -8,6 +8,9 @@ export const VERIFY_RUNBOOK_ID = 'verify'
 /** The scenario of `kdr runs abandon`. */
 export const ABANDON_RUNBOOK_ID = 'abandon'
 
+/** The scenario of `kdr backup prune`, and of the deletions of `kdr protect`. */
+export const PRUNE_RUNBOOK_ID = 'prune-backups'
+
 export const formatRunId = (startedAt: Instant, scenario: string, randomHex: string): string => {
   const stamp = formatInstant(startedAt).slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')
   return `${stamp}-${scenario}-${randomHex}`
@@ -15,3 +18,10 @@ export const formatRunId = (startedAt: Instant, scenario: string, randomHex: str
 
 /** Tells whether a run's id, or the name of a file that contains it, belongs to this scenario. */
 export const isRunOfScenario = (run: string, scenario: string): boolean => run.includes(`-${scenario}-`)
+
+/**
+ * Tells whether a run is routine. `kdr verify --watch` leaves a journal every minute, and `kdr protect` a large one
+ * every day. Neither is part of an incident, so a search through the history does not open them.
+ */
+export const isRoutineRun = (run: string): boolean =>
+  isRunOfScenario(run, VERIFY_RUNBOOK_ID) || isRunOfScenario(run, PRUNE_RUNBOOK_ID)

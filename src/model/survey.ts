@@ -563,6 +563,14 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly storedData?: 'missing' | 'unread'
   /** Set if topics lack records of a backup, but too few for a reset. That changes no verdict. */
   readonly lostRecords?: Message
+  /** Set if backed-up topics were deleted recently. That changes no verdict. */
+  readonly deletions?: {
+    /** As in the field `deletedTopics` of docs/reference/json.md. */
+    readonly topics: readonly { readonly name: string; readonly [field: string]: string | boolean | null }[]
+    /** Describes the topics that the advice does not cover, and brings them back. */
+    readonly text: string | null
+    readonly command: Message | null
+  }
   /** What the comparison with the backup store has left out, if it has found nothing missing. */
   readonly storeOmission?: string
   /** Set if the cluster looks lost, or no broker runs here and kdr last saw it somewhere else. */

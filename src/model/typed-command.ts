@@ -63,11 +63,13 @@ export const splitCommand = (words: readonly string[]) => {
 
 type SplitCommand = ReturnType<typeof splitCommand>
 
-/** Names the kind of run that a command begins, such as `recover topic orders`. Other commands have no name. */
+/** Names the kind of run that a command begins, such as `recover topic`. Other commands have no name. */
 const nameRequest = ({ args, find }: SplitCommand): string | undefined => {
   const line = args.join(' ').replace(/^recover (quorum|controllers)$/, 'recover zookeeper')
   if (line.startsWith('backup restore ')) return args[3] === 'retention' ? 'retention' : 'restore'
-  return /^(recover.*|verify.*|runs abandon|fail(over|back))/.exec(line)?.[0].concat(find('--planned')?.name ?? '')
+  return /^(recover topic|recover.*|verify.*|runs abandon|fail(over|back))/
+    .exec(line)?.[0]
+    .concat(find('--planned')?.name ?? '')
 }
 
 /** Lists the broker, the group and the run that a command is about. */
@@ -85,7 +87,11 @@ const listSharedChoices = (advised: SplitCommand, given: SplitCommand): readonly
   const hasSameSubject = listSubjects(advised).every(
     (each, at) => each === undefined || each === (subjects[at] ?? each),
   )
-  if (request !== givenRequest || !hasSameSubject) return []
+  const hasOtherTopic =
+    request === 'recover topic' &&
+    given.find('--deleted-since') === undefined &&
+    advised.args.some((word) => !given.args.includes(word))
+  if (request !== givenRequest || !hasSameSubject || hasOtherTopic) return []
 
   const groups = ['restore', 'recover complete-loss'].includes(request) ? FLAG_GROUPS : [...FLAG_GROUPS, SOURCE_FLAGS]
   const replaced = groups.filter((group) => group.some(advised.find)).flat()

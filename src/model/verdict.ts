@@ -13,7 +13,7 @@ export interface Shortfall {
   readonly what: string
   /** At least this many records are lost by it; null: they were not counted. */
   readonly records: number | null
-  /** True if the operator has accepted it when kdr asked, so that it does not make the run incomplete. */
+  /** True if it does not make the run incomplete: the operator has accepted it, or the RPO judges it. */
   readonly accepted: boolean
 }
 
@@ -106,11 +106,20 @@ export const isAboutAffectedGroups = ({ kind }: FollowUp): boolean =>
 export const listUrgentNeeds = (followUps: readonly FollowUp[] = []): readonly FollowUp[] =>
   followUps.filter(({ when }) => when === 'before-opening')
 
+/** The period whose records went with deleted topics, in RFC 3339. */
+export interface Deletion {
+  /** The time of the oldest of their last backups. */
+  readonly backedUpAt: string
+  /** The first of them was deleted before this time. */
+  readonly before: string
+}
+
 /** What one step adds to the verdict. */
 export interface StepFindings {
   readonly shortfalls?: readonly ReportedShortfall[]
   readonly coverage?: Coverage
   readonly isLossUpperBound?: true
+  readonly deletion?: Deletion
   readonly followUps?: readonly FollowUp[]
 }
 
@@ -120,7 +129,7 @@ export type SignalName = keyof typeof SIGNAL_EXITS
 
 /** The time from a failure until the checks of a run have passed, or until that run has ended early. */
 export interface IncidentTime {
-  /** When a drill broke the cluster or the first recovered node stopped, in RFC 3339; null: not known. */
+  /** When a drill broke the cluster, a node stopped or a topic was deleted, in RFC 3339; null: not known. */
   readonly failedAt: string | null
   readonly seconds: number
   /** Whether the failure may have begun earlier, or the incident goes on. Such a time cannot meet a target. */
@@ -142,6 +151,8 @@ export interface RunVerdict {
   readonly coverage: readonly Coverage[]
   /** Set if nothing proves when the lost period ended. */
   readonly isLossUpperBound?: true
+  /** Set if the run brings back deleted topics. */
+  readonly deletion?: Deletion
   /**
    * Set if a signal has ended the run during or after the watch that follows its verification. The time and the loss are
    * then those of the verification.

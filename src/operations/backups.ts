@@ -1,10 +1,12 @@
 // Opens the backups that a run reads, and lets them go when it has ended. A run holds a read lease on them, which is a
 // marker in the store that keeps a prune from deleting them. A dry run takes no lease.
+import type { ArchiveKeyring } from '../backup/format/encryption.ts'
 import { leaseStore, type ReadLeaseOwner, releaseLeasesOf } from '../backup/read/read-leases.ts'
+import { canDecrypt } from '../backup/read/try-keys.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import { readAbandonAttempt } from '../engine/abandonment.ts'
 import type { RunResult } from '../engine/interaction.ts'
-import { onCode, usageError } from '../errors.ts'
+import { KdrError, onCode, usageError } from '../errors.ts'
 import type { BackupStore } from '../ports/backup-store.ts'
 import { isResumable, readRunSummary } from '../report/history.ts'
 import { NO_SCENARIO_SOURCES, type ScenarioSources } from '../scenarios/shared/scenario.ts'
@@ -51,6 +53,17 @@ export const openArchives = (scope: RunScope, access: StoreAccess, getOwner?: Re
   return { open: async (...request) => (await open()).source.open(...request) }
 }
 
+/** A run deletes a topic once it has saved a copy, so the configured identity must open that copy. */
+const loadCopyEncrypter = async (access: StoreAccess, keyring: ArchiveKeyring | null) => {
+  const encrypter = await access.loadEncrypter()
+  if (encrypter === null || keyring === null || (await canDecrypt(keyring, encrypter))) return encrypter
+  throw new KdrError('the configured identity would not decrypt the saved copy', {
+    code: 'wrong-key',
+    exit: 'wrongKey',
+    hint: 'correct identity or recipients under backup.encryption',
+  })
+}
+
 /** `choose` is called only when a step first uses the store. With `create`, it is opened for new archives. */
 export const openRecoveryStore = (
   scope: RunScope,
@@ -66,7 +79,7 @@ export const openRecoveryStore = (
       keyring,
       ...(create || scope.dryRun ? { store } : leaseStore(store, clock, getOwner)),
       saveOptions: async () => ({
-        encryption: await access.loadEncrypter(),
+        encryption: await loadCopyEncrypter(access, keyring),
         kdrVersion: VERSION,
         holder: formatStoreLockHolder(actor),
       }),

@@ -7,7 +7,7 @@ import { type AbandonOptions, readAbandonAttempt, runAbandonedError } from '../e
 import type { RunStarted } from '../engine/events.ts'
 import type { RunResult } from '../engine/interaction.ts'
 import { decodeJournalValue } from '../engine/journal-values.ts'
-import type { RunState } from '../engine/run-state.ts'
+import { isRunFinal, type RunState } from '../engine/run-state.ts'
 import { loadRunState } from '../engine/runner.ts'
 import { usageError } from '../errors.ts'
 import { advise, asNext, kdr, kdrNext } from '../model/advice.ts'
@@ -17,6 +17,8 @@ import type { RunSummary } from '../report/history.ts'
 import { RETENTION_RUNBOOK_ID } from '../report/journal-summary.ts'
 import type { PairRunOptions } from '../scenarios/failover/runbook.ts'
 import { RESTORE_RUNBOOK_ID } from '../scenarios/restore/runbook.ts'
+import type { RecoveryOptions } from '../scenarios/shared/scenario.ts'
+import { DATA_REPORT_STEP_ID, type TopicsReport, toTopicNames } from '../steps/data/context.ts'
 import { runAbandon } from './abandon/abandon.ts'
 import { runPlan } from './plans.ts'
 import type { FoundRun, OperationPorts } from './ports.ts'
@@ -86,6 +88,20 @@ const readRequestPlan = ({ scenario: id, cluster, options }: RunState, extras: P
   return { ...extras, kind: 'recovery', scenario: resolveScenario(id), choices: {} } as const
 }
 
+/**
+ * Returns the options for the topics that a finished recovery has left out, or null if there are none. They get a run of
+ * their own, because clients use the other topics again.
+ */
+const findTopicsLeftOut = ({ scenario, options, finished }: RunState, { lines }: RunSummary) => {
+  const report = lines.findLast((line) => line.type === 'step.settled' && line.step === DATA_REPORT_STEP_ID)
+  if (scenario !== 'topic' || finished === null || !isRunFinal(finished) || report?.type !== 'step.settled') return null
+  const { notRecovered = [] } = report.target as Partial<TopicsReport>
+  const { data } = decodeJournalValue(options) as RecoveryOptions
+  if (data === undefined || notRecovered.length === 0) return null
+  const { topics: _, deletedSince: __, ...choices } = data
+  return { ...choices, ...toTopicNames(notRecovered.map(({ topic }) => topic)) }
+}
+
 export const resume = async (request: ResumeRequest, ports: OperationPorts): Promise<RunResult> => {
   const { takeOver = null, confirms = {} } = request
   const found = await ports.findRun(request.run)
@@ -110,6 +126,11 @@ export const resume = async (request: ResumeRequest, ports: OperationPorts): Pro
 
   const { ports: portsOfRun, store } = found.openCluster(past, past)
   if (past.started !== null) request.requireSameChoices?.(past.started)
+  const data = findTopicsLeftOut(state, past)
+  if (data !== null) {
+    const plan = { kind: 'recovery', scenario: resolveScenario(state.scenario), choices: { data }, store } as const
+    return runPlan(portsOfRun, plan, request)
+  }
   requireTeamLock(found, takeOver)
   return runPlan(portsOfRun, readRequestPlan(state, { store, connectStopped: confirms.connectStopped }), basis)
 }

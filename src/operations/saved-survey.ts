@@ -19,13 +19,13 @@ type SurveyableWorld = Pick<World, 'name' | 'ports' | 'timeout'>
 export const captureSavedSurvey = async (
   world: SurveyableWorld,
   signal: AbortSignal,
-  defaultTimeout = SAVED_SURVEY_TIMEOUT_MS,
+  { defaultTimeout = SAVED_SURVEY_TIMEOUT_MS, isMinutely = false } = {},
 ): Promise<SavedSurvey> => {
   const { takeSavedSurvey } = await import('../survey/saved-survey.ts')
   try {
     return await takeSavedSurvey(
       world.ports,
-      { cluster: world.name, timeout: world.timeout ?? defaultTimeout, fixed: world.timeout !== undefined },
+      { cluster: world.name, timeout: world.timeout ?? defaultTimeout, fixed: world.timeout !== undefined, isMinutely },
       signal,
     )
   } catch (cause) {
@@ -43,4 +43,4 @@ export const captureSavedSurvey = async (
 export const createBaselineCapture =
   (world: SurveyableWorld) =>
   async (signal: AbortSignal): Promise<string> =>
-    serializeSavedSurvey(await captureSavedSurvey(world, signal, BASELINE_SURVEY_TIMEOUT_MS))
+    serializeSavedSurvey(await captureSavedSurvey(world, signal, { defaultTimeout: BASELINE_SURVEY_TIMEOUT_MS }))

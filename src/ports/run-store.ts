@@ -33,6 +33,8 @@ export interface RunStore {
   find(id: string): RunFolder
   /** Newest first. */
   list(): readonly string[]
+  /** Deletes a run with its evidence. Only the store of this machine's own runs can do that. */
+  readonly remove?: (id: string) => void
   /** For each cluster, when a command last found it healthy after a failure. A store in memory may lack this. */
   readonly incidentEnds?: StateFiles<Instant>
 }

@@ -15,7 +15,13 @@ import type { RunMeasurements } from '../judgement/run-statistics.ts'
 import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
 import { toSharedIdentity } from '../model/node.ts'
 import { nameRunScenario } from '../model/quorum-names.ts'
-import { ABANDON_RUNBOOK_ID, isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
+import {
+  ABANDON_RUNBOOK_ID,
+  isRoutineRun,
+  isRunOfScenario,
+  PRUNE_RUNBOOK_ID,
+  VERIFY_RUNBOOK_ID,
+} from '../model/run-id.ts'
 import { isIncomplete } from '../model/verdict.ts'
 import type { RunStore, SharedRunInfo } from '../ports/run-store.ts'
 import { hours, parseInstant } from '../units.ts'
@@ -163,16 +169,21 @@ export const resolveRunId = (store: RunStore, text: string): string => {
   throw usageError(`${matches.length} runs match ${text}: ${examples}`, 'write more of the id', 'run-ambiguous')
 }
 
-/** Reads all runs, newest first. */
-export const listRunSummaries = (store: RunStore): readonly RunSummary[] =>
-  store.list().map((run) => readRunSummary(store, run))
-
 /** How many of the newest journals kdr searches for the runs on a cluster. */
 const MAX_RECENT_RUNS = 30
 
-/** Reads the newest runs one by one, without the verifications. */
+/** Reads the runs, newest first. Of the routine ones, it reads only the recent verifications and the latest prune. */
+export const listRunSummaries = (store: RunStore): readonly RunSummary[] => {
+  const all = store.list()
+  const listNewest = (scenario: string, count: number) =>
+    all.filter((run) => isRunOfScenario(run, scenario)).slice(0, count)
+  const routine = new Set([...listNewest(VERIFY_RUNBOOK_ID, MAX_RECENT_RUNS), ...listNewest(PRUNE_RUNBOOK_ID, 1)])
+  return all.filter((run) => !isRoutineRun(run) || routine.has(run)).map((run) => readRunSummary(store, run))
+}
+
+/** Reads the newest runs one by one, without the routine ones. */
 export function* listRecentRuns(store: RunStore): Generator<RunSummary> {
-  const runs = store.list().filter((run) => !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
+  const runs = store.list().filter((run) => !isRoutineRun(run))
   for (const run of runs.slice(0, MAX_RECENT_RUNS)) yield readRunSummary(store, run)
 }
 
@@ -184,9 +195,13 @@ export const listRunsOf = (store: RunStore, ...scenarios: readonly string[]): re
 export const hasRunRecovered = ({ state, finished, lines }: RunSummary): boolean =>
   state === 'finished' && finished?.outcome === 'recovered' && findDrillFailure(lines) === null
 
-/** Lists the times in seconds of earlier verified recoveries of this scenario on this target, newest first. */
+/** Lists the times in seconds of recent verified recoveries of this scenario on this target, newest first. */
 export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: string): readonly number[] =>
-  listRunSummaries(store)
+  store
+    .list()
+    .filter((run) => isRunOfScenario(run, scenario))
+    .slice(0, MAX_RECENT_RUNS)
+    .map((run) => readRunSummary(store, run))
     .filter(hasRunRecovered)
     .flatMap(({ started, finished }) =>
       started?.scenario === scenario && started.identity === identity ? (finished?.rtoSeconds ?? []) : [],

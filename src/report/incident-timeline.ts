@@ -39,8 +39,11 @@ export const buildIncidentTimeline = (
 ): readonly TimelineEntry[] => {
   const own = buildTimeline(lines)
   const startedAt = lines.find(isLineType('run.started'))?.at
+  const deletion = lines.filter(isLineType('step.settled')).find((line) => line.deletion)?.deletion
   const others = compact([
     ...describeNodeStops([...earlierRuns, lines], failedAt),
+    deletion && { at: deletion.backedUpAt, text: 'The last backup of a deleted topic began' },
+    deletion && { at: deletion.before, text: 'The deletion had happened by this time' },
     detected !== null && { at: formatInstant(detected), text: 'The first alert came' },
     ...earlierRuns.flatMap(buildTimeline).map(({ at, text }) => ({ at, text: `Earlier run: ${text}` })),
   ])

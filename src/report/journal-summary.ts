@@ -10,7 +10,7 @@ import { readLoss, readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { decideLoss, formatLostRecords } from '../model/loss.ts'
-import { ABANDON_RUNBOOK_ID } from '../model/run-id.ts'
+import { ABANDON_RUNBOOK_ID, PRUNE_RUNBOOK_ID } from '../model/run-id.ts'
 import { hasMissedRto, type IncidentTime, isIncomplete, type RunVerdict } from '../model/verdict.ts'
 import { formatDuration, parseInstant, plural } from '../units.ts'
 
@@ -121,7 +121,6 @@ export const describeDrillScore = ({ acknowledged, lost, problems }: JournalLine
 // each one that went well. So the kind of the run decides which word is shown.
 
 export const ESCALATE_RUNBOOK_ID = 'escalate'
-export const PRUNE_RUNBOOK_ID = 'prune-backups'
 export const RETENTION_RUNBOOK_ID = 'restore-retention'
 
 export type RunKind = 'recovery' | 'restore' | 'retention' | 'abandon' | 'verification' | 'call' | 'prune' | 'job'

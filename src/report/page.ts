@@ -21,6 +21,7 @@ import {
   type ReportDecision,
   type ReportLoss,
   type ReportSample,
+  type ReportTopic,
   type RtoUsage,
   type TimelineEntry,
 } from './report-data.ts'
@@ -98,7 +99,9 @@ const describeRto = ({ state, incidentTime }: IncidentReport, { usedSeconds, ver
 
 /** Once the incident is over, only its beginning can make its time a lower bound. */
 const mayHaveFailedEarlier = ({ incidentTime, verdict, mode }: IncidentReport): boolean =>
-  incidentTime?.isLowerBound === true && verdict?.incident?.over === true && mode !== 'drill'
+  incidentTime?.isLowerBound === true &&
+  (verdict?.incident?.over === true || verdict?.deletion !== undefined) &&
+  mode !== 'drill'
 
 const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
   const { budget, loss, earlier, detectedAt, startedAt, resolvedAt, stoppedAt } = report
@@ -227,6 +230,28 @@ const buildTimesSection = (report: IncidentReport): readonly ReportBlock[] => {
   ])
 }
 
+const describeLostWrites = ({ lostFrom, deletedBefore, lostAtLeast }: ReportTopic): string => {
+  if (lostFrom === null || deletedBefore === null) return '-'
+  const period = `from ${formatUtcTime(lostFrom)} until the deletion, before ${formatUtcTime(deletedBefore)}`
+  return lostAtLeast === 0 ? period : `${period}; at least ${lostAtLeast}`
+}
+
+/** The impact of deleted topics, on a cluster whose replicas are all there. */
+const buildTopicsSection = (topics: readonly ReportTopic[]): readonly ReportBlock[] => [
+  buildHeading(2, 'Impact'),
+  {
+    kind: 'table',
+    title: 'Topics',
+    head: ['Topic', 'Restored records', 'Appended records', 'Lost writes'],
+    rows: topics.map((each) => [
+      each.topic,
+      `${each.restored ?? 'not recovered'}`,
+      `${each.appended ?? '-'}`,
+      describeLostWrites(each),
+    ]),
+  },
+]
+
 const buildPartitionsSection = (report: IncidentReport): readonly ReportBlock[] =>
   compact([
     buildHeading(2, 'Impact'),
@@ -311,7 +336,7 @@ export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[
     { kind: 'text', text: report.summary },
     report.missing.length > 0 && ({ kind: 'notice', items: report.missing } as const),
     { kind: 'picture', picture: 'budget', table: { title: 'Overview', head: null, rows: buildOverviewRows(report) } },
-    ...buildPartitionsSection(report),
+    ...(report.topics?.length ? buildTopicsSection(report.topics) : buildPartitionsSection(report)),
     ...buildTimelineSection(report),
     ...buildTimesSection(report),
     ...buildDecisionsSection(report),

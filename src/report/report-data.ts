@@ -83,6 +83,17 @@ export interface ReportLoss {
   readonly accepted: readonly string[]
 }
 
+/** One topic of `kdr recover topic`. The numbers of records are null unless it has come back. */
+export interface ReportTopic {
+  readonly topic: string
+  readonly restored: number | null
+  readonly appended: number | null
+  /** The period whose writes are lost. Both times are null if there is none. */
+  readonly lostFrom: string | null
+  readonly deletedBefore: string | null
+  readonly lostAtLeast: number
+}
+
 export interface IncidentReport {
   readonly schema: 'kdr/report/1'
   readonly run: string
@@ -123,6 +134,8 @@ export interface IncidentReport {
   /** The step at which the run ended early, or its journal ends; null: none. */
   readonly stoppedAt: StepPosition | null
   readonly samples: readonly ReportSample[]
+  /** Set for the recovery of topics. */
+  readonly topics?: readonly ReportTopic[]
   readonly cause: {
     readonly text: string | null
     readonly evidence: readonly string[]

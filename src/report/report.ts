@@ -36,6 +36,7 @@ import {
   secondsBetween,
 } from './journal-summary.ts'
 import { computeStepTimes, findCurrentStep } from './numbered-steps.ts'
+import { listRecoveredTopics } from './recovered-topics.ts'
 import {
   formatSpans,
   type IncidentReport,
@@ -302,6 +303,9 @@ const findIncidentTime = (
   return measureIncident(lines, incidentRuns, { seconds: usedSeconds, running: null, isOver: false }) ?? null
 }
 
+const compareByStart = ([one]: ReportRequest['lines'], [other]: ReportRequest['lines']): number =>
+  secondsBetween(other?.at ?? '', one?.at ?? '')
+
 const getReportState = ({ unreadable, finished }: ReportRequest): IncidentReport['state'] => {
   if (unreadable !== null) return 'unreadable'
   return finished === null ? 'unfinished' : 'finished'
@@ -353,6 +357,9 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     steps: computeStepTimes(lines),
     stoppedAt: findCurrentStep(lines) ?? null,
     samples: listSamples(lines),
+    ...(started?.scenario === 'topic' && {
+      topics: listRecoveredTopics([...incidentRuns, lines].sort(compareByStart)),
+    }),
     cause: findIncidentCause(lines),
     why: finished?.why ?? null,
     decisions: listDecisions(lines),

@@ -45,7 +45,12 @@ const recordSchema = v.object({
   ),
   /** The topics whose retention the restore has suspended. The backup store keeps them under this name. */
   heldRetention: v.nullable(
-    v.object({ backup: v.string(), toTime: v.nullable(v.number()), topicIds: v.array(v.string()) }),
+    v.object({
+      backup: v.string(),
+      toTime: v.nullable(v.number()),
+      topicPrefix: v.optional(v.string()),
+      topicIds: v.array(v.string()),
+    }),
   ),
 })
 
@@ -110,7 +115,7 @@ const measureLoad = ({ run, lines }: RunSummary, options: RestoreOptions, plan: 
 /** Finds the topics on which the restore has left retention suspended. Returns null if there are none. */
 const findJournalledSuspension = (
   { lines }: RunSummary,
-  { name, toTime }: RestoreOptions,
+  { name, toTime, topicPrefix }: RestoreOptions,
 ): RestoreRecord['heldRetention'] => {
   // The step `expire-old` lets the old records expire, so no retention stays suspended after it.
   if (listSettledTargets(lines, 'expire-old').length > 0) return null
@@ -121,7 +126,7 @@ const findJournalledSuspension = (
     ({ partitions }) => partitions,
   )
   const topicIds = unique(compact(restored.map(({ topic, topicId }) => suspended.has(topic) && topicId)))
-  return topicIds.length === 0 ? null : { backup: name, toTime, topicIds }
+  return topicIds.length === 0 ? null : { backup: name, toTime, ...(topicPrefix && { topicPrefix }), topicIds }
 }
 
 /** Returns the options of the run's restore. The rebuild after a complete loss has them inside its own options. */

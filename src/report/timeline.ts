@@ -43,6 +43,7 @@ const DIAGNOSTIC_STEP_IDS = [
   'prove-loss',
   'check-registry',
   'check-status',
+  'find-topic',
 ]
 
 /** Finds the first result of a step. A later one would show a cluster that a resumed run found half repaired. */

@@ -246,18 +246,18 @@ export const projectThrottleLeft = (survey: Survey): ProjectedDisaster | null =>
 }
 
 /** Projects that a topic has been deleted. Without a name, the survey keeps all its topics. */
-export const projectTopicDeleted = (survey: Survey, name = 'a topic'): ProjectedDisaster => ({
+export const projectTopicsDeleted = (survey: Survey, names: readonly string[] = ['a topic']): ProjectedDisaster => ({
   survey: projectTopics(
     projectPart(survey, 'partitions', (table) =>
       PartitionTable.of(
-        table.topics.filter((topic) => topic.name !== name),
-        [...table.rows()].filter(({ topic }) => topic !== name),
+        table.topics.filter(({ name }) => !names.includes(name)),
+        [...table.rows()].filter(({ topic }) => !names.includes(topic)),
       ),
     ),
-    [{ name, partitions: 0, replicationFactor: 0 }],
+    names.map((name) => ({ name, partitions: 0, replicationFactor: 0 })),
     () => null,
   ),
-  description: `as if ${name} had been deleted`,
+  description: `as if ${names.join(', ')} had been deleted`,
 })
 
 export const projectGroupDeleted = (survey: Survey, name = 'a group'): ProjectedDisaster => ({

@@ -32,6 +32,11 @@ interface SavedSurveyRequest {
   readonly timeout: Millis
   /** The operator chose the deadline: it does not grow with the cluster. */
   readonly fixed?: boolean
+  /**
+   * Set for a survey that is taken every minute. The time of each log's newest record is then not looked up, because
+   * that can block a broker's thread. The time at which the offsets were read stands for it.
+   */
+  readonly isMinutely?: boolean
 }
 
 const toOffsetOrNull = (answer: OffsetResult | undefined): bigint | null =>
@@ -64,7 +69,7 @@ const hasUsedTransactions = ({ topics, complete, mayHideInternal }: TopicListing
 /** Reads the survey. Committed offsets are read before log end offsets, so that none seems to be beyond its log. */
 const collectSavedSurvey = async (
   { clock, kafka, backup }: SavedSurveyPorts,
-  cluster: string,
+  { cluster, isMinutely = false }: SavedSurveyRequest,
   budget: SurveyTimeBudget,
   signal: AbortSignal,
 ): Promise<SavedSurvey> => {
@@ -92,10 +97,11 @@ const collectSavedSurvey = async (
   // Read the high watermark first. A lower last stable offset then really means an open transaction, and the latest
   // timestamp covers every record below that watermark.
   const ends = await listOffsets({ kind: 'high-watermark' })
+  const endsReadAt = clock.now()
   const [starts, stableOffsets, latestTimes, policies] = await Promise.all([
     listOffsets({ kind: 'log-start' }),
     listOffsets({ kind: 'last-stable' }),
-    listOffsets({ kind: 'latest-time' }),
+    isMinutely ? null : listOffsets({ kind: 'latest-time' }),
     kafka.configs('topic', names, [CLEANUP_POLICY_KEY], signal),
   ])
 
@@ -125,7 +131,8 @@ const collectSavedSurvey = async (
       leaderEpoch: topics.flatMap(({ partitions }) =>
         partitions.map(({ leaderEpoch }) => (leaderEpoch < 0 ? null : leaderEpoch)),
       ),
-      lastTimestamp: latestTimes.map(({ timestamp }) => timestamp ?? null),
+      lastTimestamp:
+        latestTimes?.map(({ timestamp }) => timestamp ?? null) ?? highWatermark.map((end) => (end ? endsReadAt : null)),
       replicas: topics.flatMap(({ partitions }) => partitions.map(({ replicas }) => replicas)),
       isr: topics.flatMap(({ partitions }) => partitions.map(({ isr = [] }) => isr)),
     },
@@ -137,15 +144,15 @@ const collectSavedSurvey = async (
 /** Takes a survey to save. Throws if no broker answers, or if the deadline passes. */
 export const takeSavedSurvey = (
   ports: SavedSurveyPorts,
-  { cluster, timeout, fixed = false }: SavedSurveyRequest,
+  request: SavedSurveyRequest,
   surveySignal: AbortSignal,
 ): Promise<SavedSurvey> => {
-  const { clock } = ports
+  const [{ clock }, { timeout, fixed = false }] = [ports, request]
   const budget = createTimeBudget(clock, { deadline: timeout, fixed }, 0)
   return readOrThrow(
     { clock, surveySignal },
     timeout,
-    (signal) => collectSavedSurvey(ports, cluster, budget, signal),
+    (signal) => collectSavedSurvey(ports, request, budget, signal),
     budget.extension('last'),
   )
 }

@@ -10,6 +10,7 @@ import type { ClusterNode } from '../model/node.ts'
 import {
   DEFAULT_REGISTRY_TOPIC_AND_GROUP,
   hasRepeatedId,
+  isIdPlaceholder,
   type RegistryFlavour,
   type RegistryIdentity,
   type RegistryInstance,
@@ -115,7 +116,10 @@ const checkInstance = async (context: RegistrySurveyContext, url: string): Promi
   const { ports, hungUrls } = context
   const { hangs, ...health } = await askInstance(context, `GET /subjects of ${url}`, async (signal) => {
     const subjects = await ports.registry.subjects(url, { deleted: false }, signal)
-    return { reads: known(true, url), ...(subjects.length === 0 ? { empty: true } : {}) }
+    return {
+      reads: known(true, url),
+      ...(subjects.every((subject) => isIdPlaceholder({ subject })) ? { empty: true } : {}),
+    }
   })
   const askAgain = () =>
     askInstance(context, url, (signal) => ports.registry.mode(url, null, signal).then(() => health))

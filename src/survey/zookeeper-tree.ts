@@ -235,6 +235,12 @@ const readClusterIdZnode = async (zk: ZooKeeperReader, signal: AbortSignal): Pro
   return id
 }
 
+/** Lists the brokers that have a session. Returns null if the znodes belong to another cluster, or to none. */
+export const readSessionIds = async (zk: ZooKeeperReader, clusterId: string, signal: AbortSignal) => {
+  const [id, brokers] = await Promise.all([readClusterIdZnode(zk, signal), zk.children('/brokers/ids', signal)])
+  return id === clusterId ? (brokers ?? []).map(Number) : null
+}
+
 const parseControllerId = (node: ZNode | null): number | null => {
   const id = node === null ? null : parseZnodeJson(node).brokerid
   return typeof id === 'number' && id >= 0 ? id : null

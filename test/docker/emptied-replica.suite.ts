@@ -60,5 +60,6 @@ export const describeDockerEmptiedReplica = (lab: SharedDockerLab) =>
         },
       }),
       2,
+      lab.kafka === '4',
     )
   })

@@ -21,8 +21,12 @@ export interface EmptiedReplicaTarget {
 const PARTITION = { topic: '__kdr_emptied', partition: 0 }
 const RECORD_COUNT = 1000
 
-/** `minIsr` 1: broker 1 alone may have acknowledged more records, so the run must not say that none are lost. */
-export const testEmptiedReplica = (getTarget: () => EmptiedReplicaTarget, minIsr: 1 | 2): void => {
+/**
+ * Only with `minIsr` 2 and eligible leader replicas (`hasElr`) may Kafka elect broker 2 by itself. Otherwise kdr elects
+ * it, and without a saved state nothing proves that it was in sync.
+ */
+export const testEmptiedReplica = (getTarget: () => EmptiedReplicaTarget, minIsr: 1 | 2, hasElr = false): void => {
+  const isClean = minIsr === 2 && hasElr
   it(
     'keeps every record of a partition whose folder was removed from the last in-sync broker',
     async () => {
@@ -41,22 +45,24 @@ export const testEmptiedReplica = (getTarget: () => EmptiedReplicaTarget, minIsr
       await stopBrokers()
       await removeFolder(`${PARTITION.topic}-${PARTITION.partition}`)
 
-      const grants = grantRecovery(name, 'delete')
+      const grants = isClean
+        ? grantRecovery(name, 'delete')
+        : [...grantRecovery(name, 'delete', 'lose-data'), '--accept-loss', `${PARTITION.topic}:0`]
       const result = await sandbox.kdr(['recover', 'multi-broker', ...flags, ...grants, '--output', 'ndjson'])
-      const events = parseEvents(expectExit(result, minIsr === 2 ? 0 : 9))
+      const events = parseEvents(expectExit(result, isClean ? 0 : 9))
       expect(
         events.find((event) => event['step'] === 'record-replicas' && event.type === 'step.settled')?.['detail'],
       ).toContain(
         `${PARTITION.topic}-0: broker 1 has no folder of the partition, and lacks ${RECORD_COUNT} records of broker`,
       )
       expect(events.at(-1)).toMatchObject(
-        minIsr === 2
+        isClean
           ? { outcome: 'recovered', exitCode: 0, rpoRecords: 0 }
           : {
               outcome: 'unverified',
               exitCode: 9,
               rpoRecords: null,
-              why: expect.stringContaining('only on a replica that lost them'),
+              why: expect.stringContaining(`${PARTITION.topic}-0: the operator accepted this loss`),
             },
       )
       await waitUntil('full ISR', async () => areAllInSync(await rows()))

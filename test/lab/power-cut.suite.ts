@@ -3,6 +3,8 @@ import { randomInt } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import { unique } from '../../src/collections.ts'
+import { formatPartitionRanges } from '../../src/engine/accepted-loss.ts'
+import { formatPartition } from '../../src/model/partitions.ts'
 import { mapConcurrently } from '../../src/ports/async.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { formatDuration } from '../../src/units.ts'
@@ -71,6 +73,8 @@ export const testPowerCut = <Lab extends TestLab>(
     const assignments = ids.map((id) => NODE_IDS.map((broker) => ((broker + id) % brokers) + 1))
     await writeRecords(lab, assignments)
     await sleep(CHECKPOINT_MS)
+    // Every disk loses writes, so nothing proves in any topic that an elected replica has every record.
+    const losses = formatPartitionRanges((await rows()).map(formatPartition)).flatMap((each) => ['--accept-loss', each])
     await cutPower(lab)
     const cutOn = assignments.map((replicas, id) => {
       const whole = replicas.toSorted()[id < 3 ? id : randomInt(3)]
@@ -81,7 +85,8 @@ export const testPowerCut = <Lab extends TestLab>(
     await powerUp?.(lab)
 
     const start = performance.now()
-    const result = await runRecover(lab, 'quorum', ...grantRecovery(lab.name, 'delete'), '--output', 'ndjson')
+    const grants = [...grantRecovery(lab.name, 'delete', 'lose-data'), ...losses]
+    const result = await runRecover(lab, 'quorum', ...grants, '--output', 'ndjson')
     const [took, target] = [
       performance.now() - start,
       SCENARIOS.find(({ id }) => id === 'multi-broker')?.objectives.rto ?? 0,

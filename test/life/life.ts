@@ -293,6 +293,8 @@ export const playLife = async (cluster: LifeCluster, seed: number) => {
     const { deps } = composeRestore(place, life.store, {
       name: 'latest',
       toTime: time,
+      // The ledger has the retention of that moment, also where it lets the restored records expire.
+      restoreRetention: true,
       ...(retainedOnly && { retainedOnly }),
     })
     const { exit, why, verdict } = await operate({ ...deps, pace: { ...deps.pace, poll: 50 } })

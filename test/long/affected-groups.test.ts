@@ -62,7 +62,7 @@ it('kdr names a consumer group that skips new records because a power cut shorte
   await waitUntil('no node runs', async () => (await listRunning()).length === 0)
   for (const broker of NODE_IDS) truncateSync(getSegment(broker), keptBytes)
 
-  const recover = (...grants: readonly string[]) => lab.sandbox.kdr(['recover', ...lab.flags, ...grants])
+  const recover = (...grants: readonly string[]) => lab.sandbox.kdr(['recover', 'quorum', ...lab.flags, ...grants])
   const asked = flattenOutput(await recover(...grantRecovery(lab.name)))
   expect(asked).toContain('kdr cannot read the consumer groups yet')
   expect(asked).toContain('Stop producers and consumers first')

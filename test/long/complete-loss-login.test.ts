@@ -30,8 +30,8 @@ it('kdr warns if its own login would be lost together with the cluster, and rebu
   const kdr = (...args: readonly string[]) => node.kdr(args, { env: { OWN: LOGIN_PASSWORD } })
   const kdrWithKit = (...args: readonly string[]) =>
     node.kdr(args, { env: { OWN: LOGIN_PASSWORD, ADMIN: LOGIN_PASSWORD } })
-  const readLoginFinding = async (run: typeof kdr) => {
-    const { findings } = JSON.parse(expectExit(await run('doctor', '--output', 'json'), 0).out)
+  const readLoginFinding = async (run: typeof kdr, exit = 0) => {
+    const { findings } = JSON.parse(expectExit(await run('doctor', '--output', 'json'), exit).out)
     return findings.find(({ id }: { readonly id: string }) => id === 'loss-login')
   }
 
@@ -40,8 +40,8 @@ it('kdr warns if its own login would be lost together with the cluster, and rebu
   await node.fill('orders', 'seq 100')
   configure({ kafka: { bootstrap: [node.appAddress], ...toLogin('java', 'OWN') } })
   expectExit(await kdr('backup', 'create'), 0)
-  expect(await readLoginFinding(kdr)).toMatchObject({ result: 'FAIL', detail: expect.stringContaining('its ACLs') })
-  expect((await kdr('readiness')).out).toMatch(/^LOW +Login for a complete loss/m)
+  expect(await readLoginFinding(kdr, 1)).toMatchObject({ result: 'FAIL', detail: expect.stringContaining('its ACLs') })
+  expect((await kdr('readiness')).out).toMatch(/^HIGH +Login for a complete loss/m)
 
   // Only a store that kdr protect uses gets read leases.
   const { store } = settings.backup

@@ -10,6 +10,8 @@ import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { readProcessTable } from '../../src/adapters/process/process-table.ts'
 import type { BackupDrillReport } from '../../src/drill/backup/report.ts'
+import { errorMessage } from '../../src/errors.ts'
+import { withLabKafka } from '../../src/lab/fault-targets.ts'
 import type { LabStatus } from '../../src/model/lab.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
 import { type BackupHarness, openBackupHarness } from '../real/backup-harness.ts'
@@ -206,6 +208,25 @@ describe('a drill of a real backup while the production cluster is down', () => 
     expect(result.err).not.toContain('resume')
     expect(await listLabRemains()).toEqual([])
     expect(listStoreFiles()).toEqual(before)
+  })
+
+  it('lets no client use the temporary broker without its login', async () => {
+    let probed: Promise<unknown> | undefined
+    const probe = async () => {
+      const labs = getSandboxLabs(harness.sandbox)
+      const folder = readdirSync(labs).find((name) => name.startsWith('.temporary-')) ?? ''
+      const properties = readFileSync(join(labs, folder, 'drill', 'kafka1', 'node.properties'), 'utf8')
+      expect(properties).toContain('CONTROLLER:SASL_PLAINTEXT')
+      const bootstrap = [/^listeners=PLAINTEXT:\/\/([^,]+)/m.exec(properties)?.[1] ?? '']
+      return withLabKafka({ bootstrap }, (kafka) => kafka.partialMetadata([], newDeadline()))
+    }
+    await interruptDrill((child) => {
+      child.kill('SIGSTOP')
+      probed = probe()
+        .catch(errorMessage)
+        .finally(() => child.kill('SIGCONT') && child.kill('SIGINT'))
+    })
+    expect(await probed).toContain('requires a login by PLAIN')
   })
 
   it('removes its temporary cluster even if kdr is killed', async () => {

@@ -78,16 +78,21 @@ it('kdr fails over and back with an unusual MirrorMaker 3.9 setup: started by ha
   expect(over.report?.open).toContain('consumers must read both a.device-heartbeats and device-heartbeats')
   await pair.write('b', 'stamped', listValues('west', 50))
   await pair.lab('break', 'return-primary')
-  const back = await pair.move('failback', {
-    'step.intent start-mirror': () => pair.setMirror('reverse', true),
-    'step.intent stop-mirror': () => pair.setMirror('reverse', false),
-    'step.intent start-outgoing-mirror': () => pair.setMirror('forward', true),
-  })
+  const back = await pair.move(
+    'failback',
+    {
+      'step.intent start-mirror': () => pair.setMirror('reverse', true),
+      'step.intent stop-mirror': () => pair.setMirror('reverse', false),
+      'step.intent start-outgoing-mirror': () => pair.setMirror('forward', true),
+    },
+    9,
+  )
+  expect(back.why).toContain('equal key and value in stamped')
   expect(back.report?.stranded).toMatchObject({ records: 100, exact: true, replayed: 100 })
   await pair.write('a', 'stamped', listValues('east', 10))
   await commit(pair, 'stamped', 1155n)
   await commit(pair, 'audit-internal', 0n)
-  const { verdict } = await pair.move('failover --planned')
+  const { verdict } = await pair.move('failover --planned', {}, 9)
   expect(JSON.stringify(verdict?.coverage)).toMatch(/audit-internal, which groups read.*equal key and value in stamped/)
   for (const side of ['a', 'b'] as const) expect(await pair.read(side, 'stamped')).toHaveLength(1160)
   expect(await readOffsets(pair, 'b')).toEqual({ stamped: 1155n })

@@ -79,7 +79,7 @@ it('after the command that kdr prints, Java and librdkafka consumers get every r
     ...grantRecovery(lab.name, 'lose-data'),
     ...TOPICS.flatMap((topic) => ['--accept-loss', `${topic}:0`]),
   ]
-  const recovery = expectExit(await kdr(['recover', ...selection, ...grants]), 9)
+  const recovery = expectExit(await kdr(['recover', 'multi-broker', ...selection, ...grants]), 9)
   expect(flattenOutput(recovery)).toMatch(/unclean/i)
   const findCommand = ({ out, err }: typeof recovery) =>
     /^ +kdr (recover offsets --after-loss.*)$/m.exec(`${out}\n${err}`)?.[1]?.split(' ') ?? expect.fail(out + err)

@@ -146,6 +146,19 @@ describe('a cluster beside kdr protect', { timeout: minutes(10) }, () => {
 
     await lab.clients.kafka.deleteTopics(SCRATCH, newDeadline())
     await expectOrdinaryDay()
+    expect(flattenOutput(await run(0, 'diagnose --check'))).toContain(`kdr recover topic ${SCRATCH.join(' ')}`)
+  })
+
+  it('loses the internal topics of a Streams application that is reset', async () => {
+    const internal = ['counts-changelog', 'sums-changelog', 'keys-repartition'].map((name) => `app-${name}`)
+    await createTopics(internal)
+    await write(internal, 100)
+    await expectBackup()
+    await lab.clients.kafka.deleteTopics(internal, newDeadline())
+    await createTopics(internal)
+    await write(internal, 1)
+    await expectOrdinaryDay()
+    expect(flattenOutput(await run(0, 'diagnose --check'))).toContain('left out: 3 internal topics of Kafka Streams')
   })
 
   it('compacts and expires records, aborts transactions, and gets other broker defaults', async () => {

@@ -12,7 +12,7 @@ const brokerIds = [1, 2, 3, 4, 5, 6]
 
 describe.each([
   ['ZooKeeper', () => openProcessTestLab('power-35', '3.5'), 1000, 'copy-replicas', 3],
-  ['KRaft controllers of Kafka 4', () => openProcessTestLab('power-4', '4'), 1000, 'elect-whole', 3],
+  ['KRaft controllers of Kafka 4', () => openProcessTestLab('power-4', '4'), 1000, 'elect-furthest', 3],
   ['combined brokers and controllers', () => openCombinedTestLab('power-combined'), 12, 'copy-replicas', 3],
   [
     'six brokers and ZooKeeper',

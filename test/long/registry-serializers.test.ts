@@ -6,6 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { isIdPlaceholder } from '../../src/model/schema-registry.ts'
 import { installFromPyPi } from '../lab/install.ts'
 import { getSandboxLabs, openLabClients, type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
@@ -158,7 +159,8 @@ describe("schema recovery for records written by Confluent's serializers", { tim
     expect(await readAll()).toMatchObject(saved)
     const ask = async (at: string) => (await callRegistry(address, 'GET', at)).body
     expect(await ask('/config/orders-value')).toEqual({ compatibilityLevel: 'FULL' })
-    expect(((await ask('/subjects')) as string[]).sort()).toEqual([
+    const subjects = (await ask('/subjects')) as string[]
+    expect(subjects.filter((subject) => !isIdPlaceholder({ subject })).sort()).toEqual([
       ':.team:pay-value',
       'orders-value',
       'parcels-value',

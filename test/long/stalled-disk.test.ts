@@ -1,8 +1,5 @@
 // The contract of a stalled disk on real brokers. The test freezes only a file system that it has made itself.
-import { execFileSync, spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { mkdirSync, renameSync } from 'node:fs'
-import { join } from 'node:path'
+import { execFileSync } from 'node:child_process'
 import { afterAll, describe, expect } from 'vitest'
 import { openProcess } from '../../src/adapters/process/open-process.ts'
 import { openLabFaults } from '../../src/lab/faults.ts'
@@ -12,31 +9,7 @@ import { describeStalledDiskContract } from '../contract/stalled-disk.contract.t
 import { readBrokerNode, stopClusterNode, toClusterSubject } from '../contract/subject.ts'
 import { startRealLab } from '../lab/real-lab.ts'
 import { connectLabClients } from '../real/harness.ts'
-
-/** Moves the folder onto a new file system, whose image is in `home`. */
-const moveToOwnDisk = (folder: string, home: string): void => {
-  const [image, files] = [join(home, 'disk.img'), join(home, 'files')]
-  renameSync(folder, files)
-  mkdirSync(folder)
-  execFileSync('truncate', ['-s', '2G', image])
-  execFileSync('mkfs.ext4', ['-q', image])
-  execFileSync('mount', ['-o', 'loop', image, folder])
-  execFileSync('rmdir', [join(folder, 'lost+found')])
-  execFileSync('cp', ['-a', `${files}/.`, folder])
-}
-
-/** Freezes the file system, and returns the function that thaws it. The shell also thaws it if this process dies. */
-const freeze = async (folder: string): Promise<() => Promise<unknown>> => {
-  const script = 'mountpoint -q "$1" && fsfreeze -f "$1" || exit 1; echo frozen; read -r _; fsfreeze -u "$1"'
-  const shell = spawn('sh', ['-c', script, 'sh', folder], { detached: true, stdio: ['pipe', 'pipe', 'inherit'] })
-  const ended = once(shell, 'exit')
-  await Promise.race([once(shell.stdout, 'data'), ended])
-  expect(shell.exitCode, 'fsfreeze has failed').toBeNull()
-  return () => {
-    shell.stdin.end()
-    return ended
-  }
-}
+import { freezeDisk, moveToOwnDisk } from '../real/own-disk.ts'
 
 describe.skipIf(process.getuid?.() !== 0).each(['4', '3.5'] as const)('Kafka %s as processes', (kafka) => {
   const cleanUps: (() => unknown)[] = []
@@ -65,7 +38,7 @@ describe.skipIf(process.getuid?.() !== 0).each(['4', '3.5'] as const)('Kafka %s 
     moveToOwnDisk(volume.path, home)
     cleanUps.push(() => execFileSync('umount', ['-l', volume.path]))
     const stallDisk = async (isStalled: boolean) => {
-      if (isStalled) thaw = await freeze(volume.path)
+      if (isStalled) thaw = await freezeDisk(volume.path)
       else await thaw?.()
     }
     return { ...subject, stallDisk, openProducer: () => connect().write.probe }

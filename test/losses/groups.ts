@@ -93,10 +93,29 @@ export class StoryGroups {
     }
   }
 
-  #listSkips(): readonly { readonly group: string; readonly what: string }[] {
+  /**
+   * Call this before a topic is deleted. The result lets some groups commit their old offsets in the recreated topic, as
+   * consumers do that run through the deletion. `consume` leaves them stalled until the new log has reached those.
+   */
+  keepPositions(topic: string): () => void {
+    const { groups } = this.#simulation.state
+    const running = GROUPS.filter(() => this.#random.next() < 0.5)
+    const kept = running.map((group) => [group, new Map(groups.get(group)?.offsets)] as const)
+    return () => {
+      for (const [group, offsets] of kept)
+        for (const partition of this.#stage.cluster.listPartitions(topic)) {
+          const old = offsets.get(nameOf(partition))
+          if (old === undefined) continue
+          groups.get(group)?.offsets.set(nameOf(partition), old)
+          this.#stage.tell('stalled consumer', `${group} ${nameOf(partition)} ${old.offset}`)
+        }
+    }
+  }
+
+  #listSkips(topic?: string): readonly { readonly group: string; readonly what: string }[] {
     const { cluster } = this.#stage
     return GROUPS.flatMap((group) =>
-      this.#listPartitions().flatMap((partition) => {
+      (topic === undefined ? this.#listPartitions() : cluster.listPartitions(topic)).flatMap((partition) => {
         const offset = this.#findOffset(group, partition) ?? 0
         const skipped = cluster.read(partition, 0, offset).find(({ value }) => !this.#settled.get(group)?.has(value))
         if (skipped !== undefined) return { group, what: skipped.value }
@@ -105,8 +124,8 @@ export class StoryGroups {
     )
   }
 
-  judge(): void {
-    for (const { group, what } of this.#listSkips()) this.#stage.problems.push(`group ${group} skips ${what}`)
+  judge(topic?: string): void {
+    for (const { group, what } of this.#listSkips(topic)) this.#stage.problems.push(`group ${group} skips ${what}`)
   }
 
   #recoverOffsets(store: MemoryStore, flags: Partial<DataRecoveryOptions>): Promise<RunResult> {
@@ -117,9 +136,9 @@ export class StoryGroups {
 
   /**
    * Runs the commands of an ending for the groups that skip a record. Those for the other groups would only cost time.
-   * Returns whether the ending has such a command for any group.
+   * Returns whether the ending has such a command for any group. With `topic`, others may still wait for their recovery.
    */
-  async followEnding({ verdict }: RunResult, store: MemoryStore): Promise<boolean> {
+  async followEnding({ verdict }: RunResult, store: MemoryStore, topic?: string): Promise<boolean> {
     const commands = (verdict.followUps ?? [])
       .map(({ command }) => splitCommand(splitShellWords(command ?? '')))
       .filter(({ args }) => args.join(' ') === 'kdr recover offsets')
@@ -131,7 +150,7 @@ export class StoryGroups {
       // No backup has the lower offsets. If a purge came before the group has caught up, kdr could not see its jump.
       this.consume([name], true)
     }
-    this.judge()
+    this.judge(topic)
     return commands.length > 0
   }
 

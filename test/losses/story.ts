@@ -34,7 +34,12 @@ import { StoryCluster } from './cluster.ts'
 import { StoryGroups } from './groups.ts'
 import { LossLedger } from './ledger.ts'
 import { loseAndReturnDisks } from './returning-disks.ts'
-import { damageAndRecoverTopic, type RecoveryFlags, type RecoveryStage } from './topic-recoveries.ts'
+import {
+  damageAndRecoverTopic,
+  deleteAndRecoverTopics,
+  type RecoveryFlags,
+  type RecoveryStage,
+} from './topic-recoveries.ts'
 
 /** Most stories are short, because many short ones reach more orders of steps in the same time. */
 const STEPS = { short: 3, long: 10 }
@@ -261,7 +266,7 @@ class LossStory implements RecoveryStage {
     const result = await recover({ scenario: topicScenario, choices: { data } }, (await this.#connect()).ports)
     const { exit, why } = result
     for (const copy of await listBackups()) if (!known.includes(copy)) this.ledger.addBackup(copy, false, live)
-    await this.groups.followEnding(result, this.#store)
+    await this.groups.followEnding(result, this.#store, name)
     // A recovery is incomplete if records were purged or deleted before a backup had them.
     return exit === 'ok' || exit === 'backupIncomplete' ? null : `${exit}: ${why}`
   }
@@ -273,6 +278,13 @@ class LossStory implements RecoveryStage {
     this.#snapshot = null
     await damageAndRecoverTopic(this, topic)
     if (!this.#hasLosses && this.problems.length === 0) await this.#diagnose()
+  }
+
+  async #deleteSeveral(): Promise<void> {
+    // If the one remaining topic has an id that no backup has, the cluster looks reset.
+    if ([...this.reached].some((kind) => kind.startsWith('recovery') || kind === 'restore of a topic'))
+      await this.backUp('incremental')
+    await deleteAndRecoverTopics(this, ['orders', this.cluster.pick(['payments', 'people'])])
   }
 
   async #loseDisks(): Promise<void> {
@@ -312,9 +324,16 @@ class LossStory implements RecoveryStage {
     this.problems.push(...this.ledger.judgeReport(text === '' ? null : { text, isReset: finding.kind === 'reset' }))
   }
 
-  async #diagnose(): Promise<void> {
+  async #diagnose(): Promise<StoreEvidence> {
     const { world, ports } = await this.#connect()
-    this.#judge(await readStoreEvidence(ports, world, NO_SURVEY, minutes(1), NO_ABORT))
+    const evidence = await readStoreEvidence(ports, world, NO_SURVEY, minutes(1), NO_ABORT)
+    this.#judge(evidence)
+    return evidence
+  }
+
+  async listDeleted(): Promise<readonly string[]> {
+    const { topics } = await this.#diagnose()
+    return topics.known ? (topics.value.deletions?.topics ?? []).map(({ name }) => name) : []
   }
 
   /** After a loss, either the operator looks first, or the scheduled backup does. */
@@ -366,6 +385,8 @@ class LossStory implements RecoveryStage {
     if (this.problems.length > 0) return
     if (this.#hasLosses) return void (await this.prune())
 
+    if (!this.#isWide) await this.#deleteSeveral()
+    if (this.problems.length > 0) return
     await this.cluster.simulation.clock.sleep(minutes(1))
     await this.backUp('full')
     const kept = await this.prune(['*@former', SCRATCH_TOPIC])

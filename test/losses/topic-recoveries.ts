@@ -16,6 +16,8 @@ export interface RecoveryStage extends EpisodeStage {
    * loaded the topic.
    */
   recover(topic: string, flags: RecoveryFlags): Promise<string | null>
+  /** Returns the topics that the diagnosis names as deleted. */
+  listDeleted(): Promise<readonly string[]>
 }
 
 /** How to repair a mishap, and the records that the topic must have, and must not have, afterwards. */
@@ -54,15 +56,23 @@ const purge = async (stage: RecoveryStage, topic: string): Promise<Repair | null
   return { kind: 'recovery of purged records', flags: { restorePurged: true }, wanted }
 }
 
+/** Deletes a topic, which its producers may recreate. Returns its records that a backup has. */
+const deleteByMistake = async (stage: RecoveryStage, topic: string, chanceOfRecreation: number) => {
+  const { cluster, ledger, groups } = stage
+  const [before, partitions] = [cluster.readAll(topic), cluster.listPartitions(topic).length]
+  const [recoverable, stall] = [ledger.selectRecoverable(before), groups.keepPositions(topic)]
+  deleteSimTopic(cluster.simulation.state, topic)
+  if (cluster.isDrawn(chanceOfRecreation)) await cluster.createTopic(topic, cluster.pick([1, partitions]))
+  stage.tell('deletion by mistake', cluster.describeLogs())
+  stall()
+  groups.consume()
+  return recoverable
+}
+
 /** Scheduled backups and prunes may run before the operator notices the deletion. */
 const remove = async (stage: RecoveryStage, topic: string): Promise<Repair> => {
-  const { cluster, ledger } = stage
-  const [before, partitions] = [cluster.readAll(topic), cluster.listPartitions(topic).length]
-  const recoverable = ledger.selectRecoverable(before)
-  deleteSimTopic(cluster.simulation.state, topic)
-  if (cluster.isDrawn(0.4)) await cluster.createTopic(topic, cluster.pick([1, partitions]))
-  stage.tell('deletion by mistake', cluster.describeLogs())
-  stage.groups.consume()
+  const { cluster } = stage
+  const recoverable = await deleteByMistake(stage, topic, 0.4)
   if (cluster.isDrawn(0.4)) {
     await stage.backUp('full')
     await stage.prune()
@@ -128,4 +138,32 @@ export const damageAndRecoverTopic = async (stage: RecoveryStage, topic: string)
   if (problems.length > 0 || cluster.isDrawn(0.5)) return
   await stage.backUp(cluster.pick(['full', 'incremental']))
   await stage.prune(cluster.isDrawn(0.5) ? ['*@former'] : [])
+}
+
+/** Deletes several topics at once. The new logs may pass the offsets of stalled consumers before the operator looks. */
+export const deleteAndRecoverTopics = async (stage: RecoveryStage, topics: readonly string[]): Promise<void> => {
+  const { cluster, ledger, problems } = stage
+  const recoverable = new Map<string, readonly LedgerRecord[]>()
+  for (const topic of topics) recoverable.set(topic, await deleteByMistake(stage, topic, 0.7))
+  stage.tell('deletion of several topics')
+  for (let round = cluster.random.between(0, 3); round > 0; round -= 1) {
+    for (const topic of topics)
+      for (const partition of cluster.listPartitions(topic)) await cluster.append(partition, 4)
+    stage.groups.consume()
+    if (cluster.isDrawn(0.5)) await stage.backUp(cluster.pick(['full', 'incremental']))
+  }
+  await cluster.simulation.clock.sleep(minutes(1))
+
+  const named = await stage.listDeleted()
+  for (const topic of topics) {
+    if (!named.includes(topic)) problems.push(`the diagnosis does not name the deleted topic ${topic}`)
+    const wanted = [...(recoverable.get(topic) ?? []), ...cluster.readAll(topic)]
+    const failure = await stage.recover(topic, {})
+    if (failure !== null) return void problems.push(`the recovery has failed: ${failure}`)
+    problems.push(...judgeRepair(cluster.readAll(topic), { kind: 'recovery', flags: {}, wanted }))
+    ledger.addRecovery(cluster.readAll(topic))
+  }
+  stage.groups.judge()
+  const left = (await stage.listDeleted()).filter((topic) => topics.includes(topic))
+  if (left.length > 0) problems.push(`the diagnosis still names the recovered ${left.join(', ')}`)
 }

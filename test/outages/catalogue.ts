@@ -6,8 +6,10 @@ import {
   type Change,
   damagedFile,
   defaultQuota,
+  keylessRecords,
   nodeEnvironment,
   nodeSetting,
+  signalledNode,
   takenPort,
   topicSetting,
   withTls,
@@ -142,10 +144,17 @@ const TAKEN_PORTS = [
   takenPort('ensemble', 'election', PORTS.election(1), 'zk1'),
 ]
 
+const INCIDENTS = [
+  signalledNode('zk-1', 'zk1', 'SIGKILL'),
+  signalledNode('zk-1', 'zk1', 'SIGSTOP'),
+  keylessRecords('kraft-1'),
+  keylessRecords('zk-1'),
+]
+
 const toRank = ({ shape, title }: Change): string => createHash('sha256').update(`${shape} ${title}`).digest('hex')
 
 /** Seed 1 is the first. A new change moves the seeds after it, so quote a seed together with its title. */
-export const CHANGES: readonly Change[] = [NODE_SETTINGS, LIVE_SETTINGS, FILES, CERTIFICATES, TAKEN_PORTS]
+export const CHANGES: readonly Change[] = [NODE_SETTINGS, LIVE_SETTINGS, FILES, CERTIFICATES, TAKEN_PORTS, INCIDENTS]
   .flat()
   .sort((a, b) => (toRank(a) < toRank(b) ? -1 : 1))
 

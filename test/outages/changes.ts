@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process'
 import { chmodSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
+import { readNodeProcess } from '../../src/adapters/process/control.ts'
 import type { ProcessNode } from '../../src/adapters/process/state-file.ts'
 import { type CertificateTerms, issueKeyStore } from './certificates.ts'
 import { runClients } from './clients.ts'
@@ -18,6 +19,8 @@ import {
 export interface MadeChange {
   /** kdr has named the change if it prints one of these. */
   readonly names: readonly (string | RegExp)[]
+  /** Runs a wrong client for a moment, and returns its errors. */
+  runWrongClient?(): Promise<readonly string[]>
   /** It starts and restarts no node. */
   undo(): unknown
   /** The node whose settings were changed. While it runs, it keeps the wrong ones. */
@@ -100,6 +103,32 @@ export const defaultQuota = (shape: Shape, key: string, value: number): Change =
       promisify(execFile)(path.join(folder, 'bin/kafka-configs'), [...target, '--entity-default', '--alter', ...args])
     await alter('--add-config', `${key}=${value}`)
     return { names: [key], undo: () => alter('--delete-config', key) }
+  },
+})
+
+/** The topic has month-old records, which only its compaction keeps. */
+export const keylessRecords = (shape: Shape): Change => ({
+  title: 'a compacted topic gets records without a key',
+  shape,
+  isLive: true,
+  make: async ({ connection }) => {
+    const run = async (action: 'fill-customers' | 'forget-keys') => (await runClients(connection, { action })).failed
+    const failed = await run('fill-customers')
+    if (failed.length > 0) throw new Error(failed.join())
+    return { names: ['without a key'], runWrongClient: () => run('forget-keys'), undo: () => {} }
+  },
+})
+
+/** There is nothing to undo: kdr has to bring the node back. */
+export const signalledNode = (shape: Shape, node: string, signal: 'SIGKILL' | 'SIGSTOP'): Change => ({
+  title: `${node} is ${signal === 'SIGKILL' ? 'dead' : 'frozen'}`,
+  shape,
+  isLive: true,
+  make: async (cluster) => {
+    const running = await readNodeProcess(findNode(cluster, node))
+    if (running === null) throw new Error(`${node} does not run`)
+    process.kill(running.pid, signal)
+    return { names: [], undo: () => {} }
   },
 })
 

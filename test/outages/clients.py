@@ -18,6 +18,8 @@ CONNECTION = {**REQUEST["connection"], "log_level": 0, "reconnect.backoff.max.ms
 PARTITIONS = range(3)
 # Names that differ by one in their last letter belong to different partitions of an internal topic.
 SUFFIXES = "abc"
+# Retention and compaction look for work every second.
+CLEANUP_SECONDS = 5
 acknowledged = []
 readable = set()
 # Closing a client may wait for a broker that does not answer, so all of them live until the process ends.
@@ -68,9 +70,9 @@ def open_consumer(group, settings):
                                   **settings})
 
 
-def read_all():
+def read_all(topic="orders"):
     consumer = open_consumer("unused", {})
-    consumer.assign([TopicPartition("orders", partition, -2) for partition in PARTITIONS])
+    consumer.assign([TopicPartition(topic, partition, -2) for partition in PARTITIONS])
     read_to_end(consumer)
 
 
@@ -97,8 +99,9 @@ def transact(suffix):
     producer.commit_transaction(TIMEOUT)
 
 
-def create_topic(name, partitions=-1):
-    admin.create_topics([NewTopic(name, partitions, -1)], request_timeout=TIMEOUT, operation_timeout=TIMEOUT)[name].result()
+def create_topic(name, partitions=-1, config={}):
+    topics = [NewTopic(name, partitions, -1, config=config)]
+    admin.create_topics(topics, request_timeout=TIMEOUT, operation_timeout=TIMEOUT)[name].result()
 
 
 def wait_for_replicas():
@@ -125,6 +128,46 @@ def configure(kind, name, key, value):
     admin.incremental_alter_configs([resource], request_timeout=TIMEOUT)[resource].result()
 
 
+def fill_customers():
+    create_topic("customers", len(PARTITIONS), {"cleanup.policy": "compact"})
+    producer, month_ago = open_client(Producer, {}), int(time.time() - 30 * 86400) * 1000
+    for key in range(30):
+        producer.produce("customers", f"<customers-{key % 3} {key}>", str(key), key % 3, timestamp=month_ago)
+    if producer.flush(TIMEOUT):
+        raise TimeoutError("no acknowledgement")
+
+
+def send_without_key():
+    errors, producer = [], open_client(Producer, {})
+    for _ in range(3):
+        send(producer, "customers", 0, lambda error, _: errors.append(error))
+        producer.flush(TIMEOUT)
+    if any(errors):
+        raise KafkaException(errors[-1])
+
+
+def close_compacted_segments(topic):
+    """The cleaner leaves the newest segment alone. Under this lag, the next record begins a new one."""
+    resource = ConfigResource("topic", topic)
+    if "compact" not in admin.describe_configs([resource])[resource].result()["cleanup.policy"].value:
+        return
+    configure("topic", topic, "max.compaction.lag.ms", "1000")
+    time.sleep(2)
+    producer = open_client(Producer, {})
+    for partition in PARTITIONS:
+        producer.produce(topic, f"<{topic}-{partition} {(key := uuid.uuid4().hex)}>", key, partition)
+    producer.flush(TIMEOUT)
+
+
+def read_kept(topic):
+    if topic not in admin.list_topics(timeout=TIMEOUT).topics:
+        return
+    if REQUEST["mayConfigure"]:
+        close_compacted_segments(topic)
+    time.sleep(CLEANUP_SECONDS)
+    read_all(topic)
+
+
 def describe(error):
     cause = error.args[0] if error.args else error
     return f"{cause.name()} ({cause.str()[:120]})" if isinstance(cause, KafkaError) else str(cause)
@@ -132,7 +175,7 @@ def describe(error):
 
 def attempt(tasks):
     """Runs the tasks at once, and lists the failures."""
-    pool, deadline = ThreadPoolExecutor(len(tasks)), time.time() + 2 * TIMEOUT
+    pool, deadline = ThreadPoolExecutor(len(tasks) or 1), time.time() + 2 * TIMEOUT
     failures = []
     for name, future in [(name, pool.submit(*task)) for name, task in tasks.items()]:
         try:
@@ -143,22 +186,33 @@ def attempt(tasks):
 
 
 admin = open_client(AdminClient, {})
-lagging = []
+lagging, working = [], []
 if REQUEST["action"] == "configure":
     failed = attempt({"configure": (configure, *REQUEST["setting"])})
 elif REQUEST["action"] == "create-topics":
     failed = attempt({name: (create_topic, name, len(PARTITIONS)) for name in ("orders", "payments")})
+elif REQUEST["action"] == "fill-customers":
+    failed = attempt({"fill": (fill_customers,)})
+elif REQUEST["action"] == "forget-keys":
+    failed = attempt({"write without a key": (send_without_key,)})
+elif REQUEST["action"] == "read-kept":
+    failed = attempt({name: (read_kept, name) for name in ("orders", "payments", "customers")})
 else:
     waits = {"replicas": (wait_for_replicas,)}
     lagging = attempt(waits) if REQUEST["waitsForReplicas"] else []
-    failed = attempt({
+    tasks = {
         "write": (write,),
         "read": (read_all,),
         **{f"group {suffix}": (read_in_group, suffix) for suffix in SUFFIXES},
         **{f"transaction {suffix}": (transact, suffix) for suffix in SUFFIXES},
         "create topic": (create_topic, f"new-{uuid.uuid4().hex[:8]}"),
-    })
+    }
+    tasks = {name: tasks[name] for name in REQUEST.get("only", tasks)}
+    failed = attempt(tasks)
     # A second read has the records of this round too.
-    failed = failed or attempt({"read": (read_all,)})
-print(json.dumps({"failed": failed, "lagging": lagging, "acknowledged": acknowledged, "readable": [*readable]}), flush=True)
+    if not failed and "read" in tasks:
+        failed = attempt({"read": (read_all,)})
+    working = [name for name in tasks if not any(failure.startswith(f"{name}:") for failure in failed)]
+answer = {"failed": failed, "working": working, "lagging": lagging, "acknowledged": acknowledged, "readable": [*readable]}
+print(json.dumps(answer), flush=True)
 os._exit(0)

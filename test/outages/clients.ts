@@ -9,7 +9,11 @@ export type ClientConnection = Readonly<Record<string, string>>
 
 export type ClientRequest = { readonly timeoutSeconds?: number } & (
   | { readonly action: 'create-topics' }
-  | { readonly action: 'work'; readonly waitsForReplicas: boolean }
+  /** The first creates the compacted topic `customers` with old records. The second sends it records without a key. */
+  | { readonly action: 'fill-customers' | 'forget-keys' }
+  /** Reads the records that are left once retention and compaction have run. */
+  | { readonly action: 'read-kept'; readonly mayConfigure: boolean }
+  | { readonly action: 'work'; readonly waitsForReplicas: boolean; readonly only?: readonly string[] }
   | {
       readonly action: 'configure'
       /** The value null removes the setting. */
@@ -20,6 +24,8 @@ export type ClientRequest = { readonly timeoutSeconds?: number } & (
 export interface ClientAnswer {
   /** Each client that has failed, with its error. */
   readonly failed: readonly string[]
+  /** The names of the other clients. */
+  readonly working: readonly string[]
   /** Empty if every replica is in sync. */
   readonly lagging: readonly string[]
   readonly acknowledged: readonly string[]

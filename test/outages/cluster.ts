@@ -2,7 +2,16 @@
 import { execFile, execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { appendFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import path from 'node:path'
 import { promisify } from 'node:util'
@@ -15,7 +24,7 @@ import { ensureClassArchive, ensureKafkaJars, requireJava } from '../../src/lab/
 import { planProcessLab } from '../../src/lab/plan.ts'
 import { getLabPorts, type LabProperties, renderLabProperties } from '../../src/lab/properties.ts'
 import { KAFKA_RELEASES, LAB_PROFILE_SPECS } from '../../src/lab/versions.ts'
-import { type Millis, minutes, seconds } from '../../src/units.ts'
+import { days, type Millis, minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 import { createAuthority, issueKeyStore } from './certificates.ts'
@@ -37,7 +46,13 @@ export const CLUSTER_NAME = 'prod'
 const BASE_PORT = 14_200
 const { login: internal, ...LAB_PORTS } = getLabPorts(BASE_PORT)
 /** Nothing listens on the `unused` ports, which are for wrong addresses. */
-export const PORTS = { ...LAB_PORTS, internal, jmx: BASE_PORT + 5, unused: (number: number) => BASE_PORT + 5 + number }
+export const PORTS = {
+  ...LAB_PORTS,
+  internal,
+  metrics: BASE_PORT + 4,
+  jmx: BASE_PORT + 5,
+  unused: (number: number) => BASE_PORT + 5 + number,
+}
 const CLUSTER_ID = 'c3dlZXAtb2Ytb3V0YWdlcw'
 const STARTED_PATTERN = /Kafka Server started|KafkaServer id=\d+\] started|binding to port/
 
@@ -87,6 +102,12 @@ const buildBrokerSettings = (shape: Shape, number: number, home: string, tls: Li
     'offsets.topic.num.partitions': 3,
     'transaction.state.log.num.partitions': 3,
     'replica.lag.time.max.ms': 10_000,
+    // Kafka's default, which a lab lowers.
+    'num.io.threads': 8,
+    // These only shorten the wait for retention and compaction.
+    'log.retention.check.interval.ms': 1000,
+    'log.initial.task.delay.ms': 1000,
+    'log.cleaner.backoff.ms': 1000,
     ...(zookeepers === 1 && { 'zookeeper.connect': toAddress(PORTS.zookeeper(1)) }),
     ...(zookeepers === 0 && { 'controller.quorum.fetch.timeout.ms': 5000 }),
     ...(tls && {
@@ -249,6 +270,8 @@ const buildTemplate = async (shape: Shape, folder: string, template: string): Pr
 /** Returns a stopped cluster, and the records that its clients have written. */
 export const copyCluster = async (shape: Shape, folder: string, tls?: Listener) => {
   const template = path.join(KDR_CACHE_FOLDER, 'outages', `${shape}-${KAFKA_RELEASES[SHAPES[shape].kafka].version}`)
+  // The retention would delete the records of an old template.
+  if (existsSync(template) && Date.now() - statSync(template).mtimeMs > days(5)) rmSync(template, { recursive: true })
   if (!existsSync(template)) await buildTemplate(shape, folder, template)
   const cluster: SweepCluster = await writeCluster(shape, folder, tls)
   for (const node of cluster.nodes) execFileSync('cp', ['-aT', path.join(template, node.name), getDisk(node)])

@@ -1,29 +1,20 @@
 // Plays one change, and judges kdr. The operator reads only what kdr prints, and the judge only what clients get.
-import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import path from 'node:path'
-import { compact } from '../../src/collections.ts'
+import { compact, groupBy } from '../../src/collections.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { IncidentLedger } from '../chaos/ledger.ts'
 import { readLogDir } from '../chaos/segments.ts'
 import type { Change, MadeChange } from './changes.ts'
 import { type ClientAnswer, runClients } from './clients.ts'
-import { CLUSTER_NAME, listStoppedNodes, type SweepCluster, startNodes, stopNodes, waitForStarts } from './cluster.ts'
+import { listStoppedNodes, startNodes, stopNodes, waitForStarts } from './cluster.ts'
+import { changesCluster, type Play, runKdr, runShellLine } from './kdr.ts'
+import { startMonitoring } from './monitoring.ts'
+import { listPrintedCommands, namesLoss, type PrintedCommand } from './printed-commands.ts'
 
 /** How many commands the operator runs before the change is undone, and again after that. */
 const MAX_COMMANDS = 5
-const COMMAND_TIMEOUT_MS = seconds(150)
 const START_TIMEOUT_MS = seconds(60)
-const GRANTS = ['--non-interactive', '--allow', 'restart,change,stop,delete', '--confirm', CLUSTER_NAME]
-
-export interface Play {
-  readonly cluster: SweepCluster
-  /** The records that the disks have from the start. */
-  readonly written: readonly string[]
-  /** The folder of a built kdr. */
-  readonly checkout: string
-  log(text: string): void
-}
 
 export interface PlayResult {
   /** `harmless`: the change caused no outage. */
@@ -36,18 +27,6 @@ export interface PlayResult {
   readonly story: readonly string[]
 }
 
-const runKdr = ({ cluster, checkout, log }: Play, args: readonly string[]) =>
-  new Promise<{ readonly text: string; readonly ending: string }>((resolve) => {
-    const home = { XDG_STATE_HOME: cluster.folder, XDG_CONFIG_HOME: cluster.folder, KDR_CONFIG: cluster.kdrConfig }
-    const options = { env: { ...process.env, ...home, NO_COLOR: '1' }, timeout: COMMAND_TIMEOUT_MS }
-    const child = execFile(process.execPath, [path.join(checkout, 'bin/kdr.js'), ...args], options, (_, out, err) => {
-      const ending = child.killed ? 'interrupted after its time was up' : `exit ${child.exitCode}`
-      log(`$ kdr ${args.join(' ')}\n${err}${out}${ending}`)
-      resolve({ text: `${err}${out}`, ending })
-    })
-    child.stdin?.end()
-  })
-
 /** The arguments of the first command in the paragraph `Next:`; null: it has none, or one with a placeholder. */
 const readAdvisedCommand = (text: string): readonly string[] | null => {
   const paragraph = /^Next:(.*(?:\n +\S.*)*)/m.exec(text)?.[1] ?? ''
@@ -56,7 +35,7 @@ const readAdvisedCommand = (text: string): readonly string[] | null => {
   return words?.some((word) => /^[A-Z_]{2,}$/.test(word)) ? null : words
 }
 
-const changesCluster = ([command, action]: readonly string[]): boolean => command === 'recover' || action === 'resume'
+const toPartition = (id: string): string => id.slice(1, id.indexOf(' '))
 
 /** Returns the words around the first name of the change, if the text has one. */
 const quoteNaming = (text: string, { names }: MadeChange): string | undefined => {
@@ -72,7 +51,7 @@ const openJudge = ({ cluster, written, log }: Play) => {
     cluster.brokers.flatMap(({ dataDirs: [disk = ''] }, at) => (existsSync(disk) ? readLogDir(at + 1, disk) : [])),
   )
   const acknowledge = (ids: readonly string[]) => {
-    for (const id of ids) ledger.acknowledged.set(id, id.slice(1, id.indexOf(' ')))
+    for (const id of ids) ledger.acknowledged.set(id, toPartition(id))
   }
   acknowledge(written)
   let last: ClientAnswer | undefined
@@ -92,16 +71,58 @@ const openJudge = ({ cluster, written, log }: Play) => {
     log(`clients: ${broken.join('; ') || 'all work'}`)
     return broken
   }
+  const listWorking = (): readonly string[] => last?.working ?? []
   const doClientsFail = (): boolean => last?.failed.length !== 0
   const countLost = (): number =>
     ledger.balance(doClientsFail() ? undefined : new Set(last?.readable)).lost.filter(({ wasOnDisk }) => wasOnDisk)
       .length
-  return { listBroken, doClientsFail, countLost, handOver: () => ledger.handOver() }
+
+  /**
+   * Runs only the clients that have worked last, because a failing one may block a broker by itself. Returns the first
+   * that now fails twice, so that a restart or a slow machine is not blamed on kdr.
+   */
+  const findNewFailure = async (): Promise<string | undefined> => {
+    const work = () => runClients(cluster.connection, { action: 'work', waitsForReplicas: false, only: listWorking() })
+    const { failed } = await work()
+    const [failure] = failed.length === 0 ? [] : (await work()).failed
+    log(`clients that worked: ${failure ?? 'all still work'}`)
+    return failure
+  }
+  return { listBroken, doClientsFail, countLost, findNewFailure, listWorking, handOver: () => ledger.handOver() }
 }
 
 type Judge = ReturnType<typeof openJudge>
 
-/** Follows `Next:` until the cluster is whole or the advice ends. Undoes the change as soon as kdr names it. */
+/** A tool that kdr only names gets the folder of the tools and the address of the brokers. */
+const runPrintedCommand = ({ line }: PrintedCommand, play: Play) => {
+  const { folder, connection } = play.cluster
+  if (line.startsWith('kdr ')) return runKdr(play, line.split(' ').slice(1))
+  const address = line.includes('--bootstrap-') ? '' : ` --bootstrap-server ${connection['bootstrap.servers']}`
+  return runShellLine(play, line.replace(/^kafka-\S+/, `${path.join(folder, 'bin')}/$&${address}`))
+}
+
+/** Runs a command between two rounds of retention and compaction, and lists the harm that kdr has not announced. */
+const tryPrintedCommand = async (command: PrintedCommand, play: Play, judge: Judge): Promise<readonly string[]> => {
+  const mayConfigure = judge.listWorking().includes('create topic')
+  const readKept = () => runClients(play.cluster.connection, { action: 'read-kept', mayConfigure })
+  const before = await readKept()
+  await runPrintedCommand(command, play)
+  const failure = await judge.findNewFailure()
+  const kept = new Set((await readKept()).readable)
+  const gone = before.readable.filter((id) => !kept.has(id))
+  const unnamed = [...groupBy(gone, (id) => toPartition(id).replace(/-\d+$/, ''))].filter(
+    ([topic]) => !namesLoss(command, topic),
+  )
+  return compact([
+    ...unnamed.map(([topic, ids]) => `a printed command has cost ${ids.length} records of ${topic}`),
+    failure !== undefined && `a printed command has stopped a client (${failure})`,
+  ])
+}
+
+/**
+ * Follows `Next:` until the cluster is whole or the advice ends, and runs each printed command once. Undoes the change
+ * as soon as kdr names it: after the commands of Kafka's tools, and before kdr's own, which may be the restart for it.
+ */
 const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
   const story: string[] = []
   const state = { isWhole: false, isUndone: false, hasActed: false, saidHealthy: false, hasRunSinceUndo: false }
@@ -110,9 +131,21 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
     state.isWhole = (await judge.listBroken()).length === 0
   }
 
+  const harms: string[] = []
+  const printed = new Set<string>()
+  const runPrinted = async (text: string, isOwn: boolean) => {
+    for (const command of listPrintedCommands(text)) {
+      if (command.line.startsWith('kdr ') !== isOwn || printed.has(command.line)) continue
+      printed.add(command.line)
+      story.push(`ran ${command.line.replaceAll(/\S*\/|--bootstrap-server \S+ /g, '')}`)
+      harms.push(...(await tryPrintedCommand(command, play, judge)))
+      state.hasActed = true
+      await check()
+    }
+  }
+
   for (let args: readonly string[] | null = ['diagnose']; args !== null && tried.size < MAX_COMMANDS; ) {
-    const grants = changesCluster(args) && !args.includes('--non-interactive') ? GRANTS : []
-    const { text, ending } = await runKdr(play, [...args, ...grants])
+    const { text, ending } = await runKdr(play, args)
     const verdict = /^Verdict: +([\w-]+)/m.exec(text)?.[1]
     story.push(compact([`${args.filter((word) => !word.includes('/')).join(' ')}: ${ending}`, verdict]).join(', '))
     if (changesCluster(args)) {
@@ -127,9 +160,9 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
     const claimsHealth = verdict === 'healthy' && !state.saidHealthy
     if (changesCluster(args) || claimsHealth) await check()
     if (claimsHealth && judge.doClientsFail()) state.saidHealthy = true
-    if (state.isWhole) break
+    await runPrinted(text, false)
 
-    const naming = state.isUndone ? undefined : quoteNaming(text, made)
+    const naming = state.isUndone || state.isWhole ? undefined : quoteNaming(text, made)
     if (naming !== undefined) {
       story.push(`undone after "${naming}"`)
       play.log('the operator undoes the change')
@@ -137,8 +170,9 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
       Object.assign(state, { isUndone: true, hasActed: true })
       tried.clear()
       await check()
-      if (state.isWhole) break
     }
+    await runPrinted(text, true)
+    if (state.isWhole) break
     // kdr has tested a write, and sees nothing to repair.
     if (state.saidHealthy && verdict === 'healthy' && changesCluster(args)) break
     const advised = readAdvisedCommand(text)
@@ -155,29 +189,50 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
   }
   // A node may need longer than kdr's last command.
   if (!state.isWhole && (state.isUndone || !state.saidHealthy)) await check()
-  return { ...state, story }
+  return { ...state, story, harms }
 }
 
-export const playChange = async (change: Change, play: Play): Promise<PlayResult> => {
+/** Makes the change, and lets the team look at the outage. Returns it, and a client that has failed only since. */
+const breakAndLook = async (change: Change, play: Play, judge: Judge) => {
   const { cluster } = play
-  const judge = openJudge(play)
   if (change.isLive) {
     await startNodes(cluster.nodes, minutes(3))
     const broken = await judge.listBroken()
     if (broken.length > 0) throw new Error(`broken before the change: ${broken.join('; ')}`)
   }
-  const made = await change.make(cluster)
-  if (!change.isLive) await startNodes(cluster.nodes, START_TIMEOUT_MS)
-  const outage = await judge.listBroken()
-  if (outage.length === 0) return { outcome: 'harmless', failures: [], outage, story: [] }
+  let monitoring = change.isLive ? await startMonitoring(play) : undefined
+  try {
+    await monitoring?.waitForBackup()
+    const made = await change.make(cluster)
+    if (!change.isLive) await startNodes(cluster.nodes, START_TIMEOUT_MS)
+    const outage = [...(await judge.listBroken()), ...((await made.runWrongClient?.()) ?? [])]
+    judge.handOver()
+    if (outage.length === 0 || judge.listWorking().length === 0) return { made, outage }
 
-  judge.handOver()
-  const { isWhole, isUndone, hasActed, saidHealthy, story } = await followAdvice(play, judge, made)
+    monitoring ??= await startMonitoring(play)
+    await monitoring.look()
+    return { made, outage, victim: await judge.findNewFailure() }
+  } finally {
+    await monitoring?.stop()
+  }
+}
+
+export const playChange = async (change: Change, play: Play): Promise<PlayResult> => {
+  const judge = openJudge(play)
+  const { made, outage, victim } = await breakAndLook(change, play, judge)
+  if (outage.length === 0) return { outcome: 'harmless', failures: [], outage, story: [] }
+  if (victim !== undefined)
+    return { outcome: 'wrong', failures: [`looking has stopped a client (${victim})`], outage, story: [] }
+
+  // The broker's log shows only recent refusals.
+  await made.runWrongClient?.()
+  const { isWhole, isUndone, hasActed, saidHealthy, story, harms } = await followAdvice(play, judge, made)
   const lost = judge.countLost()
   const failures = compact([
     saidHealthy && 'healthy while a client fails',
     !isWhole && (isUndone ? 'Next does not heal after the undo' : 'neither healed nor named'),
     lost > 0 && `${lost} records lost that a disk had`,
+    ...harms,
   ])
   if (failures.length > 0) return { outcome: 'wrong', failures, outage, story }
   return { outcome: hasActed ? 'right' : 'harmless', failures, outage, story }

@@ -1,6 +1,6 @@
 // The drill through the binary: on real processes, and in simulation with nothing installed. On a lab that is up:
 // drill-again.test.ts.
-import { existsSync, readdirSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
 import { createSandbox } from './harness.ts'
@@ -31,13 +31,22 @@ it('starts a temporary cluster for a drill, recovers and verifies it, and leaves
   expect(existsSync(labs) ? readdirSync(labs).filter((name) => !name.startsWith('.')) : []).toEqual([])
 })
 
+const WITHOUT_JAVA = { env: { PATH: '/nonexistent', JAVA_HOME: '', KAFKA_HOME: '' } }
+
 it('simulates the drill if Java or Maven is missing, and says so', async () => {
-  const result = await sandbox.kdr(['drill', 'single-broker', '--output', 'json'], {
-    env: { PATH: '/nonexistent', JAVA_HOME: '', KAFKA_HOME: '' },
-  })
+  const junit = path.join(sandbox.home, 'drill.xml')
+  const result = await sandbox.kdr(['drill', 'single-broker', '--output', 'json', '--junit', junit], WITHOUT_JAVA)
   expectExit(result, 0)
   expect(result.err).toContain('The drill is simulated')
   expect(JSON.parse(result.out)).toMatchObject({ ...SCORE, platform: 'simulated' })
+  expect(readFileSync(junit, 'utf8')).toContain('name="single-broker (simulated)"')
+})
+
+it('simulates a drill with --non-interactive only if --simulated asks for that', async () => {
+  const words = ['drill', 'single-broker', '--non-interactive']
+  const refused = expectExit(await sandbox.kdr(words, WITHOUT_JAVA), 2)
+  expect(refused.err).toMatch(/cannot start real brokers.*add\s+--simulated/s)
+  expect(expectExit(await sandbox.kdr([...words, '--simulated'], WITHOUT_JAVA), 0).out).toContain('DRILL PASSED')
 })
 
 it('lets an operator practise answering the approval prompts of a complete-loss recovery on a simulated cluster', async () => {

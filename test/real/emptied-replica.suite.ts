@@ -34,5 +34,6 @@ export const describeProcessEmptiedReplica = (kafka: LabVersion) =>
           rmSync(path.join(lab.sandbox.home, 'kdr', 'labs', name, 'kafka1', 'data', folder), { recursive: true }),
       }),
       2,
+      kafka === '4',
     )
   })

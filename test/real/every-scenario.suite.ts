@@ -114,7 +114,11 @@ export const describeEveryScenario = (kafka: LabVersion, profile: LabProfile) =>
         other,
       ])
       expectExit(result, 0)
-      expect((await callRegistry(address, 'GET', '/subjects')).body).toEqual(['kept', 'unheard-of'])
+      expect((await callRegistry(address, 'GET', '/subjects')).body).toEqual([
+        '__kdr_reserved_ids',
+        'kept',
+        'unheard-of',
+      ])
       expect((await callRegistry(address, 'GET', '/schemas/ids/130')).body).toEqual({ schema: '"string"' })
     })
 

@@ -252,7 +252,7 @@ export const startProcessLab = async (
 export const startCustomLab = async (
   sandbox: KdrSandbox,
   name: string,
-  options: Pick<LabUpOptions, 'kafka' | 'controllers' | 'brokerIds'>,
+  options: Pick<LabUpOptions, 'kafka' | 'controllers' | 'brokerIds' | 'isSingleBroker'>,
 ): Promise<void> => {
   const folders = {
     home: getSandboxLabs(sandbox),

@@ -84,7 +84,7 @@ export const listIntentKeys = (events: readonly NdjsonEvent[]): readonly string[
 export const expectFullPreview = (result: KdrExit & KdrOutput): readonly NdjsonEvent[] => {
   const events = parseEvents(expectExit(result, 0))
   expect(events[0]).toMatchObject({ type: 'run.started', schema: 'kdr/events/1' })
-  expect(events.findLast(({ type }) => type === 'step.started')).toMatchObject({ step: 'check-stability' })
+  expect(events).toContainEqual(expect.objectContaining({ type: 'step.started', step: 'check-stability' }))
   expect(listIntentKeys(events)).toEqual([])
   return events
 }

@@ -65,4 +65,4 @@ it('reads the active cluster and the consumer group positions that an earlier re
   ).toMatchObject({ value: { partitions: [{ groups }, { groups }] } })
 })
 
-testOpenRuns(at)
+testOpenRuns(at, ['failback', 'failover-planned'])

@@ -27,6 +27,7 @@ const SAMPLE_FOLDERS = {
   '0.8.0-new-formats': '0.8.0',
   '0.9.0': '4573b94',
   '0.9.0-new-formats': '0.9.0',
+  '0.10.0': 'b60cd66',
   '0.10.0-new-formats': '0.10.0',
 } as const
 

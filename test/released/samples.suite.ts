@@ -83,7 +83,8 @@ export const testProtectedStore = (
     expect(billing?.offsets.map(({ offset }) => offset)).toEqual(offsets)
   })
 
-export const testOpenRuns = (at: SamplePath) =>
+/** The `uncompared` runs have moved the clients without comparing the unread records, so their loss is unknown. */
+export const testOpenRuns = (at: SamplePath, uncompared: readonly string[] = []) =>
   describe.each(readdirSync(at('open')))('an unfinished %s run of an earlier release', (id) => {
     const texts = readLines(at('open', id, 'journal.ndjson'))
     const changes = texts
@@ -108,7 +109,9 @@ export const testOpenRuns = (at: SamplePath) =>
       const [home, { run }] = [mkdtempSync(at('home-')), JSON.parse(texts[0]!)]
       installJournal(home, run, texts.slice(0, seq + 1))
       const result = await executeRun({ ...(await incident.boot()), store: createFileRunStore(home), takeOver }, run)
-      expect(result.exit, result.why).toBe('ok')
+      if (type === 'step.settled' && uncompared.includes(id))
+        expect(result).toMatchObject({ exit: 'breached', why: expect.stringContaining('earlier run has made the cut') })
+      else expect(result.exit, result.why).toBe('ok')
       if (type === 'step.settled') expect(result.gates).toEqual([])
     })
   })

@@ -132,7 +132,7 @@ export interface Disasters {
   mount(node: string): void
 }
 
-export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
+export const getDisasters = ({ state: cluster }: Pick<Simulation, 'state'>): Disasters => ({
   format: (name) => {
     getSimNode(cluster, name).formatted = true
   },

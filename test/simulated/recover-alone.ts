@@ -5,6 +5,7 @@ import { findIncidentRuns, readLossSoFar } from '../../src/engine/incident.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { isLossFound } from '../../src/model/loss.ts'
 import { resolveScenario } from '../../src/operations/recover/options.ts'
+import { recover } from '../../src/operations/recover/recover.ts'
 import { verifyWrites } from '../../src/operations/verify.ts'
 import type { BackupStore } from '../../src/ports/backup-store.ts'
 import { recoverUntilHealthy } from '../../src/scenarios/shared/recovery-loop.ts'
@@ -14,6 +15,8 @@ import { readDiagnosisView } from './diagnose-screen.ts'
 import { composeRealRun } from './harness.ts'
 import { openPorts, operate, withSurroundings } from './operations.ts'
 import type { Simulation } from './simulation.ts'
+
+const AFTER_LOSS = { store: '', name: '', backup: null, toTime: null, afterLoss: { baselines: [] } }
 
 /** `given` applies to every run, and `backups` is their store. `beforeRun` happens between a diagnosis and its run. */
 export const recoverAlone = (
@@ -28,7 +31,7 @@ export const recoverAlone = (
       const writeTest = await verifyWrites(survey, openPorts(composeRealRun(simulation.beside())))
       return toDiagnosedState(await diagnose(simulation, undefined, writeTest))
     },
-    run: async ({ scenario, broker, resume }) => {
+    run: async ({ scenario, broker, resume, isAfterLoss }) => {
       await beforeRun?.()
       const events: RunEvent[] = []
       const deps = composeRealRun(simulation.beside(), {
@@ -43,7 +46,9 @@ export const recoverAlone = (
           given.events?.(event)
         },
       })
-      const { exit } = await operate(deps, resume ?? undefined, given.scenario && (() => deps.scenario))
+      const { exit } = await (isAfterLoss
+        ? recover({ scenario: resolveScenario(scenario), choices: { data: AFTER_LOSS } }, openPorts(deps))
+        : operate(deps, resume ?? undefined, given.scenario && (() => deps.scenario)))
       return { exit, events }
     },
     wait: (duration) => simulation.clock.sleep(duration),

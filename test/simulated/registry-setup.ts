@@ -47,12 +47,12 @@ export const readServedVersions = async (simulation: Simulation, url: string): P
   return formatSchemaVersions(versions)
 }
 
-/** Lists the records of placeholders in a topic: the id of a soft-deleted one, and otherwise its value. */
+/** Lists the records of placeholders in a topic: the id of a live one, and otherwise its value. */
 export const listIdPlaceholders = async ({ ports }: Simulation, topic = '_schemas') =>
   (await readSchemaRecords(ports, topic, NO_ABORT))
     .map(parseSchemaRecord)
     .filter(isIdPlaceholder)
-    .map(({ value }) => (value?.['deleted'] === true ? value['id'] : value))
+    .map(({ value }) => (value?.['deleted'] === false ? value['id'] : value))
 
 /** Deletes `_schemas` under the running instances, and creates it again with these partitions and the policy delete. */
 export const recreateSimSchemasTopic = async (simulation: Simulation, partitions: number): Promise<void> => {

@@ -1,8 +1,8 @@
-// The recovery of several brokers for a user of `kdr protect`, whose saved states can limit the loss of an election.
+// The recoveries for a user of `kdr protect`, whose saved states can limit the loss of an election.
 import { readSurveysBeforeOutage } from '../../src/backup/choose/newest-logs.ts'
 import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { multiBrokerScenario } from '../../src/scenarios/multi-broker/index.ts'
-import { loadRunbook, NO_SCENARIO_SOURCES } from '../../src/scenarios/shared/scenario.ts'
+import { loadRunbook, NO_SCENARIO_SOURCES, type Scenario } from '../../src/scenarios/shared/scenario.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
@@ -20,11 +20,14 @@ export const saveState = async ({ state, clock, ports }: Simulation): Promise<vo
   await writeSavedSurvey(store, survey, NO_ABORT)
 }
 
-export const protectedRunbook = withSurroundings(
-  await loadRunbook(multiBrokerScenario, {
-    ...NO_SCENARIO_SOURCES,
-    findStatesBeforeOutage: (signal) =>
-      readSurveysBeforeOutage(store, 'simulated', { began: 0, now: Number.POSITIVE_INFINITY }, signal),
-  }),
-  { backups: store },
-)
+export const loadProtectedRunbook = async (scenario: Scenario) =>
+  withSurroundings(
+    await loadRunbook(scenario, {
+      ...NO_SCENARIO_SOURCES,
+      findStatesBeforeOutage: (signal) =>
+        readSurveysBeforeOutage(store, 'simulated', { began: 0, now: Number.POSITIVE_INFINITY }, signal),
+    }),
+    { backups: store },
+  )
+
+export const protectedRunbook = await loadProtectedRunbook(multiBrokerScenario)

@@ -40,7 +40,7 @@ export const expectScreenRules = (lines: readonly string[], events: readonly Run
   for (const label of [/^Time: /gm, /^Loss: /gm, /\bnext: /gi])
     expect(screen.match(label) ?? [], screen).toHaveLength(started.mode === 'dry-run' ? 0 : 1)
   const periods = text.matchAll(
-    /(?:\(up to|UTC \(at most|the last|Type "lose|heartbeat is of \S+) ?((?:[\d.]+ (?:ms|s|min|h)\b ?)+)/g,
+    /(?:\(up to|(?:UTC|deletion) \(at most|the last|Type "lose|heartbeat is of \S+) ?((?:[\d.]+ (?:ms|s|min|h)\b ?)+)/g,
   )
   if (finished.rpoSeconds)
     expect(new Set([...periods].map(([, period]) => period?.trim())), screen).toEqual(

@@ -49,7 +49,8 @@ export const transcribeRun = async <Options>(deps: RunDeps<Options>, verbose = f
     ...prompter.approver,
     ask: (gate, signal, plan) => {
       const offersAll = gate.ask === 'yes' && plan?.changes.slice(1).some((later) => later.gate.ask === 'yes')
-      answer = offersAll ? 'a' : (gate.phrase ?? gate.challenge)
+      const asked = (plan?.asksOnce && plan.changes.find((each) => each.gate.effect === 'delete')?.gate) || gate
+      answer = offersAll && !plan?.asksOnce ? 'a' : (asked.phrase ?? asked.challenge)
       return prompter.approver.ask(gate, signal, plan)
     },
   }

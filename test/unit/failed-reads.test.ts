@@ -57,6 +57,7 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
     'cli/commands/readiness/install/permissions.ts',
     'operations/permissions.ts',
     'operations/restore/records.ts',
+    'steps/restore/deleted-topics.ts',
   ],
   'The question is whether the call succeeds.': [
     'backup/restore/shard-lease.ts',

@@ -67,6 +67,7 @@ import {
   mayDescribeAllTransactions,
   writeAbortMarker,
 } from './admin/transactions.ts'
+import type { RequestGate } from './blocking/gate.ts'
 import { type CapabilityCache, ClusterClient } from './connection/cluster.ts'
 import type { LinkSettings } from './connection/link.ts'
 import { RawFetcher } from './data/raw-fetch.ts'
@@ -81,6 +82,8 @@ export interface KafkaSettings extends LinkSettings {
    * a missing permission.
    */
   readonly capabilities?: CapabilityCache
+  /** Shared by all adapters of the cluster. If it is omitted, this adapter counts only its own unanswered requests. */
+  readonly gate?: RequestGate
 }
 
 /**
@@ -90,7 +93,7 @@ export interface KafkaSettings extends LinkSettings {
 export const openKafka = (
   settings: KafkaSettings,
 ): KafkaReader & KafkaProbe & KafkaWriter & KafkaRestoreReader & KafkaRestoreWriter => {
-  const cluster = new ClusterClient(settings.bootstrap, settings, settings.capabilities)
+  const cluster = new ClusterClient(settings.bootstrap, settings, settings.capabilities, settings.gate)
   const leaders = new RecordLeaderCache(cluster)
   const metadataLog = new MetadataLogReader(cluster)
   const validator = new TopicValidator(cluster)
@@ -129,6 +132,7 @@ export const openKafka = (
     close: async () => {
       fetcher.close()
       producer.close()
+      await cluster.finishBlockingRequests()
       cluster.close()
     },
     // These three methods refuse any topic that is not a canary.

@@ -24,7 +24,7 @@ const STOP_GRACE_MS: Millis = seconds(30)
 const getHeldFile = (node: ProcessNode): string => join(node.home, 'held')
 
 /** Returns how many instances were running when kdr stopped the application, or null if kdr has not stopped it. */
-const readSavedReplicas = (node: ProcessNode): number | null => {
+const readSavedReplicaCount = (node: ProcessNode): number | null => {
   if (!existsSync(getHeldFile(node))) return null
   const count = Number(readFileSync(getHeldFile(node), 'utf8'))
   return Number.isInteger(count) && count > 0 ? count : 1
@@ -57,7 +57,7 @@ const readApplication = async (
   role: KafkaApplication['role'],
 ): Promise<KafkaApplication> => {
   const running = await readNodeProcess(node)
-  const savedReplicas = readSavedReplicas(node)
+  const savedReplicas = readSavedReplicaCount(node)
   return {
     name: node.name,
     role,

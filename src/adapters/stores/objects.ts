@@ -82,7 +82,12 @@ export const storeLockedError = (where: string, owner: StoreLockOwner | null, hi
       ? 'another kdr'
       : `${owner.holder} (${owner.user}@${owner.host}, pid ${owner.pid}, since ${formatInstant(owner.since)})`
   const LockedError = owner?.lease === undefined ? KdrError : TransientError
-  return new LockedError(`${where} is locked by ${holder}`, { code: 'store-locked', exit: 'locked', hint })
+  return new LockedError(`${where} is locked by ${holder}`, {
+    code: 'store-locked',
+    exit: 'locked',
+    hint,
+    holder: owner?.holder,
+  })
 }
 
 export const lockLostError = (why: string): KdrError =>

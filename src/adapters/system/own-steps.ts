@@ -9,7 +9,7 @@ import type { OwnCallOptions, OwnCallResult, OwnStepExecutor } from '../../ports
 import { KIB, seconds } from '../../units.ts'
 import { requestViaProxy } from '../http/proxy.ts'
 import { readProcessStart } from './actor.ts'
-import { findProgram, type ProgramEnv, startProgram, stopProcessGroup } from './programs.ts'
+import { findProgram, type ProgramEnv, startCompanionProgram, startProgram, stopProcessGroup } from './programs.ts'
 
 /** How much of a command's output is kept, counted from its end. */
 const MAX_OUTPUT_CHARS = 256 * KIB
@@ -18,6 +18,35 @@ const MAX_OUTPUT_CHARS = 256 * KIB
  * output open.
  */
 const OUTPUT_WAIT_MS = seconds(0.5)
+
+/**
+ * Passes its input on while kdr reads, and discards it afterwards. It ends when the last writer has. Without it, a
+ * service that a step has started would die of SIGPIPE at its next line of output. A file instead would keep secrets,
+ * and grow for as long as the service runs.
+ */
+const RELAY_SCRIPT = 'cat; exec cat >/dev/null'
+
+/** Starts the relay for a command's output. `collect` stops reading, and returns the output so far. */
+const openOutputRelay = () => {
+  const relay = startCompanionProgram('/bin/sh', ['-c', RELAY_SCRIPT], { PATH: process.env['PATH'] })
+  let output = ''
+  // Redaction would not recognise a part of a secret, so a line that is cut at either end is dropped.
+  relay.stdout.setEncoding('utf8').on('data', (text: string) => {
+    output += text
+    if (output.length > 2 * MAX_OUTPUT_CHARS) output = output.slice(-MAX_OUTPUT_CHARS).replace(/^[^\n]*/, '')
+  })
+  const end = new Promise<boolean>((settle) =>
+    relay.once('close', () => settle(true)).once('error', () => settle(true)),
+  )
+  const collect = async (): Promise<string> => {
+    relay.stdin.destroy()
+    const isWhole = await Promise.race([end, sleep(OUTPUT_WAIT_MS, false, { ref: false })])
+    relay.stdout.destroy()
+    relay.unref()
+    return isWhole ? output : output.slice(0, output.lastIndexOf('\n') + 1)
+  }
+  return { input: relay.stdin, collect }
+}
 
 const toFactsDocument = (facts: OwnStepFacts) => ({ schema: 'kdr/step/1', ...facts })
 
@@ -32,23 +61,22 @@ const runCommand = async (
     `KDR_${name.toUpperCase()}`,
     fact.replaceAll('\0', ''),
   ])
+  const relay = openOutputRelay()
   const { child, exit } = await startProgram(program, args, {
     cwd,
+    stdout: relay.input,
+    stderr: relay.input,
     env: { ...inherited, ...Object.fromEntries(variables), ...env },
     input: `${JSON.stringify(toFactsDocument(facts))}\n`,
     detached: true,
   })
   const { pid } = child
   if (pid === undefined)
-    return { state: 'failed', detail: `it did not start: ${errorMessage((await exit).error)}`, output: '' }
-
-  let output = ''
-  const appendOutput = (text: string): void => {
-    output += text
-    // Drop the line that was cut, because redaction would not recognise the remaining part of a secret.
-    if (output.length > 2 * MAX_OUTPUT_CHARS) output = output.slice(-MAX_OUTPUT_CHARS).replace(/^[^\n]*/, '')
-  }
-  for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', appendOutput).resume()
+    return {
+      state: 'failed',
+      detail: `it did not start: ${errorMessage((await exit).error)}`,
+      output: await relay.collect(),
+    }
 
   const exitsInTime = new Promise<boolean>((settle) => {
     child.once('exit', () => settle(true))
@@ -61,8 +89,8 @@ const runCommand = async (
 
   const isInTime = await exitsInTime
   const isStopped = isInTime || (await stopProcessGroup(pid))
-  await Promise.race([exit, sleep(OUTPUT_WAIT_MS, null, { ref: false })])
-  for (const stream of [child.stdin, child.stdout, child.stderr]) stream?.destroy()
+  const output = await relay.collect()
+  child.stdin.destroy()
   child.unref()
 
   if (!isInTime)

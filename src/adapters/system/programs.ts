@@ -3,7 +3,7 @@
 import { type ChildProcessWithoutNullStreams, execFileSync, spawn } from 'node:child_process'
 import { accessSync, constants, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { Duplex } from 'node:stream'
+import { Duplex, type Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Options } from 'execa'
 import { omitUndefined, pick } from '../../collections.ts'
@@ -19,7 +19,9 @@ interface ProgramOptions {
   readonly input?: string | Buffer
   /** The program's standard input if there is no `input`. Default: `ignore`. */
   readonly stdin?: 'ignore' | 'pipe' | 'inherit'
-  readonly stderr?: 'pipe' | 'inherit'
+  /** A stream must be the input of another program, which then gets the output directly. */
+  readonly stdout?: Writable
+  readonly stderr?: 'pipe' | 'inherit' | Writable
   /** An abort of `signal` and the end of `timeout` both send `killSignal`, which is SIGTERM by default. */
   readonly signal?: AbortSignal
   readonly timeout?: Millis
@@ -127,7 +129,7 @@ export const startProgram = async (
 ): Promise<RunningProgram> => {
   const { env = process.env, input, stdin = 'ignore', signal, forceKillAfter } = options
   const { child, result } = await spawnProgram(program, args, {
-    ...pick(options, ['cwd', 'stderr', 'timeout', 'killSignal', 'detached']),
+    ...pick(options, ['cwd', 'stdout', 'stderr', 'timeout', 'killSignal', 'detached']),
     ...(input === undefined ? { stdin } : { input }),
     ...omitUndefined({ cancelSignal: signal }),
     env,

@@ -199,6 +199,7 @@ export const createFileRunStore = (root: string): RunStore => {
     },
     // Run ids begin with their time, so their order is the runs' order.
     list: () => (fs.existsSync(runs) ? fs.readdirSync(runs).filter(hasJournal).sort().reverse() : []),
+    remove: (id) => fs.rmSync(join(runs, basename(id)), { recursive: true, force: true }),
     incidentEnds: openStateFiles(join(root, 'incident-ends')),
   }
 }

@@ -23,7 +23,10 @@ import {
   visitSegments,
 } from './stored-batches.ts'
 
-export type LogPorts = Pick<CreateBackupPorts, 'kafka' | 'backup' | 'clock'> & { readonly store: BackupStoreReader }
+export interface LogPorts extends Pick<CreateBackupPorts, 'backup' | 'clock'> {
+  readonly kafka: Pick<CreateBackupPorts['kafka'], 'offsets' | 'endOfEpoch' | 'capabilities'>
+  readonly store: BackupStoreReader
+}
 
 /** A log as a backup has read it, or as a restore has written it. */
 export interface EarlierLog extends TopicPartition {

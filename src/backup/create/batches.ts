@@ -110,11 +110,9 @@ export const encodeAtOwnOffsets = (records: readonly DecodedRecord[], maxBytes: 
   return batches.map(({ batch }) => batch)
 }
 
-/**
- * Returns the records of `batch` from offset `from` to `to` (exclusive), at their own offsets. Throws `corrupt-batch`.
- */
-export const trimBatch = (batch: BatchView, from: bigint, to: bigint): readonly BatchView[] => {
-  const records = decodeRecords(batch).filter(({ offset }) => offset >= from && offset < to)
+/** Returns the records of `batch` that pass the test, at their own offsets. Throws `corrupt-batch`. */
+export const filterBatch = (batch: BatchView, isKept: (record: DecodedRecord) => boolean): readonly BatchView[] => {
+  const records = decodeRecords(batch).filter(isKept)
   return encodeAtOwnOffsets(records, MAX_REWRITTEN_BATCH_BYTES).flatMap((bytes) => {
     bytes.writeInt32BE(batch.leaderEpoch, BATCH_FIELD_OFFSET.leaderEpoch)
     return [...walkBatches(bytes)]

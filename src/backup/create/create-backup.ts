@@ -54,6 +54,7 @@ import type {
   CreateBackupResult,
 } from './options.ts'
 import { readRecordsIntoArchive } from './read-records.ts'
+import { requireKeyOfStore } from './require-key.ts'
 
 /**
  * Matches the file names of a backup, as `chooseBackupName` gives them. It does not match merged archives, which join
@@ -273,6 +274,7 @@ export const prepareBackup = async (context: BackupContext, supervisor?: BackupS
   if (options.parallel < 1)
     throw new KdrError('kdr must read at least one partition at a time', { code: 'bad-parallel', exit: 'usage' })
 
+  await requireKeyOfStore(options, ports, signal)
   if (supervisor === undefined) await cleanUpKilledBackups(context)
   const startedAt = formatInstant(ports.clock.now())
   const plan = await planBackup(options, ports, signal)
@@ -362,9 +364,9 @@ const attemptBackup = async (
 }
 
 /**
- * Makes a backup and returns its summary. Throws `no-such-topic`, `store-locked`, the errors of the store and of Kafka,
- * and the signal's reason. After an error, nothing remains in the store that could pass for a backup. Data that kdr
- * could not read from Kafka is no error: the result is incomplete and says why.
+ * Makes a backup and returns its summary. Throws `no-such-topic`, `no-key`, `store-locked`, the errors of the store and
+ * of Kafka, and the signal's reason. After an error, nothing remains in the store that could pass for a backup. Data
+ * that kdr could not read from Kafka is no error: the result is incomplete and says why.
  */
 export const createBackup = (
   options: CreateBackupOptions,

@@ -112,6 +112,8 @@ export const PARTITIONS_PER_EPOCH_REQUEST = 5000
 
 export interface CreateBackupResult {
   readonly name: string
+  /** Set by the command if the configured identity cannot decrypt the backup. */
+  readonly undecryptable?: true
   readonly type: 'full' | 'incremental'
   readonly status: BackupStatus
   readonly topics: number

@@ -10,7 +10,7 @@ import type { ArchiveSegment, OffsetGap, PartitionBackup } from '../format/manif
 import type { PackedRows } from '../format/packed-rows.ts'
 import { GAP_REASONS } from '../format/stored-reasons.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
-import { trimBatch } from './batches.ts'
+import { filterBatch } from './batches.ts'
 import type { GroupPositionCounter } from './consumer-groups.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
 import type { FetchMemoryLimiter } from './fetcher.ts'
@@ -101,7 +101,7 @@ export class PartitionBackupState {
     if (from >= to) return []
     if (from === batch.baseOffset && to === batch.lastOffset + 1n) return [batch]
     try {
-      return trimBatch(batch, from, to)
+      return filterBatch(batch, ({ offset }) => offset >= from && offset < to)
     } catch (error) {
       if (!(error instanceof KdrError)) throw error
       this.addGap(from, to, `${GAP_REASONS.undecodable}: ${errorMessage(error)}`)

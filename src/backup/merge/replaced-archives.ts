@@ -12,7 +12,7 @@ import { PART_SUFFIX_PATTERN } from '../format/layout.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import type { BackupRemoval } from '../prune/inventory.ts'
 import { toBackupRemoval } from '../prune/remove.ts'
-import type { BackupInUse } from '../prune/retention-rules.ts'
+import type { BackupInUse, PrunePolicy } from '../prune/retention-rules.ts'
 import { type CatalogCache, readArchiveOutline, scanBackupStore } from '../read/catalog.ts'
 import {
   type BackupListing,
@@ -84,6 +84,8 @@ export const listMergeCandidates = async (
 }
 
 export interface ReplacedQuery {
+  /** The ids of the clusters whose archives must all stay. */
+  readonly foreign?: PrunePolicy['foreign']
   readonly now: Instant
   /**
    * The backups that restores on this machine use (`listBackupsInUse`). Restores on other machines have a lease in the
@@ -137,7 +139,7 @@ const findNeeded = (roots: readonly BackupManifest[], { backups }: BackupListing
  */
 export const listReplacedArchives = async (
   store: BackupStoreReader,
-  { now, inUse, cache }: ReplacedQuery,
+  { now, inUse, cache, foreign }: ReplacedQuery,
   signal: AbortSignal,
 ): Promise<readonly BackupRemoval[]> => {
   const listing = await scanBackupStore(store, signal, cache)
@@ -172,7 +174,8 @@ export const listReplacedArchives = async (
   )
   for (const archive of bySpan) {
     const { name, merged } = archive
-    if (merged === undefined || removals.has(name) || !links.isUsable(name)) continue
+    if (merged === undefined || removals.has(name) || !links.isUsable(name) || foreign?.has(archive.cluster_id))
+      continue
     const hasMembers = findMembers(archive).length > 0 || merged.replaces.some((one) => halfDeleted.has(one.name))
     const isDue = hasMembers && parseInstant(merged.at) <= now - DELETE_AFTER_MS
     if (isDue && (await isIntact(store, archive, cache, signal))) addMembers(archive)

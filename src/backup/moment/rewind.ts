@@ -59,19 +59,25 @@ export const listTopicsWith = (archives: Archives, test: (row: PartitionBackup) 
 }
 
 /**
- * The most segments (stored pieces of a log) that kdr reads to find out whether a topic has transactions. It reads only
- * the newest ones that contain a hole or are followed by one.
+ * The size of a topic's sample, in segments (stored pieces of a log). The sample has the newest ones that contain a
+ * hole or are followed by one.
  */
 const MAX_SEGMENTS_PER_TOPIC = 4
 
 /**
- * Finds the topics among `topics` that have transactional batches, each with the producer ids of its newest ones.
- * `undecided` has the topics in which kdr has seen none, but has left segments with holes unread.
+ * Finds the topics among `topics` that have transactional batches, each with the producer ids of its newest ones. In
+ * the archives from the index `searchedFrom` on, it reads a topic until it finds a transaction. Of the earlier ones, it
+ * reads only a sample. `undecided` has the topics in which kdr has seen none, but has left segments with holes unread.
  */
-export const findTransactionalTopics = async (archives: Archives, topics: ReadonlySet<string>, signal: AbortSignal) => {
+export const findTransactionalTopics = async (
+  archives: Archives,
+  topics: ReadonlySet<string>,
+  signal: AbortSignal,
+  searchedFrom = archives.length,
+) => {
   const sampled = new Set<string>()
   const [producersByTopic, segmentsRead] = [new Map<string, readonly bigint[]>(), new Map<string, number>()]
-  for (const archive of archives.toReversed())
+  for (const [at, archive] of [...archives.entries()].reverse())
     for (const row of archive.manifest.partitions) {
       // A partition without holes may still have a transaction, whose marker lies between the backup's end and the high
       // watermark.
@@ -81,8 +87,9 @@ export const findTransactionalTopics = async (archives: Archives, topics: Readon
       for (const segment of row.segments.toReversed()) {
         const hasNoHole = BigInt(segment.baseOffset) + BigInt(segment.records) === nextBaseOffset
         nextBaseOffset = BigInt(segment.baseOffset)
-        if (hasNoHole) continue
-        if ((segmentsRead.get(row.topic) ?? 0) >= MAX_SEGMENTS_PER_TOPIC) {
+        const isSearched = at >= searchedFrom && hasHoles(row) && !producersByTopic.has(row.topic)
+        if (!isSearched && hasNoHole) continue
+        if (!isSearched && (segmentsRead.get(row.topic) ?? 0) >= MAX_SEGMENTS_PER_TOPIC) {
           if (hasHoles(row)) sampled.add(row.topic)
           break
         }
@@ -104,14 +111,17 @@ export const isStreamsTopic = (topic: string): boolean => isRepartitionTopic(top
  * Finds the topics whose records must match each other and the offsets of groups. `written` has those of transactions
  * and Kafka Streams, and `all` adds the topics that those Streams applications read.
  */
-const findApplicationTopics = async (archives: Archives, selected: ReadonlySet<string>, signal: AbortSignal) => {
-  const { producersByTopic, undecided } = await findTransactionalTopics(archives, selected, signal)
+const findApplicationTopics = async (request: RewindRequest, signal: AbortSignal) => {
+  const { archives, selected } = request
+  // The time can split only a transaction that has records in an archive after this one.
+  const lastUncut = await findArchiveBefore(request, selected, signal)
+  const { producersByTopic } = await findTransactionalTopics(archives, selected, signal, lastUncut + 1)
   const written = new Set([...producersByTopic.keys(), ...[...selected].filter(isStreamsTopic)])
   const streamsTopics = [...written].filter(isStreamsTopic)
   const { groups } = await (archives.at(-1) as RestoreArchive).metadata(signal)
   const streamsGroups = groups.filter(({ group }) => streamsTopics.some((topic) => topic.startsWith(`${group}-`)))
   const inputs = streamsGroups.flatMap(({ offsets }) => unique(offsets.map(({ topic }) => topic)))
-  return { written, undecided, all: new Set([...written, ...inputs.filter((topic) => selected.has(topic))]) }
+  return { written, all: new Set([...written, ...inputs.filter((topic) => selected.has(topic))]) }
 }
 
 /**
@@ -139,7 +149,7 @@ const findArchiveBefore = async (
  */
 const findTopicsToRewind = async (request: RewindRequest, signal: AbortSignal) => {
   const { archives, time, selected } = request
-  const application = await findApplicationTopics(archives, selected, signal)
+  const application = await findApplicationTopics(request, signal)
   const at = await findArchiveBefore(request, application.all, signal)
   const laterArchives = archives.slice(at + 1)
   const withRecordsAfterTime = listTopicsWith(laterArchives, ({ maxTimestamp }) => maxTimestamp > time)
@@ -154,11 +164,7 @@ const findTopicsToRewind = async (request: RewindRequest, signal: AbortSignal) =
   const changed = at < 0 ? withRecordsAfterTime : withLaterRecords
   const hasChanged = [...(at < 0 ? application.all : application.written)].some((topic) => changed.has(topic))
   const topics = [...(hasChanged ? application.written : []), ...compacted]
-  // Such a topic keeps its part of a transaction whose other records the restore may leave out.
-  const undecided = application.undecided.filter(
-    (topic) => withRecordsAfterTime.size > 0 && !topics.includes(topic) && withLaterRecords.has(topic),
-  )
-  return { at, topics, compacted, undecided }
+  return { at, topics, compacted }
 }
 
 /**
@@ -198,12 +204,11 @@ const countSkippedRecords = async (
  */
 export const planRewind = async (request: RewindRequest, signal: AbortSignal) => {
   const { archives, time } = request
-  const { at, topics, compacted, undecided } = await findTopicsToRewind(request, signal)
-  const doubts = undecided.length === 0 ? {} : { undecided }
+  const { at, topics, compacted } = await findTopicsToRewind(request, signal)
   const manifest = archives[at]?.manifest
-  if (topics.length === 0) return { at: null, topics, compacted, report: doubts }
+  if (topics.length === 0) return { at: null, topics, compacted, report: {} }
   if (manifest === undefined || manifest.left_out.some(({ topic }) => topics.includes(topic)))
-    return { at: null, topics: [], compacted: [], report: { unrewound: topics, ...doubts } }
+    return { at: null, topics: [], compacted: [], report: { unrewound: topics } }
 
   const rewound: RewoundTopics = {
     name: manifest.name,
@@ -212,5 +217,5 @@ export const planRewind = async (request: RewindRequest, signal: AbortSignal) =>
     skippedRecords: await countSkippedRecords(archives.slice(at), topics, time, signal),
     isMerged: archives[at + 1]?.manifest.merged !== undefined,
   }
-  return { at, topics, compacted, report: { rewound, ...doubts } }
+  return { at, topics, compacted, report: { rewound } }
 }

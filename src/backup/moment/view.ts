@@ -6,8 +6,8 @@ import { type BackupMetadata, isGapBackupFault, type OffsetGap, type PartitionBa
 import { createLazyArray } from '../format/packed-rows.ts'
 import { GAP_REASONS } from '../format/stored-reasons.ts'
 import { maxOffset } from '../offsets.ts'
+import { filterArchive, keepFromOffset } from '../restore/archive-view.ts'
 import type { RestoreArchive } from '../restore/options.ts'
-import { omitRecordsBefore } from '../restore/retained.ts'
 import type { ArchiveIndex, TopicRecords } from './state.ts'
 
 const NO_RECORDS = { records: 0, bytes: 0, minTimestamp: -1, maxTimestamp: -1, holes: 0, gaps: [], segments: [] }
@@ -114,7 +114,12 @@ export const viewArchives = async (
       topics: names,
       partitions: createLazyArray(kept.length + built.length, rowAt),
     }
-    views.push(await omitRecordsBefore({ ...archive, manifest: view }, floors, signal))
+    const getFilter = (row: PartitionBackup) => {
+      const floor = floors.get(row)
+      return floor === undefined ? undefined : keepFromOffset(floor)
+    }
+    const whole = { ...archive, manifest: view }
+    views.push([...floors.values()].length === 0 ? whole : await filterArchive(whole, getFilter, signal))
   }
   return views
 }

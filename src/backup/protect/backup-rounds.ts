@@ -13,6 +13,7 @@ import { formatDuration, type Instant, minutes, parseInstant, plural } from '../
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
 import type { BackupContext, BackupEvent, CreateBackupPorts } from '../create/options.ts'
+import { missingEncryptionKeyError } from '../create/require-key.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { decodeIncomplete, isTruncationRestart } from '../format/stored-reasons.ts'
 import { openBackupChain } from '../read/chain.ts'
@@ -26,7 +27,7 @@ import { listBackedUpTopics, measureTruncation } from '../resets/shrunken-logs.t
 import { listExcludedTopics } from '../topic-selection.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
 import { type ClusterFingerprint, fingerprintPlan, isClusterUnchanged } from './idle-cluster.ts'
-import { type ClusterExtent, measureCluster, toClusterIds } from './lost-cluster.ts'
+import { type ClusterExtent, isSameRebuild, measureCluster, toClusterIds } from './lost-cluster.ts'
 import type { OpenedTopics } from './opened-topics.ts'
 import { describeNewIds, LossPause } from './pause.ts'
 import { ResetWatch } from './reset-watch.ts'
@@ -335,11 +336,15 @@ export class BackupRounds {
 
   /** Pauses kdr protect and throws while the cluster lacks the data of its last backup. */
   async #requireClusterData(plan: BackupPlan, wasWatched: boolean, signal: AbortSignal): Promise<void> {
-    const { ports, resumeCommand } = this.#setup
+    const { options, ports, resumeCommand } = this.#setup
     const status = this.#status
     const brokers = plan.brokers.map(({ endpoint }) => endpoint)
     const last = await this.#view.findLastWhole({ id: plan.clusterId, formerId: this.#clusterId, brokers }, signal)
-    if (last !== null && last.cluster_id !== plan.clusterId) this.#formerClusterId = last.cluster_id
+    if (last !== null && last.cluster_id !== plan.clusterId) {
+      // A running restore has written no note yet, and kdr backs up the topics that it has opened.
+      if (last.encrypted && options.encryption === null) throw missingEncryptionKeyError(last, ports.store.location)
+      this.#formerClusterId = last.cluster_id
+    }
     const extent = measureCluster(plan.clusterId, plan.chosen.plans, plan.metadata.excludedTopics)
     // A pause belongs to one backup. A newer backup, such as one that the operator has made, ends it.
     if (this.#pause?.backup.date !== last?.date) this.#pause = null
@@ -390,6 +395,7 @@ export class BackupRounds {
       this.#reference = { date: last.date, extent: measureCluster(manifest.cluster_id, manifest.partitions) }
     }
     const before = this.#reference.extent
+    if (!isSameRebuild(before, extent)) this.#resets.watchDeletion()
     const truncated = chosen.link.restarts?.filter(isTruncationRestart).length ?? 0
     const mayHaveShrunk = truncated > 0 || chosen.type === 'full'
     if (this.#pause === null) {

@@ -1,6 +1,6 @@
 // The main loop of kdr protect. It waits for its lease, which lets only one such process work on a backup store. Then
 // it runs its tasks side by side until it is stopped or loses the lease. No error of the cluster or the store ends the
-// loop: the task is reported as failing, and tried again.
+// loop: the task is reported as failing, and tried again. Only a wrong set-up does, such as a missing key.
 import { setMaxListeners } from 'node:events'
 import { errorMessage, errorText, hasCode } from '../../errors.ts'
 import type { StoreLease } from '../../ports/backup-store.ts'
@@ -15,6 +15,7 @@ import { BackupRounds } from './backup-rounds.ts'
 import { createCachedStore } from './cached-store.ts'
 import { OpenedTopicsBackup } from './opened-topics.ts'
 import { ChainRenewer } from './renew-chain.ts'
+import { createStandbyCheck } from './standby.ts'
 import type { ProtectSetup, ProtectStatus, ProtectTask } from './status.ts'
 import { ProtectedStoreView } from './store-view.ts'
 import { StoreUpkeep } from './upkeep.ts'
@@ -38,15 +39,17 @@ export const createProtectTasks = (given: ProtectSetup, status: ProtectStatus) =
   const store = createCachedStore(given.ports.store, given.ports.clock)
   const setup = { ...given, ports: { ...given.ports, store } }
   const view = new ProtectedStoreView(store, setup.options.encryption)
+  const rounds = new BackupRounds(setup, status, view)
 
   return {
     setup,
     status,
-    rounds: new BackupRounds(setup, status, view),
+    view,
+    rounds,
     opened: new OpenedTopicsBackup(setup, status),
     verifier: new ChainVerifier(setup, status, view),
     renewer: new ChainRenewer(setup, status, view),
-    upkeep: new StoreUpkeep(setup, status, view),
+    upkeep: new StoreUpkeep(setup, status, view, () => rounds.clusterId),
   }
 }
 
@@ -106,17 +109,18 @@ export const repeatEvery = (
 
 /**
  * Waits until this process has the lease. Meanwhile, it reads from the store how recent the last good backup is, for
- * the health check. Throws `store-unfit` if kdr cannot work with this store.
+ * the health check. Throws `store-unfit` if kdr cannot work with this store, and `store-locked` if the holder of the
+ * lease protects another cluster.
  */
-const waitForLease = async (
-  { setup: { ports, options, schedule }, status, rounds }: ProtectorContext,
-  signal: AbortSignal,
-) => {
+const waitForLease = async ({ setup, status, rounds, view }: ProtectorContext, signal: AbortSignal) => {
+  const { ports, options, schedule } = setup
+  const requireSameCluster = createStandbyCheck(setup, view)
   const { store, clock } = ports
   const leaseDuration = Math.min(MAX_LEASE_MS, Math.max(MIN_LEASE_MS, 2 * schedule.every))
   let observedAt = Number.NEGATIVE_INFINITY
 
   const tryLease = async (): Promise<StoreLease | null> => {
+    let refusal: unknown
     try {
       return await withOwnSignal(signal, (own) =>
         store.lease(PROTECT_LEASE_KEY, options.holder, leaseDuration, own.signal),
@@ -128,13 +132,15 @@ const waitForLease = async (
         status.setProblem('store', errorText(error))
         return null
       }
-      if (status.state !== 'standby') status.log('info', `waiting to take over: ${errorMessage(error)}`)
-      status.state = 'standby'
+      refusal = error
     }
+    if (status.state !== 'standby') status.log('info', `waiting to take over: ${errorMessage(refusal)}`)
+    status.state = 'standby'
     if (clock.monotonic() - observedAt < schedule.every) return null
 
     observedAt = clock.monotonic()
     await attemptTask(status, 'store', (own) => rounds.observeStore(own), signal)
+    await withOwnSignal(signal, (own) => requireSameCluster(refusal, own.signal))
     return null
   }
 
@@ -145,7 +151,7 @@ const waitForLease = async (
   })) as StoreLease
 }
 
-/** Runs all tasks side by side, until `stop` is aborted by the loss of the lease or by the caller. */
+/** Runs all tasks side by side, until `stop` is aborted: by the caller, the loss of the lease, or a missing key. */
 const protectUnderLease = async (
   context: ProtectorContext,
   lease: StoreLease,
@@ -176,11 +182,17 @@ const protectUnderLease = async (
     await rounds.observeStore(taskSignal)
   }
 
+  const backUp = (taskSignal: AbortSignal): Promise<void> =>
+    rounds.backUp(taskSignal).catch((error: unknown) => {
+      if (hasCode(error, 'no-key')) stop.abort(error)
+      throw error
+    })
+
   const runRound = async (): Promise<void> => {
     const isStoreWorking = await attemptTask(status, 'store', checkStore, signal)
     // If the store has failed, an interrupted write may have left a file behind, so clean up again once it works.
     isTidy &&= isStoreWorking
-    if (isStoreWorking) await attemptTask(status, 'backup', (taskSignal) => rounds.backUp(taskSignal), signal)
+    if (isStoreWorking) await attemptTask(status, 'backup', backUp, signal)
     mayMaintain = isStoreWorking && rounds.seesClusterData
   }
 
@@ -231,7 +243,10 @@ const protectUnderLease = async (
   ])
 }
 
-/** Runs kdr protect. Resolves once the signal is aborted and nothing is being written. Throws `store-unfit`. */
+/**
+ * Runs kdr protect. Resolves once the signal is aborted and nothing is being written. Throws `no-key`, and the errors
+ * of `waitForLease`.
+ */
 export const runProtector = async (setup: ProtectSetup, status: ProtectStatus, signal: AbortSignal): Promise<void> => {
   const context = createProtectTasks(setup, status)
   try {
@@ -241,6 +256,7 @@ export const runProtector = async (setup: ProtectSetup, status: ProtectStatus, s
       status.state = 'active'
       const protect = async (stop: AbortController): Promise<void> => {
         await protectUnderLease(context, lease, stop)
+        if (hasCode(stop.signal.reason, 'no-key')) throw stop.signal.reason
         if (!signal.aborted) status.log('warning', errorMessage(stop.signal.reason))
       }
       await withOwnSignal(signal, protect).finally(() => lease.release().catch(() => {}))

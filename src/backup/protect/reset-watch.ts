@@ -1,11 +1,14 @@
 // Decides when kdr protect compares the cluster with its store, and keeps the open losses in its status. A comparison
-// costs many requests, so it needs a reason: the start, a backup by another process, a sign of a loss, or an open loss.
+// costs many requests, so it needs a reason: the start, a backup by another process, a sign of a loss, a deleted
+// topic, or an open loss.
 import { advise, kdr } from '../../model/advice.ts'
 import { formatBoundedLoss } from '../../model/loss.ts'
 import { type Instant, minutes } from '../../units.ts'
 import { hasElapsed, type ProtectSetup, type ProtectStatus } from './status.ts'
 
 const RESET_RECHECK_INTERVAL_MS = minutes(1)
+/** For this long after a deletion of topics, kdr looks for consumers that show it to be a loss. */
+const DELETION_WATCH_MS = minutes(15)
 
 export class ResetWatch {
   readonly #setup: ProtectSetup
@@ -13,6 +16,8 @@ export class ResetWatch {
   #last: { readonly reason: string; readonly at: Instant; readonly hasFailed: boolean } | null = null
   /** The last backup before the comparisons began to fail. */
   #uncompared: string | undefined
+  /** When a backup last lacked a topic of the one before. */
+  #deletedAt: Instant | null = null
 
   constructor(setup: ProtectSetup, status: ProtectStatus) {
     this.#setup = setup
@@ -52,9 +57,16 @@ export class ResetWatch {
     if (this.showsNoReset && this.#status.lostRecords === 0) await this.check(`${backup} shows a truncation`, signal)
   }
 
-  /** Repeats the last comparison if it has failed or has found a loss. */
+  /** Makes the next rounds compare, because topics with records have been deleted. */
+  watchDeletion(): void {
+    this.#deletedAt = this.#setup.ports.clock.now()
+  }
+
+  /** Repeats the last comparison if it has failed or has found a loss, and for a while after a deletion. */
   async recheck(signal: AbortSignal): Promise<void> {
-    if (this.#last !== null && (!this.showsNoReset || this.#status.lostRecords > 0))
-      await this.check(this.#last.reason, signal)
+    const hasDeletion =
+      this.#deletedAt !== null && !hasElapsed(this.#setup.ports.clock, this.#deletedAt, DELETION_WATCH_MS)
+    const isOpen = this.#last !== null && (!this.showsNoReset || this.#status.lostRecords > 0)
+    if (isOpen || hasDeletion) await this.check(this.#last?.reason ?? 'deletion', signal)
   }
 }

@@ -73,6 +73,8 @@ interface OpenLosses {
 export interface ProtectSetup {
   /** The cluster's name in kdr. */
   readonly cluster: string
+  /** The names of the other clusters in the configuration. */
+  readonly otherClusters?: readonly string[]
   readonly options: CreateBackupOptions
   readonly ports: CreateBackupPorts
   readonly schedule: ProtectSchedule

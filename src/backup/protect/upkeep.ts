@@ -1,6 +1,7 @@
 // Keeps the backup store of kdr protect small. It merges small archives into larger ones. If the operator has allowed
 // deletions, it also deletes the archives that a merge has replaced, old chains and old saved surveys. kdr deletes
-// archives only while it holds the lock of the store, and makes its list again once it has that lock.
+// archives only while it holds the lock of the store, and makes its list again once it has that lock. It deletes no
+// backup of another cluster.
 import { sumBy } from '../../collections.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import { days, formatBytes, hours, type Instant, minutes, parseInstant, plural } from '../../units.ts'
@@ -11,6 +12,7 @@ import { planMerges } from '../merge/plan-merges.ts'
 import { listMergeCandidates, listReplacedArchives } from '../merge/replaced-archives.ts'
 import type { BackupRemoval } from '../prune/inventory.ts'
 import { describeOverdueChain } from '../prune/overdue.ts'
+import { mapForeignClusters, readStoredClusters } from '../prune/owner.ts'
 import { planStorePrune } from '../prune/plan-store.ts'
 import { listBackupRemovals, removeBackups, removeReplacedArchives } from '../prune/remove.ts'
 import { listThinnedSurveyFiles } from '../saved-surveys.ts'
@@ -52,6 +54,7 @@ export class StoreUpkeep {
   readonly #setup: ProtectSetup
   readonly #status: ProtectStatus
   readonly #view: ProtectedStoreView
+  readonly #getClusterId: () => string | null
   #surveysPrunedAt = 0
   /** When kdr last looked for old chains, and the result of `summarizeChainAges` at that time. */
   #pruned = { at: 0, chains: '' }
@@ -59,16 +62,19 @@ export class StoreUpkeep {
   #deniedAt = 0
   /** The chains that kdr has already logged as staying beyond the retention rule. */
   #overdue: readonly string[] = []
+  /** The ids of the other clusters whose backups kdr has already logged as staying. */
+  readonly #foreign = new Set<string | null>()
   /** The chains that cannot be merged, because kdr no longer has their passphrase. */
   readonly #unmergeable = new Set<string | undefined>()
   #lockedSince: Instant | null = null
   /** Archives that the store has refused to delete, and when. */
   readonly #kept = new Map<string, Instant>()
 
-  constructor(setup: ProtectSetup, status: ProtectStatus, view: ProtectedStoreView) {
+  constructor(setup: ProtectSetup, status: ProtectStatus, view: ProtectedStoreView, getClusterId: () => string | null) {
     this.#setup = setup
     this.#status = status
     this.#view = view
+    this.#getClusterId = getClusterId
   }
 
   /** Runs the merges that are due. One that fails does not keep the others from running; its error is thrown last. */
@@ -129,9 +135,27 @@ export class StoreUpkeep {
     }
   }
 
+  /** Finds the other clusters of the store, and logs each one once. */
+  async #findForeignClusters(signal: AbortSignal): Promise<ReadonlyMap<string | null, string>> {
+    const { cluster: name, otherClusters: otherNames = [], ports } = this.#setup
+    await this.#view.refresh(signal)
+    const [id, { listing, cache }] = [this.#getClusterId(), this.#view]
+    if (listing.backups.every(({ cluster_id }) => cluster_id === id)) return new Map()
+
+    const foreign = mapForeignClusters(await readStoredClusters(ports.store, cache, signal), { name, otherNames }, id)
+    for (const [other, why] of foreign) {
+      const last = listing.backups.findLast(({ cluster_id }) => cluster_id === other)
+      if (last !== undefined && !this.#foreign.has(other))
+        this.#status.log('info', `kdr keeps ${last.name} and all other backups of its cluster: ${why}`)
+      this.#foreign.add(other)
+    }
+    return foreign
+  }
+
   async #listReplaced({ listInUse }: ProtectDeletions, signal: AbortSignal): Promise<readonly BackupRemoval[]> {
     const { store, clock } = this.#setup.ports
-    return listReplacedArchives(store, { now: clock.now(), inUse: await listInUse(), cache: this.#view.cache }, signal)
+    const query = { now: clock.now(), inUse: await listInUse(), foreign: await this.#findForeignClusters(signal) }
+    return listReplacedArchives(store, { ...query, cache: this.#view.cache }, signal)
   }
 
   /**
@@ -147,11 +171,15 @@ export class StoreUpkeep {
     if (chains === this.#pruned.chains && !hasElapsed(clock, this.#pruned.at, PRUNE_INTERVAL_MS)) return
 
     const listExpired = async (): Promise<readonly BackupRemoval[]> => {
+      const foreign = await this.#findForeignClusters(signal)
       // `forgetsAhead` accepts patterns of topics to forget that match nothing in the store.
-      const rules = { ...policy, forgetsAhead: true, inUse: await listInUse() } as const
+      const rules = { ...policy, foreign, forgetsAhead: true, inUse: await listInUse() } as const
       const plan = await planStorePrune(store, rules, { now: clock.now(), cache: view.cache }, signal)
       for (const chain of plan.overdue.filter(({ name }) => !this.#overdue.includes(name)))
-        this.#status.log('warning', describeOverdueChain(chain, store.location, policy))
+        this.#status.log(
+          'warning',
+          describeOverdueChain(chain, store.location, policy, foreign.size > 0 ? this.#setup.cluster : undefined),
+        )
       this.#overdue = plan.overdue.map(({ name }) => name)
       return listBackupRemovals(plan)
     }

@@ -112,15 +112,20 @@ export const selectForgottenChains = (overdue: readonly OverdueChain[], names: r
     )
   })
 
-/** Describes an overdue chain, with the command that deletes it unless an open reset needs it. */
+/**
+ * Describes an overdue chain, with the command that deletes it unless an open reset needs it. In a shared store, that
+ * command must name the `cluster`, or its rule would apply to all.
+ */
 export const describeOverdueChain = (
   { name, bytes, why, isOpenReset }: OverdueChain,
   store: string,
   { keepDays, keepFull }: PrunePolicy,
+  cluster?: string,
 ): Message => {
   const stays = advise`the chain of ${name}, ${formatBytes(bytes)}, stays beyond the retention rule (${why})`
   if (isOpenReset) return stays
   const rule = [
+    ...(cluster === undefined ? [] : ['--cluster', cluster]),
     ...(keepDays === undefined ? [] : ['--keep-days', keepDays]),
     ...(keepFull === undefined ? [] : ['--keep-full', keepFull]),
   ]

@@ -21,7 +21,8 @@ export const planStorePrune = async (
   { now, cache }: Pick<ReplacedQuery, 'now' | 'cache'>,
   signal: AbortSignal,
 ): Promise<PrunePlan> => {
-  const replaced = await listReplacedArchives(store, { now, inUse: policy.inUse ?? [], cache }, signal)
+  const { inUse = [], foreign } = policy
+  const replaced = await listReplacedArchives(store, { now, inUse, cache, foreign }, signal)
   const inventory = await readStoreInventory(store, signal, replaced, cache)
   const notes = await readAllNotes(store, signal)
   const holds = await findLossHolds(store, inventory.backups, signal, notes)

@@ -1,6 +1,6 @@
 // Plans which backups kdr may delete from a backup store (a prune). A chain is always kept or deleted as a whole.
 //
-// 1. Group the backups into chains, and the chains by cluster.
+// 1. Group the backups into chains, and the chains by cluster. Keep all chains of other clusters (owner.ts).
 // 2. Apply the retention rules to each cluster (retention-rules.ts). They count copies of each topic.
 // 3. Also keep each chain that is in use, unreadable, dated in the future, or of an unknown cluster, and each that has
 //    records which its cluster has lost (lost-records.ts).
@@ -182,8 +182,8 @@ const findUnreadableReason = (
   return child === undefined ? null : `${child} belongs to this chain and cannot be restored as it is`
 }
 
-/** Whether the pattern is one for a schedule, such as `*@former`, which is written before its topics exist. */
-const isStandingPattern = (glob: string): boolean => /\*.*@former$/.test(glob)
+/** Whether the pattern is one for a schedule, such as `*` or `*@former`, which is written before its topics exist. */
+const isStandingPattern = (glob: string): boolean => glob === '*' || /\*.*@former$/.test(glob)
 
 const findLossHold = (
   { backups, copies }: StoredChain,
@@ -316,8 +316,10 @@ const validatePolicy = ({ keepDays, keepFull, forgetChains = [] }: PrunePolicy):
  */
 export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: Instant): PrunePlan => {
   validatePolicy(policy)
-  const { forget = [], inUse = [] } = policy
-  const { chains, orphans, formerClusters } = groupIntoChains(inventory.backups)
+  const { forget = [], inUse = [], foreign } = policy
+  const { chains: allChains, orphans, formerClusters } = groupIntoChains(inventory.backups)
+  const chains = allChains.filter(({ full }) => !foreign?.has(full.cluster_id))
+  const ownOrphans = orphans.filter(({ cluster_id }) => !foreign?.has(cluster_id))
   const trusted = chains.filter((chain) => findUntrustedReason(chain, now) === null)
   const clusters = [...groupBy(trusted, ({ full }) => full.cluster_id)].map(([id, own]) => ({
     id,
@@ -334,8 +336,9 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
   )
   if (unmatched.length > 0 && policy.forgetsAhead !== true) {
     const hint = 'remove the flag if the last copy of the topic is already deleted'
+    const among = foreign?.size ? 'of this cluster' : 'in the store'
     throw usageError(
-      `--forget-topic ${unmatched.join(', ')}: no backup in the store has a matching topic`,
+      `--forget-topic ${unmatched.join(', ')}: no backup ${among} has a matching topic`,
       hint,
       'no-such-topic',
     )
@@ -368,7 +371,11 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
   // Apply the rules again as if every topic were given up, so that no chain stays as a last copy. The result shows what
   // the retention rule alone keeps.
   const listOverdue = (rules: PrunePolicy) =>
-    listOverdueChains({ inventory, chains, orphans, kept, byRule: applyRules({ ...rules, forget: ['*'] }) }, rules, now)
+    listOverdueChains(
+      { inventory, chains, orphans: ownOrphans, kept, byRule: applyRules({ ...rules, forget: ['*'] }) },
+      rules,
+      now,
+    )
       .filter(({ name }) => !beingRead.has(name))
       .map((chain): OverdueChain => (beforeReset.has(chain.name) ? { ...chain, isOpenReset: true } : chain))
   const overdue = listOverdue(policy)
@@ -380,8 +387,8 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
   const plan: PrunePlan = {
     overdue,
     replaced: inventory.replaced ?? [],
-    chains: chains.map((chain): ChainPrunePlan => {
-      const why = kept.get(chain)
+    chains: allChains.map((chain): ChainPrunePlan => {
+      const why = foreign?.get(chain.full.cluster_id) ?? kept.get(chain)
       const bytes = sumBy(chain.backups, (one) => one.bytes)
       return {
         name: chain.full.name,

@@ -96,6 +96,8 @@ export interface PrunePolicy {
    * from `PrunePlan.overdue`.
    */
   readonly forgetChains?: readonly string[]
+  /** The clusters to which these rules do not apply, from `mapForeignClusters`. */
+  readonly foreign?: ReadonlyMap<string | null, string> | undefined
   readonly inUse?: readonly BackupInUse[]
   /** The archives that a restore or a verification on any machine is reading: see `listLeasedArchives`. */
   readonly leased?: readonly string[]

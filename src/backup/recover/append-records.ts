@@ -4,11 +4,13 @@
 
 import { groupBy, pushToGroup, sumBy } from '../../collections.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
+import { placeOldOffset } from '../../model/old-offsets.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SavedGroup } from '../../model/saved-survey.ts'
 import { type Instant, plural } from '../../units.ts'
 import { type BackupMetadata, type GroupBackup, isGapBackupFault, listGroupsWithOffsets } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
+import { toPartitionGroupKey } from './carried-commits.ts'
 import type { CombinedPartition } from './combined-manifest.ts'
 import { findLoadedRecords } from './compare-records.ts'
 import type { StoredTopic, TopicPart } from './incarnations.ts'
@@ -38,8 +40,8 @@ interface AppendedReads {
   /** The new offset of the first record that the group has not read, by partition. */
   readonly firstUnread: Map<number, bigint>
   /**
-   * By partition, how many of the appended records the group has read: `all` of them, and the `leading` ones before its
-   * first unread record.
+   * By partition, how many of the appended records the group may have read: `all` of them, and the `leading` ones
+   * before its first unread record.
    */
   readonly read: Map<number, { all: number; leading: number }>
 }
@@ -63,6 +65,8 @@ export interface LaterTopic {
   readonly isWithheld?: boolean
   readonly stored: StoredTopic
   readonly groups: readonly GroupBackup[]
+  /** The commits of `groups` that may belong to an earlier incarnation, by `toPartitionGroupKey`. */
+  readonly carried?: ReadonlySet<string>
 }
 
 /**
@@ -111,7 +115,7 @@ const appendLaterTopic = async (
   context: CombineContext,
   combined: readonly CombinedPartition[],
   ends: bigint[],
-  { part, stored, groups, isWithheld = false }: LaterTopic,
+  { part, stored, groups, carried, isWithheld = false }: LaterTopic,
   progress: ReadonlyMap<string, AppendedReads>,
 ): Promise<{ readonly count: number; readonly loaded: number; readonly withheld: number }> => {
   const { request, rewrite, warnings, signal } = context
@@ -135,19 +139,18 @@ const appendLaterTopic = async (
       const committed = groups
         .find(({ group }) => group === name)
         ?.offsets.find((row) => row.partition === source.partition)
-      // Ignore a committed offset beyond the end of this incarnation. A consumer that kept running through the deletion
-      // may have committed its offset in the earlier topic. With -1, every record counts as unread.
-      const next = BigInt(committed?.offset ?? -1)
-      return { ...state, next: next > source.end ? -1n : next }
+      const old = BigInt(committed?.offset ?? 0)
+      // A group beyond the end of the log has read none of it.
+      const readUntil = old > source.end ? 0n : old
+      const sameUntil = carried?.has(toPartitionGroupKey(name, source.partition)) ? null : source.end
+      return { ...state, readUntil, next: placeOldOffset(readUntil, { start: 0n, sameUntil }).offset }
     })
 
     const onRecord = (sourceOffset: bigint, partition: number, offset: bigint): void => {
       count += 1
-      for (const { next, firstUnread, read } of readers) {
-        if (sourceOffset >= next) {
-          if (!firstUnread.has(partition)) firstUnread.set(partition, offset)
-          continue
-        }
+      for (const { next, readUntil, firstUnread, read } of readers) {
+        if (sourceOffset >= next && !firstUnread.has(partition)) firstUnread.set(partition, offset)
+        if (sourceOffset >= readUntil) continue
         const counts = read.get(partition) ?? { all: 0, leading: 0 }
         counts.all += 1
         if (!firstUnread.has(partition)) counts.leading += 1
@@ -174,7 +177,7 @@ const appendLaterTopic = async (
 
 /**
  * Chooses the new offsets of a group, so that it continues at the first record that it has not read, in whichever
- * incarnation that is. `repeats` counts the later records that it has already read, and will read a second time.
+ * incarnation that is. `repeats` counts the later records that it may have read already, and will read again.
  */
 const placeGroup = (
   { topic, laterOffsets }: CombineContext['request'],
@@ -219,6 +222,9 @@ export const appendLaterTopics = async (
   oldGroups: readonly GroupBackup[],
 ) => {
   const groups = new Map([...later.flatMap((each) => each.groups), ...oldGroups].map((group) => [group.group, group]))
+  // A group that began to read after the last backup may be only in a saved survey.
+  for (const { group } of context.request.laterOffsets)
+    if (!groups.has(group)) groups.set(group, { group, state: 'Empty', protocolType: 'consumer', offsets: [] })
   const progress = new Map([...groups.keys()].map((name) => [name, { firstUnread: new Map(), read: new Map() }]))
   const ends = combined.map(({ end, segments }) =>
     maxOffset(end, BigInt(segments.at(-1)?.segment.lastOffset ?? -1) + 1n),

@@ -9,7 +9,6 @@ import { type Instant, parseInstant } from '../../units.ts'
 import {
   type ArchiveManifest,
   createNextStartFinder,
-  type GroupBackup,
   isGapBackupFault,
   type PartitionBackup,
 } from '../format/manifest.ts'
@@ -21,7 +20,7 @@ import { createBacklogFinder } from '../restore/share-backlog.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 import { appendLaterTopics, type CombineContext, indexGroupsByTopic, type LaterTopic } from './append-records.ts'
 import { buildCombinedArchive, buildCombinedMetadata, type CombinedPartition } from './combined-manifest.ts'
-import { type OpenedStore, openStoredTopic } from './incarnations.ts'
+import { type OpenedStore, openStoredTopic, readOnce, withSharedReads } from './incarnations.ts'
 import { createSegmentRewriter, cutPartitionAtTime, toUnchangedSegment } from './route-records.ts'
 
 /**
@@ -106,17 +105,13 @@ const listOldPartitions = async (
 
 /** Returns a function that opens each copy only once, because one copy may have thousands of topics. */
 const cacheCopyOpener = (opened: OpenedStore, topics: readonly string[], signal: AbortSignal) => {
-  const open = async (backup: string) => {
-    const stored = await openStoredTopic(opened, backup, topics[0] ?? '', signal)
-    const partitions = groupBy(listStoredPartitions(stored.chain, topics), ({ topic }) => topic)
-    return { stored, partitions, groups: indexGroupsByTopic(await stored.archive.metadata(signal)) }
-  }
-  const copies = new Map<string, ReturnType<typeof open>>()
-  return (backup: string) => {
-    const copy = copies.get(backup) ?? open(backup)
-    copies.set(backup, copy)
-    return copy
-  }
+  const shared = withSharedReads(opened)
+  return (backup: string) =>
+    readOnce(shared, `copy ${backup}`, async () => {
+      const stored = await openStoredTopic(opened, backup, topics[0] ?? '', signal)
+      const partitions = groupBy(listStoredPartitions(stored.chain, topics), ({ topic }) => topic)
+      return { stored, partitions, groups: indexGroupsByTopic(await stored.archive.metadata(signal)) }
+    })
 }
 
 /**
@@ -157,12 +152,7 @@ export const appendClientWrites = async (
     results.push({ combined, ...(await appendLaterTopics(context, combined, later, oldGroups.get(topic) ?? [])) })
   }
 
-  // A group may read several of these topics, so join its new offsets in all of them.
-  const placed = results.flatMap((result) => result.placed.map((each) => each.placed))
-  const groups = Array.from(groupBy(placed, ({ group }) => group).values(), (same) => ({
-    ...(same[0] as GroupBackup),
-    offsets: same.flatMap(({ offsets }) => offsets),
-  }))
+  const groups = results.flatMap((result) => result.placed.map((each) => each.placed))
   const combined = results.map((result) => result.combined)
   const identity = { toTime, base: undefined, saved: null }
 

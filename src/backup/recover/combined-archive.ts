@@ -11,12 +11,13 @@
 // saves the live topic as a backup, the saved copy, before it replaces it.
 
 import { compact, sumBy } from '../../collections.ts'
+import { indexAcls } from '../../model/acls.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SavedGroup } from '../../model/saved-survey.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
-import { type ArchiveManifest, createNextStartFinder, type TopicBackup } from '../format/manifest.ts'
+import { type ArchiveManifest, createNextStartFinder, type GroupBackup, type TopicBackup } from '../format/manifest.ts'
 import { decodeIncomplete } from '../format/stored-reasons.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { sumOverSegment } from '../read/segment-parts.ts'
@@ -25,6 +26,7 @@ import { applyLogStarts } from '../restore/retained.ts'
 import { createBacklogFinder } from '../restore/share-backlog.ts'
 import { listStoredPartitions, readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
 import { appendLaterTopics, type CombineContext, type LaterTopic, listTopicGroups } from './append-records.ts'
+import { findCarriedCommits, listCommits } from './carried-commits.ts'
 import {
   buildCombinedArchive,
   buildCombinedMetadata,
@@ -63,15 +65,17 @@ export interface CombineSummary {
   /** The records of the original topic. */
   readonly restored: number
   /**
-   * Those of the restored records that Kafka had already deleted, for example by retention, or null if there are none.
+   * The records of the backup that Kafka had already deleted, for example by retention, or null if there are none.
    */
   readonly deleted: DeletedRecords | null
+  /** The groups that had not read all of those, if they stay out. */
+  readonly unreadBy: readonly string[]
   /** Null without --restore-purged. `restored` includes these records. */
   readonly purged: PurgeSummary | null
   readonly appended: number
   /** The records of the saved copy that do not come back. */
   readonly removed: number
-  /** `repeats` counts the appended records that the group reads a second time, because unread ones come before them. */
+  /** `repeats` counts the appended records that the group may read a second time, so that it skips none. */
   readonly groups: readonly { readonly group: string; readonly repeats: number }[]
   readonly transactional: boolean
   /** Why the result may not be right for the applications. */
@@ -201,6 +205,23 @@ const listUnrepeatedWarnings = (
   ]
 }
 
+/** Lists the groups that had not read every record which `whole` has, and `cut` lacks at the start of its logs. */
+const listGroupsBeforeCut = (
+  { laterOffsets }: CombineRequest,
+  groups: readonly GroupBackup[],
+  whole: StoredTopic | null,
+  cut: StoredTopic | null,
+): readonly string[] =>
+  groups.flatMap(({ group, offsets }) => {
+    const surveyed = laterOffsets.find((each) => each.group === group)?.offsets ?? []
+    const isBehind = offsets.some(({ partition, offset }) => {
+      const [before, after] = [findPartition(whole, partition), findPartition(cut, partition)]
+      const committed = BigInt(surveyed.find((row) => row.partition === partition)?.offset ?? offset)
+      return before !== undefined && after !== undefined && after.records < before.records && committed < after.first
+    })
+    return isBehind ? [group] : []
+  })
+
 export interface CombinedTopic {
   readonly archive: RestoreArchive
   readonly borrowing: Borrowing
@@ -235,7 +256,7 @@ export const combineTopic = async (
     return topics.get(name ?? '') ?? null
   }
 
-  // Take the records of the original topic. With --retained-only, `base` lacks those that Kafka had deleted.
+  // Take the records of the original topic. With `retainedOnly`, `base` lacks those that Kafka had deleted.
   const untrimmedBase = sources.purged === null ? await open(sources.base) : null
   const continuation = await open(sources.continuation)
   const { archives, deleted } = await applyLogStarts(untrimmedBase?.chain ?? [], new Set([topic]), request, signal)
@@ -271,16 +292,22 @@ export const combineTopic = async (
 
   // Read every segment, and open the later incarnations.
   const transactional = await readAllSegments(request.skipsCheck ? [] : segmentsToCheck, onProgress, signal)
-  const later: LaterTopic[] = []
-  for (const part of sources.appended) {
-    const stored = await open(part)
-    const isWithheld = request.withheld?.includes(part.id ?? '') === true
-    if (stored !== null) later.push({ part, stored, isWithheld, groups: await listTopicGroups(stored, topic, signal) })
-  }
-
   const oldGroups = (await listTopicGroups(original ?? continuation ?? base ?? purge?.newest ?? null, topic, signal))
     .map((group) => ({ ...group, offsets: group.offsets.filter(({ partition }) => partition < combined.length) }))
     .filter(({ offsets }) => offsets.length > 0)
+  const emptyPartitions = new Set(combined.flatMap(({ segments }, partition) => (segments.length > 0 ? [] : partition)))
+  const later: LaterTopic[] = []
+  let [commits, since] = [listCommits([...oldGroups, ...request.laterOffsets], topic), sources.original.backup?.at ?? 0]
+  for (const part of sources.appended) {
+    const stored = await open(part)
+    if (stored === null) continue
+    const groups = await listTopicGroups(stored, topic, signal)
+    const earlier = new Map(commits.map(({ key, offset }) => [key, offset]))
+    const carried = await findCarriedCommits(opened, { topic, stored, groups, earlier, since, emptyPartitions }, signal)
+    later.push({ part, stored, groups, carried, isWithheld: request.withheld?.includes(part.id ?? '') === true })
+    commits = [...commits, ...listCommits(groups, topic)]
+    since = part.backup?.at ?? since
+  }
   const { counts, placed } = await appendLaterTopics(context, combined, later, oldGroups)
   const appended = sumBy(counts, ({ count }) => count)
   context.warnings.push(...listUnrepeatedWarnings(request, restored, counts))
@@ -295,10 +322,13 @@ export const combineTopic = async (
   if (removed > 0 && request.toTime === null && !isNamed)
     context.warnings.push(`${plural(removed, 'record')} of the replaced topic are only in ${request.saved}`)
 
+  // A topic that was never deleted needs only the ACLs that it has now.
+  const acls = sources.original.backup === null ? [] : indexAcls(sourceMetadata?.acls ?? [])('TOPIC', topic)
   const metadata = buildCombinedMetadata(
     [topicDescription],
     placed.map((each) => each.placed),
     moment ?? sourceMetadata,
+    acls,
   )
   const groupWarnings = compact([original, ...later.map(({ stored }) => stored)]).flatMap(({ archive: { manifest } }) =>
     listUnreadGroupReasons(manifest).map((why) => `${manifest.name}: ${why}`),
@@ -316,6 +346,7 @@ export const combineTopic = async (
       notes: moment?.notes ?? [],
       restored,
       deleted: deleted ?? null,
+      unreadBy: listGroupsBeforeCut(request, oldGroups, untrimmedBase, base),
       purged: purge?.summary ?? null,
       appended,
       removed,

@@ -4,10 +4,10 @@
 // The original topic is the one to bring back. Records that clients wrote to a recreated topic of the same name are
 // appended to it.
 import { createHash } from 'node:crypto'
-import { omitUndefined, sumBy, unique } from '../../collections.ts'
-import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import { groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
+import { SHARE_GROUP_PROTOCOL, toAclKey } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { formatInstant, type Instant } from '../../units.ts'
+import { formatInstant, type Instant, parseInstant } from '../../units.ts'
 import { buildBackupManifest } from '../format/backup-manifest.ts'
 import { CUT_ENTRY_PATH } from '../format/layout.ts'
 import {
@@ -16,6 +16,7 @@ import {
   type BackupMetadata,
   type GroupBackup,
   isGapBackupFault,
+  listGroupsWithOffsets,
   type OffsetGap,
   type PartitionBackup,
   type TopicBackup,
@@ -78,23 +79,31 @@ const toCombinedPartitionRow = (
   }
 }
 
+/** Joins the offsets that a group has in several topics. */
+const joinGroupBackups = (groups: readonly GroupBackup[]): readonly GroupBackup[] =>
+  Array.from(groupBy(groups, ({ group }) => group).values(), (same) => ({
+    ...(same[0] as GroupBackup),
+    offsets: same.flatMap(({ offsets }) => offsets),
+  }))
+
 /**
- * Builds the metadata for recovered topics. It has no ACLs or settings of groups, because Kafka keeps those when a
- * topic is deleted.
+ * Builds the metadata for recovered topics. It has no settings of groups, because Kafka keeps those when a topic is
+ * deleted. `acls` are those that may have been deleted with the topics.
  */
 export const buildCombinedMetadata = (
   topics: readonly TopicBackup[],
   groups: readonly GroupBackup[],
   source: Pick<BackupMetadata, 'inheritedSettings'> | undefined,
+  acls: BackupMetadata['acls'] = [],
 ): BackupMetadata => ({
   topics,
-  acls: [],
+  acls,
   quotas: [],
   scramUsers: [],
   brokerSettings: null,
   schemas: null,
-  groups: groups.filter(({ protocolType }) => protocolType !== SHARE_GROUP_PROTOCOL),
-  shareGroups: groups.filter(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL),
+  groups: joinGroupBackups(groups.filter(({ protocolType }) => protocolType !== SHARE_GROUP_PROTOCOL)),
+  shareGroups: joinGroupBackups(groups.filter(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL)),
   inheritedSettings: source?.inheritedSettings ?? {},
 })
 
@@ -157,5 +166,55 @@ export const buildCombinedArchive = (
         Promise.reject(new RangeError(`no segment ${path}`))
       )
     },
+  }
+}
+
+/** Joins the archives of single topics into one, so that a restore loads them side by side. */
+export const joinCombinedArchives = async (
+  archives: readonly RestoreArchive[],
+  signal: AbortSignal,
+): Promise<RestoreArchive> => {
+  const dateOf = ({ manifest }: RestoreArchive) => parseInstant(manifest.backup_date)
+  const newest = archives.reduce((one, other) => (dateOf(other) > dateOf(one) ? other : one))
+  if (archives.length === 1) return newest
+
+  // An archive has one set of inherited settings. A topic that has inherited other values gets those as its own.
+  const source = await newest.metadata(signal)
+  const all = await Promise.all(archives.map((archive) => archive.metadata(signal)))
+  const topics = all.flatMap(({ topics: own, inheritedSettings = {} }) => {
+    const differing = Object.entries(inheritedSettings).filter(([key, was]) => source.inheritedSettings?.[key] !== was)
+    return own.map((topic) => ({
+      ...topic,
+      configs: topic.configs && { ...Object.fromEntries(differing), ...topic.configs },
+    }))
+  })
+  const acls = new Map(all.flatMap((each) => each.acls).map((acl) => [toAclKey(acl), acl]))
+  const metadata = buildCombinedMetadata(topics, all.flatMap(listGroupsWithOffsets), source, [...acls.values()])
+
+  const manifests = archives.map(({ manifest }) => manifest)
+  const incomplete = manifests.flatMap((each) => each.incomplete)
+  const inconsistent = new Map(manifests.flatMap((each) => each.inconsistent ?? []).map((each) => [each.what, each]))
+  const manifest: ArchiveManifest = {
+    ...newest.manifest,
+    topics_count: topics.length,
+    topics: topics.map(({ name }) => name),
+    consumer_groups_count: metadata.groups.length,
+    consumer_groups: metadata.groups.map(({ group }) => group),
+    backup_size_bytes: sumBy(manifests, (each) => each.backup_size_bytes),
+    status: incomplete.length === 0 ? 'complete' : 'incomplete',
+    incomplete,
+    partitions: manifests.flatMap(({ partitions }) => partitions),
+    entries: manifests.every(({ entries }) => entries.length > 0) ? newest.manifest.entries : [],
+    ...(inconsistent.size > 0 && { inconsistent: [...inconsistent.values()] }),
+  }
+  const digests = archives.map(({ backupManifest }) => backupManifest.manifest.sha256)
+  const sha256 = createHash('sha256').update(digests.join()).digest('hex')
+  const byTopic = new Map(archives.map((archive) => [archive.manifest.topics[0], archive]))
+  return {
+    ...newest,
+    manifest,
+    backupManifest: buildBackupManifest(manifest, [], { offset: 0, length: 0, bytes: 0, sha256 }),
+    metadata: async () => metadata,
+    segment: (row, ...request) => (byTopic.get(row.topic) ?? newest).segment(row, ...request),
   }
 }

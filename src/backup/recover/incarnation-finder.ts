@@ -13,9 +13,10 @@ import { type FirstRecord, readFirstRecords } from './compare-records.ts'
 import {
   createKeyLookup,
   listIncarnations,
-  listUsableBackups,
+  listUsableBackupsOnce,
   NO_ID_PREFIX,
   openStoredTopic,
+  readOnce,
   type StoredIncarnation,
   type StoredTopic,
   type TopicPart,
@@ -67,7 +68,7 @@ export interface Candidate {
 /** Whether Kafka has deleted records at the start of a log. */
 export const isTrimmed = ({ extents }: Pick<Candidate, 'extents'>): boolean => extents.some(({ start }) => start > 0n)
 
-type UsableBackups = Awaited<ReturnType<typeof listUsableBackups>>
+type UsableBackups = Awaited<ReturnType<typeof listUsableBackupsOnce>>
 
 /**
  * Returns the functions that describe what the search has found. `unusable` and `excluding` grow while the search opens
@@ -171,13 +172,12 @@ const createRecordComparison = (
 /** Lists the usable backups, and returns the search functions that the kinds of recovery share. */
 export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, signal: AbortSignal) => {
   const { topic, live, now, toTime } = search
-  const { listing, backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
+  const { listing, backups, ...listed } = await listUsableBackupsOnce(opened, search.clusterId, signal)
+  const unusable = [...listed.unusable]
   const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
   /** The opened backups that have only the settings of the topic. They show that it still existed then. */
   const excluding = new Set<BackupManifest>()
-  const lookupInManifest = createKeyLookup(opened.store, new Set([topic]), onDamage, signal, (one) =>
-    excluding.add(one),
-  )
+  const lookupInManifest = createKeyLookup(opened, new Set([topic]), onDamage, signal, (one) => excluding.add(one))
 
   const open = async ({ key, last }: StoredIncarnation): Promise<Candidate> => {
     const stored = await openStoredTopic(opened, last.name, topic, signal)
@@ -301,7 +301,9 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
     for (;;) {
       const found: StoredIncarnation | undefined = (await listIncarnations(earlier, topic, lookup).next()).value
       if (found === undefined) return undefined
-      const archive = await openArchive(opened.store, found.last.name, opened.keyring, signal)
+      const archive = await readOnce(opened, `archive ${found.last.name}`, () =>
+        openArchive(opened.store, found.last.name, opened.keyring, signal),
+      )
       if ((await readCutTime(archive, signal)) <= time) return found
       earlier = earlier.slice(0, earlier.indexOf(found.last))
     }

@@ -29,7 +29,25 @@ export interface OpenedStore {
   readonly hold?: ReadLease['hold']
   /** Opens a load that stands in for a backup (see topic-loads.ts). Returns null for the name of a real backup. */
   readonly openLoad?: (name: string, signal: AbortSignal) => Promise<StoredTopic | null>
+  /** The reads that `readOnce` has begun, by their keys. */
+  readonly reads?: Map<string, Promise<unknown>>
 }
+
+/**
+ * Returns a view of the store for one piece of work on many topics, which have the same backups. The view does not
+ * notice later changes of the store.
+ */
+export const withSharedReads = <Opened extends OpenedStore>(opened: Opened): Opened => ({ ...opened, reads: new Map() })
+
+/** Calls `read` only once for each key, if the store is a view of `withSharedReads`. */
+export const readOnce = <T>({ reads }: OpenedStore, key: string, read: () => Promise<T>): Promise<T> => {
+  const reading = reads?.get(key) ?? read()
+  reads?.set(key, reading)
+  return reading as Promise<T>
+}
+
+export const readManifestOnce = async (opened: OpenedStore, name: string, signal: AbortSignal) =>
+  (await readOnce(opened, `manifest ${name}`, () => loadManifestPair(opened.store, name, signal))).manifest
 
 /** Describes one incarnation from which a recovery takes records. */
 export interface TopicPart {
@@ -57,18 +75,22 @@ export interface StoredTopic {
 
 /** Opens the chain of a backup for one topic, without reading a record. Throws the errors of `openBackupChain`. */
 export const openStoredTopic = async (
-  { store, keyring, hold, openLoad }: OpenedStore,
+  opened: OpenedStore,
   backup: string,
   topic: string,
   signal: AbortSignal,
 ): Promise<StoredTopic> => {
+  const { store, keyring, hold, openLoad } = opened
   const loaded = await openLoad?.(backup, signal)
   if (loaded) return loaded
-  const chain = await openBackupChain(store, backup, keyring, signal)
-  await hold?.(
-    chain.map(({ manifest }) => manifest.name),
-    signal,
-  )
+  const chain = await readOnce(opened, `chain ${backup}`, async () => {
+    const archives = await openBackupChain(store, backup, keyring, signal)
+    await hold?.(
+      archives.map(({ manifest }) => manifest.name),
+      signal,
+    )
+    return archives
+  })
   return { archive: chain.at(-1) as RestoreArchive, chain, partitions: listStoredPartitions(chain, [topic]) }
 }
 
@@ -98,6 +120,9 @@ export const listUsableBackups = async (store: BackupStoreReader, clusterId: str
   return { listing, backups, unusable: lost.map(({ name, date }) => ({ name, date, why: unusable.get(name) ?? '' })) }
 }
 
+export const listUsableBackupsOnce = (opened: OpenedStore, clusterId: string | null, signal: AbortSignal) =>
+  readOnce(opened, `backups of ${clusterId}`, () => listUsableBackups(opened.store, clusterId, signal))
+
 /**
  * Returns the key of a topic in a backup, or undefined if the backup lacks it. The key is the topic id. On a Kafka
  * without topic ids, it is different for each backup.
@@ -111,7 +136,7 @@ export const NO_ID_PREFIX = '?'
  * Creates a lookup that reads each manifest once. It reports damaged backups, and those that exclude one of the topics.
  */
 export const createKeyLookup = (
-  store: BackupStoreReader,
+  opened: OpenedStore,
   topics: ReadonlySet<string>,
   onDamage: (backup: BackupManifest, why: string) => void,
   signal: AbortSignal,
@@ -121,7 +146,7 @@ export const createKeyLookup = (
   const read = async (backup: BackupManifest): Promise<ReadonlyMap<string, string>> => {
     const keys = new Map<string, string>()
     try {
-      const { manifest } = await loadManifestPair(store, backup.name, signal)
+      const manifest = await readManifestOnce(opened, backup.name, signal)
       if (listExcludedTopics(manifest).some((topic) => topics.has(topic))) onExcluded(backup)
       const rows = manifest.partitions.filter(({ topic }) => topics.has(topic))
       for (const { topic, topicId } of rows) keys.set(topic, topicId ?? `${NO_ID_PREFIX}${backup.name}`)

@@ -1,45 +1,87 @@
-// Reads what a saved survey knows of a deleted topic from the time after its last backup.
+// Reads what the saved surveys know of a deleted topic from the time after its last backup.
 import { sumBy } from '../../collections.ts'
+import { onKdrError } from '../../errors.ts'
 import { iterateSavedPartitions, type SavedGroup } from '../../model/saved-survey.ts'
-import { loadManifestPair } from '../read/read-archive.ts'
+import type { Instant } from '../../units.ts'
+import { maxOffset } from '../offsets.ts'
 import { listSavedSurveys, readSavedSurvey } from '../saved-surveys.ts'
 import { findLastSurveyBeforeLoss } from '../survey-history.ts'
-import type { OpenedStore, TopicPart } from './incarnations.ts'
+import { type OpenedStore, readManifestOnce, readOnce, type TopicPart } from './incarnations.ts'
 
-/**
- * Reads the last survey that was saved between a topic's last backup and its deletion. Returns how many offsets the
- * topic had gained by then, and the offsets of its groups. Returns null if there is no such survey.
- */
-export const readLaterSurvey = async (
-  { store, openLoad }: OpenedStore,
-  { topic, clusterId }: { readonly topic: string; readonly clusterId: string | null },
+interface LaterSurvey {
+  /** The offsets that the topic is known to have reached, by partition. */
+  readonly reached: ReadonlyMap<number, bigint>
+  readonly groups: readonly SavedGroup[]
+  /** When a survey first lacked the topic, or null if none did. */
+  readonly goneAt: Instant | null
+}
+
+type TopicOfCluster = { readonly topic: string; readonly clusterId: string | null }
+
+const searchLaterSurveys = async (
+  opened: OpenedStore,
+  { topic, clusterId }: TopicOfCluster,
   { id, backup, deletedBy }: TopicPart,
   signal: AbortSignal,
-): Promise<{ readonly atLeast: number; readonly groups: readonly SavedGroup[] } | null> => {
+): Promise<LaterSurvey | null> => {
   if (id === null || backup === null || deletedBy === null) return null
-  const surveys = (await listSavedSurveys(store, signal)).filter(
+  const surveys = (await readOnce(opened, 'surveys', () => listSavedSurveys(opened.store, signal))).filter(
     ({ takenAt }) => takenAt > backup.at && takenAt <= deletedBy,
   )
-  const read = ({ name }: { readonly name: string }) =>
-    readSavedSurvey(store, name, signal).then((survey) => (survey.clusterId === clusterId ? survey : null))
+  const read = async ({ name }: { readonly name: string }) => {
+    const survey = await readOnce(opened, `survey ${name}`, () => readSavedSurvey(opened.store, name, signal))
+    return survey.clusterId === clusterId ? survey : null
+  }
   const found = await findLastSurveyBeforeLoss({ surveys, read }, [{ name: topic, id, seenAt: backup.at }])
-  if (found === null) return null
 
-  const { manifest } =
-    (await openLoad?.(backup.name, signal))?.archive ?? (await loadManifestPair(store, backup.name, signal))
-  const backupEnds = new Map(
-    manifest.partitions.filter((row) => row.topic === topic).map((row) => [row.partition, BigInt(row.end)]),
-  )
-  const rows = [...iterateSavedPartitions(found.survey)].filter((row) => row.topic.id === id)
-  const groups = (found.survey.groups ?? []).map(({ group, offsets }) => ({
+  let goneAt: Instant | null = null
+  for (const next of surveys.filter(({ takenAt }) => takenAt > (found?.stored.takenAt ?? 0))) {
+    const survey = await read(next)
+    // An incomplete survey may lack a topic that exists.
+    if (!survey?.complete || survey.topics.some((each) => each.id === id)) continue
+    goneAt = next.takenAt
+    break
+  }
+
+  const rows = found === null ? [] : [...iterateSavedPartitions(found.survey)].filter((row) => row.topic.id === id)
+  const groups = (found?.survey.groups ?? []).map(({ group, offsets }) => ({
     group,
     offsets: offsets.filter((at) => at.topic === topic),
   }))
-
   return {
-    atLeast: sumBy(rows, ({ partition, lastStable }) =>
-      Math.max(0, Number((lastStable ?? 0n) - (backupEnds.get(partition) ?? 0n))),
-    ),
+    reached: new Map(rows.map(({ partition, lastStable }) => [partition, lastStable ?? 0n])),
     groups: groups.filter(({ offsets }) => offsets.length > 0),
+    goneAt,
   }
+}
+
+/**
+ * Reads the last survey that was saved between a topic's last backup and its deletion, and the first one after that.
+ * Returns null if nothing is lost after that backup, or if the surveys cannot be read.
+ */
+export const readLaterSurvey = (
+  opened: OpenedStore,
+  topic: TopicOfCluster,
+  part: TopicPart,
+  signal: AbortSignal,
+): Promise<LaterSurvey | null> => searchLaterSurveys(opened, topic, part, signal).catch(onKdrError(signal, () => null))
+
+/**
+ * Counts the offsets that a topic had beyond its last backup. Each witness has offsets that the topic has reached, by
+ * partition. Returns null if there is no witness.
+ */
+export const countOffsetsAfterBackup = async (
+  opened: OpenedStore,
+  { topic, backup }: { readonly topic: string; readonly backup: string },
+  witnesses: readonly LaterSurvey['reached'][],
+  signal: AbortSignal,
+): Promise<number | null> => {
+  if (witnesses.every(({ size }) => size === 0)) return null
+  const manifest =
+    (await opened.openLoad?.(backup, signal))?.archive.manifest ?? (await readManifestOnce(opened, backup, signal))
+  const ends = new Map(manifest.partitions.flatMap((row) => (row.topic === topic ? [[row.partition, row.end]] : [])))
+  return sumBy(new Set(witnesses.flatMap((reached) => [...reached.keys()])), (partition) => {
+    const end = BigInt(ends.get(partition) ?? 0)
+    return Number(witnesses.reduce((most, reached) => maxOffset(most, reached.get(partition) ?? 0n), end) - end)
+  })
 }

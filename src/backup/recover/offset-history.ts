@@ -1,15 +1,17 @@
 // Chooses the offsets that a consumer group goes back to after a wrong reset. It searches the snapshots of the group:
 // the backups and saved surveys that have its offsets. A store may have thousands, so kdr reads the newest ones, then
 // fewer and fewer of the older ones, and bisects.
-import { compact } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
-import { formatPartition } from '../../model/partitions.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import { iterateSavedPartitions } from '../../model/saved-survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
+import { formatExactUtcTime, formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
 import { findClusterBackup } from '../choose/latest.ts'
-import { listGroupsWithOffsets } from '../format/manifest.ts'
+import { isGapBackupFault, listGroupsWithOffsets, type PartitionBackup } from '../format/manifest.ts'
+import { createPartitionFinder } from '../format/manifest-index.ts'
 import { readCutTime } from '../moment/rewind.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
@@ -23,6 +25,13 @@ export interface PastOffset extends TopicPartition {
   readonly metadata: string | null
   /** The id of the topic at that time, or null if not known. */
   readonly topicId: string | null
+  /**
+   * The log as the snapshot saw it, unless a recovery has written another one since. By `epoch`, the log had reached
+   * the offset. A value is null if it is not known.
+   */
+  readonly log?:
+    | { readonly start: bigint | null; readonly end: bigint | null; readonly epoch: number | null }
+    | undefined
   /** This is set only for offsets from a backup. */
   readonly isShareGroup?: boolean
   /** Set if a recovery of the topic has left out the record at the old offset. `offset` is then a later one. */
@@ -64,6 +73,17 @@ interface SnapshotContent {
 
 const NO_CONTENT: SnapshotContent = { offsets: [], leftOut: [] }
 
+/** The epoch of a commit also shows a cut from before the backup (KIP-320). */
+const toBackedUpLog = (row: PartitionBackup | undefined, commitEpoch: number): PastOffset['log'] => {
+  const read = row?.gaps.some(isGapBackupFault) ? undefined : row
+  const epochs = [commitEpoch, read?.leaderEpoch ?? -1].filter((epoch) => epoch >= 0)
+  return {
+    start: read ? BigInt(read.logStart) : null,
+    end: read ? BigInt(read.highWatermark) : null,
+    epoch: epochs.length === 0 ? null : Math.min(...epochs),
+  }
+}
+
 /**
  * Reads the group's offsets in one snapshot. Returns none if the survey belongs to another cluster, or if the backup
  * recorded its offsets after `toTime`.
@@ -81,9 +101,15 @@ const readOffsets = async (
   }
   if (kind === 'survey') {
     const survey = await readSavedSurvey(store, name, signal)
-    const ids = new Map(survey.topics.map((topic) => [topic.name, topic.id]))
+    const logs = new PartitionMap(
+      Array.from(iterateSavedPartitions(survey), (row) => [{ ...row, topic: row.topic.name }, row]),
+    )
     const offsets = survey.clusterId === clusterId ? survey.groups?.find((each) => each.group === group)?.offsets : []
-    const saved = (offsets ?? []).map((row) => ({ ...row, metadata: null, topicId: ids.get(row.topic) ?? null }))
+    const ids = new Map(survey.topics.map((topic) => [topic.name, topic.id]))
+    const saved = (offsets ?? []).map((row) => {
+      const { logStart: start = null, highWatermark: end = null, leaderEpoch: epoch = null } = logs.get(row) ?? {}
+      return { ...row, metadata: null, topicId: ids.get(row.topic) ?? null, log: { start, end, epoch } }
+    })
     return toContent(saved, [])
   }
 
@@ -94,12 +120,14 @@ const readOffsets = async (
   const [{ topics }, groups] = [backupMetadata, listGroupsWithOffsets(backupMetadata)]
   const ids = new Map(topics.map((topic) => [topic.name, topic.id]))
   const found = groups.find((each) => each.group === group)
-  const offsets = (found?.offsets ?? []).map(({ topic, partition, offset, metadata }) => ({
+  const findLog = createPartitionFinder(archive.manifest.partitions)
+  const offsets = (found?.offsets ?? []).map(({ topic, partition, offset, metadata, leaderEpoch }) => ({
     topic,
     partition,
     offset: BigInt(offset),
     metadata,
     topicId: ids.get(topic) ?? null,
+    log: toBackedUpLog(findLog({ topic, partition }), leaderEpoch),
     isShareGroup: found?.protocolType === SHARE_GROUP_PROTOCOL,
   }))
   const leftOut = [...listTopicsLeftOutOfBackup(archive.manifest), ...listExcludedTopics(archive.manifest)]
@@ -130,6 +158,7 @@ const createComparison = (current: readonly PastOffset[]) => {
       listDistances(offsets).some((distance) => distance !== null && distance > 0n),
     isBehind: (offsets: readonly PastOffset[]) =>
       listDistances(offsets).some((distance) => distance !== null && distance < 0n),
+    sumDistances: (offsets: readonly PastOffset[]) => sumBy(listDistances(offsets), Number),
     differs: (offsets: readonly PastOffset[]) => listDistances(offsets).some((distance) => distance !== 0n),
   }
 }
@@ -141,7 +170,7 @@ export type OffsetChoice =
 const askForTime = (backup = 'latest'): Message =>
   advise`name a time before the reset: --to-time 2026-11-23T03:15:00Z; ${kdr('backup', 'show', backup)} prints offsets`
 
-const describeLeftOutTopics = (name: string, { leftOut }: SnapshotContent): string | false =>
+const describeSnapshotOmissions = (name: string, { leftOut }: SnapshotContent): string | false =>
   leftOut.length > 0 &&
   `${name} leaves out ${plural(leftOut.length, 'topic')}, such as ${leftOut[0]}: ` +
     'if the group reads one of them, kdr sets no offset there'
@@ -216,14 +245,13 @@ const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: Ab
     findContent(({ offsets, leftOut }) => !leftOut.some((topic) => topics.has(topic)) && test(offsets), from)
 
   /** Returns the snapshot at `index` as the result, with warnings about snapshots that kdr could not read. */
-  const choose = async (index: number, because: string, doubt: string | false = false): Promise<OffsetChoice> => {
+  const choose = async (index: number, because: string): Promise<OffsetChoice> => {
     const [snapshot, content] = [all[index] as SnapshotName, await readAt(index)]
     const laterDamage = unusable
       .filter(({ date }) => parseInstant(date) > snapshot.at && parseInstant(date) <= (search.toTime ?? Infinity))
       .map(({ name, why }) => `kdr cannot use the later backup ${name}: ${why}`)
     const warnings = compact([
-      doubt,
-      topics.size === 0 && describeLeftOutTopics(snapshot.name, content),
+      topics.size === 0 && describeSnapshotOmissions(snapshot.name, content),
       ...[...skipped, ...laterDamage].slice(0, 3),
     ])
     return { snapshot: { ...snapshot, offsets: content.offsets }, because, warnings }
@@ -275,18 +303,37 @@ const readNamedSnapshot = async (
     : {
         snapshot: { ...named, offsets },
         because: 'the one that you have named',
-        warnings: compact([describeLeftOutTopics(named.name, content)]),
+        warnings: compact([describeSnapshotOmissions(named.name, content)]),
       }
 }
 
-const describeGuess = (group: string): string =>
-  `kdr has guessed the moment of the reset: if ${group} has run since then, these offsets are from after it. ` +
-  'Check their time; --to-time selects an earlier one'
+const MAX_LISTED_CANDIDATES = 5
+
+/** Sets no offset, and lists the different ones that the group has had from the snapshot `first` backwards. */
+const listCandidates = async (
+  history: Awaited<ReturnType<typeof openHistory>>,
+  { group, current }: OffsetSearch,
+  first: number,
+): Promise<OffsetChoice> => {
+  const candidates: string[] = []
+  for (let at = first; at >= 0 && candidates.length < MAX_LISTED_CANDIDATES; ) {
+    const [{ name, at: time }, offsets] = [history.all[at] as SnapshotName, await history.readAt(at)]
+    const moved = createComparison(current).sumDistances(offsets)
+    const move = `${plural(Math.abs(moved), 'offset')} ${moved > 0 ? 'ahead' : 'back'}`
+    candidates.push(`${name} (${formatExactUtcTime(time)}, ${move})`)
+    at = await history.findNewest(createComparison(offsets).differs, at + 1)
+  }
+  return {
+    blocked: `kdr cannot tell which earlier offsets of group ${group} are right. The newest are in ${candidates.join(', ')}`,
+    hint: 'choose one with --backup NAME, or name a time before the reset with --to-time',
+  }
+}
 
 /**
  * Chooses the snapshot to go back to: the named one, or the last one before `toTime`. Without either, the newest backup
  * may already have the reset offsets. So kdr takes the newest snapshot in which the group was ahead of its present
- * offsets, or else the newest with different offsets. Throws the errors of the store.
+ * offsets, or else the newest with different offsets. If that would be a guess, it only lists the candidates. Throws the
+ * errors of the store.
  */
 export const chooseOffsetSnapshot = async (
   opened: OpenedStore,
@@ -316,15 +363,8 @@ export const chooseOffsetSnapshot = async (
     createComparison(await history.readAt(candidate)).differs,
     candidate + 1,
   )
-  if (beforeCandidate >= 0 && search.current.length > 0 && !differs(await history.readAt(beforeCandidate))) {
-    const [then, between] = [beforeCandidate, candidate].map((index) => formatInstant(history.all[index]?.at ?? 0))
-    return {
-      blocked:
-        `group ${group} has the offsets that it had at ${then}, and had others at ${between}: ` +
-        'kdr cannot tell which are right',
-      hint: askForTime(),
-    }
-  }
+  if (beforeCandidate >= 0 && search.current.length > 0 && !differs(await history.readAt(beforeCandidate)))
+    return listCandidates(history, search, candidate)
   if (ahead >= 0) return history.choose(candidate, 'the newest one with higher offsets than now')
 
   // No snapshot is ahead of the group, so the reset may have moved it forward, which looks like ordinary reading. If
@@ -333,5 +373,7 @@ export const chooseOffsetSnapshot = async (
   const hasEarlierMove =
     beforeCandidate >= 0 && ((await history.isCarried(candidate)) || !(await history.isCarried(beforeCandidate)))
   const isGuess = hasEarlierMove && isBehind(await history.readAt(candidate))
-  return history.choose(candidate, 'the newest one with different offsets', isGuess && describeGuess(group))
+  return isGuess
+    ? listCandidates(history, search, candidate)
+    : history.choose(candidate, 'the newest one with different offsets')
 }

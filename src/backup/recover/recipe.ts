@@ -3,7 +3,7 @@
 import { compact, unique } from '../../collections.ts'
 import type { Instant } from '../../units.ts'
 import type { RecipePart } from '../resets/load-origin.ts'
-import type { TopicLoad } from '../resets/loaded-topics.ts'
+import type { TopicOrigin } from '../resets/loaded-topics.ts'
 import type { TopicPart } from './incarnations.ts'
 import type { PurgeSources } from './purged-records.ts'
 
@@ -70,14 +70,14 @@ interface FinishedRecovery {
   readonly foundAt: Instant
   readonly chosenAt: Instant | null
   readonly toTime: Instant | null
-  readonly retainedOnly?: true
+  readonly retainedOnly: boolean
 }
 
 /** Describes a recovery for the note of its load. `saved` names the copy of the live topic, if that needed one. */
 export const describeRecoveryOrigin = (
   { sources, withheld, foundAt, chosenAt, toTime, retainedOnly }: FinishedRecovery,
   saved: string | null,
-): Pick<TopicLoad, 'sources' | 'recipe'> => {
+): TopicOrigin => {
   const toRecipePart = (part: TopicPart | null): RecipePart | null => {
     const backup = part?.backup ?? (saved === null ? null : { name: saved, at: foundAt })
     return part && backup && { ...part, backup }
@@ -91,7 +91,7 @@ export const describeRecoveryOrigin = (
     withheld: [...withheld],
     purged: sources.purged && [...sources.purged.searched],
     toTime,
-    retainedOnly: retainedOnly === true,
+    retainedOnly,
     chosenAt,
   }
   return { sources: compact([...listSourceBackups(sources), saved]), ...(recipe && { recipe }) }

@@ -30,7 +30,7 @@ export async function* listTopicChains(
   backups: readonly BackupManifest[],
   { topic, id }: { readonly topic: string; readonly id: string },
   signal: AbortSignal,
-  lookup = createKeyLookup(opened.store, new Set([topic]), ignoreHistoryEvent, signal, ignoreHistoryEvent),
+  lookup = createKeyLookup(opened, new Set([topic]), ignoreHistoryEvent, signal, ignoreHistoryEvent),
 ): AsyncGenerator<TopicChain> {
   const findLast = async (among: readonly BackupManifest[]) => {
     for await (const { key, last } of listIncarnations(among, topic, lookup)) if (key === id) return last

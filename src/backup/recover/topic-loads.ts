@@ -4,7 +4,7 @@
 //
 // The result counts only if every partition has as many records as the note says.
 import { sumBy, unique } from '../../collections.ts'
-import { hasCode, KdrError, onKdrError } from '../../errors.ts'
+import { hasCode, KdrError } from '../../errors.ts'
 import { formatInstant, type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest, TopicBackup } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
@@ -19,7 +19,7 @@ import { listStoredPartitions, type StoredPartition } from '../restore/stored-pa
 import { appendLaterTopics, listTopicGroups } from './append-records.ts'
 import { type CombineRequest, combineTopic } from './combined-archive.ts'
 import { buildCombinedArchive, buildCombinedMetadata, type CombinedPartition } from './combined-manifest.ts'
-import { type OpenedStore, openStoredTopic, type StoredTopic } from './incarnations.ts'
+import { type OpenedStore, openStoredTopic, readOnce, type StoredTopic } from './incarnations.ts'
 import { readLaterSurvey } from './later-survey.ts'
 import { createSegmentRewriter, toUnchangedSegment } from './route-records.ts'
 
@@ -52,11 +52,11 @@ export const listNotedLoads = (
   notes
     .filter(({ kind, restore }) => kind === 'loaded' || restore !== undefined)
     .flatMap((note) => {
-      const { id = null, logs, former } = note.topics.find(({ name }) => name === topic) ?? {}
+      const { id = null, logs, former, origin } = note.topics.find(({ name }) => name === topic) ?? {}
       if (id === null || logs === undefined) return []
-      const sources = listRestoreSources(note, backups)
+      const sources = listRestoreSources({ ...note, ...origin }, backups)
       const own = backups.filter(({ name }) => sources.includes(name))
-      const { at, clusterId, recipe } = note
+      const { at, clusterId, recipe } = { ...note, ...origin }
       return { name: `${LOAD_NAME_PREFIX}${id}`, id, at, clusterId, logs, backups: own, former, recipe }
     })
     .sort((one, other) => other.at - one.at)
@@ -183,7 +183,7 @@ const toLoadedTopic = async (
     const archive = buildCombinedArchive(
       { toTime: null, base: load.name, saved: null },
       { ...combined.manifest, backup_date: formatInstant(load.at) },
-      buildCombinedMetadata([description], groups, metadata),
+      buildCombinedMetadata([description], groups, metadata, metadata.acls),
       [rows.map((row) => ({ ...row, end: toEnd(row) }))],
     )
     return toStoredTopic(archive, topic)
@@ -244,9 +244,7 @@ const repeatLoad = async (opened: OpenedStore, topic: string, load: NotedLoad, s
     ? await listRecipeVariants(opened, topic, load.recipe, signal)
     : await guessRecipes(opened, topic, load, signal).catch(onLostSource)
   for (const recipe of recipes ?? []) {
-    const survey = await readLaterSurvey(opened, { topic, clusterId: load.clusterId }, recipe.original, signal).catch(
-      onKdrError(signal, () => null),
-    )
+    const survey = await readLaterSurvey(opened, { topic, clusterId: load.clusterId }, recipe.original, signal)
     const request = toCombineRequest(topic, recipe, survey?.groups ?? [])
     const repeated = await combineTopic(opened, request, () => {}, signal)
       .then(async ({ archive, borrowing }) => {
@@ -278,8 +276,10 @@ export const withTopicLoads = async (
   signal: AbortSignal,
 ): Promise<StoreWithLoads> => {
   if ('loads' in opened) return opened
-  const notes = await readAllNotes(opened.store, signal)
-  const backups = notes.length === 0 ? [] : (await scanBackupStore(opened.store, signal)).backups
+  const { notes, backups } = await readOnce(opened, 'notes', async () => {
+    const read = await readAllNotes(opened.store, signal)
+    return { notes: read, backups: read.length === 0 ? [] : (await scanBackupStore(opened.store, signal)).backups }
+  })
   const all = listNotedLoads(notes, backups, topic)
   const repeated = new Map<string, RepeatedLoad | null>()
 

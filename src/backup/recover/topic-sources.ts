@@ -3,7 +3,7 @@
 //
 // - With --backup, the original is the topic in that backup.
 // - With --to-time, it is the incarnation of that time, or the first one of the same incident.
-// - With --restore-purged, it is the live topic, and its own backups add the records that Kafka has deleted.
+// - With --restore-purged, it is the live topic or the deleted one. Its backups add the records that Kafka has deleted.
 // - Otherwise kdr goes back from the live topic through one incident. It stops at an incarnation that was restored from
 //   an earlier one, or where the next older one ended more than a day earlier.
 //
@@ -35,7 +35,8 @@ import { countLoadedRecords, type NotedLoad, withTopicLoads } from './topic-load
 
 type SearchResult =
   | { readonly target: TopicSources; readonly remainder?: string }
-  | { readonly blocked: string; readonly hint: Message }
+  /** `isIntact`: the live topic needs no such recovery. */
+  | { readonly blocked: string; readonly hint: Message; readonly isIntact?: boolean }
 
 const describeOlderTopic = (topic: string, { last }: Candidate): string =>
   `the store has a still older topic ${topic}; to begin with that one, add --backup ${last?.name}`
@@ -61,7 +62,23 @@ const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: 
         ),
         hint: advise`${isTrimmed(live) ? adviseOnPurge(topic) : ''}${adviseOnBadWrites(topic)};
             to find an unfinished recovery: ${kdr('runs', 'list')}`,
+        isIntact: damage.length === 0 && !live.interrupted,
       }
+
+/**
+ * Whether the notes of whole loads lead from `earlier` to `later`. Their first records may not show that, once the
+ * prune has deleted the backups of purged records.
+ */
+const isLoadedFrom = (finder: IncarnationFinder, later: Candidate, earlier: Candidate): boolean => {
+  // Iterating over a Set also visits the ids that the loop adds.
+  const ids = new Set(later.interrupted ? [] : [later.key])
+  for (const id of ids) {
+    const load = finder.findLoad(id)
+    if (load?.former?.id != null && load.former.toTime === undefined && countLoadedRecords(load) > 0)
+      ids.add(load.former.id)
+  }
+  return later.key !== earlier.key && ids.has(earlier.key)
+}
 
 /**
  * Collects the incarnations of one incident, newest first. It stops at one that was restored from an earlier one, or
@@ -79,7 +96,8 @@ const collectIncident = async (finder: IncarnationFinder, topic: string, usesLoa
     (lost === undefined || lost.at - load.at <= INCIDENT_WINDOW_MS)
   for await (const earlier of finder.listCandidates(isWanted)) {
     for (const [at, later] of parts.entries())
-      if (await finder.isRestoredFrom(later, earlier)) return { parts: parts.slice(0, at + 1), notes: [] }
+      if (isLoadedFrom(finder, later, earlier) || (await finder.isRestoredFrom(later, earlier)))
+        return { parts: parts.slice(0, at + 1), notes: [] }
     if (lost !== undefined && lost.at - earlier.at > INCIDENT_WINDOW_MS)
       return { parts, notes: [describeOlderTopic(topic, earlier)] }
     parts.push(earlier)
@@ -146,6 +164,7 @@ const chooseNamedSources = async (
     if (key === live?.id || (await finder.isRestoredFrom(each, original)))
       return {
         blocked: `${each.last?.name ?? topic} already has records of ${last.name}: kdr would restore them twice`,
+        isIntact: each.last === null && key !== live?.id,
         hint: advise`leave out --backup; ${adviseOnBadWrites(topic)};
             to restore truncated records into a new topic: ${formatRestoreBeside({ topic, last })}`,
       }
@@ -286,7 +305,8 @@ const chooseSourcesAtTime = async (
 
 /**
  * Finds the incarnation whose purged records are wanted, and the later ones, newest first. It is the live topic, or the
- * last one if that is deleted. It is an earlier one only if an unfinished recovery has saved and replaced that.
+ * last one if that is deleted. It is an earlier one if the incident has begun with its deletion, or if an unfinished
+ * recovery has saved and replaced it.
  */
 const findPurgedIncarnation = async (finder: IncarnationFinder, { topic, live }: TopicSearch) => {
   if (live !== null && !live.interrupted && isTrimmed(live))
@@ -296,7 +316,8 @@ const findPurgedIncarnation = async (finder: IncarnationFinder, { topic, live }:
   const at = parts.findIndex((each) => !each.interrupted && isTrimmed(each))
   const [original, later] = [parts[at], parts.slice(0, at)]
   if (original === undefined) return null
-  return at === 0 || (await finder.wasSaved(original)) ? { original, later } : null
+  const isOldest = at === parts.findLastIndex(({ interrupted }) => !interrupted)
+  return at === 0 || isOldest || (await finder.wasSaved(original)) ? { original, later } : null
 }
 
 /** Chooses the sources for --restore-purged. `named` is a backup of the oldest chain to use. */
@@ -311,6 +332,7 @@ const choosePurgedSources = async (
     blocked: [why, ...finder.listDamage(0)].join('; '),
     hint: advise`if the topic was deleted: ${kdrWithout('--restore-purged', 'recover', 'topic', topic)};
       to find an unfinished recovery: ${kdr('runs', 'list')}`,
+    isIntact: live?.interrupted === false && !isTrimmed(live) && finder.listDamage(0).length === 0,
   })
   if (live?.id === null)
     return {
@@ -322,9 +344,7 @@ const choosePurgedSources = async (
   const found = await findPurgedIncarnation(finder, search)
   if (found === null)
     return refuse(
-      live === null
-        ? `${topic} does not exist, and no backup shows a purge of it`
-        : `${topic} has no purged records to restore`,
+      live === null ? `${topic} does not exist, and no backup has it` : `${topic} has no purged records to restore`,
     )
 
   const { original, later } = found
@@ -366,7 +386,13 @@ const searchSources = async (
   const { topic, toTime, backup } = search
   const nothingFound = () => explainNoOldTopic(search, opened.store.location, finder.listDamage(0))
   const named = backup === null ? null : await findClusterBackup(opened.store, backup, search.clusterId, signal)
-  if (search.restorePurged !== undefined) return choosePurgedSources(finder, search, named, signal)
+  if (search.restorePurged !== undefined) {
+    const purged = await choosePurgedSources(finder, search, named, signal)
+    if ('target' in purged || (search.live !== null && isTrimmed(search.live))) return purged
+    // A deleted topic comes back even if no backup has a purged record of it.
+    const deleted = await searchSources(opened, finder, { ...search, restorePurged: undefined }, signal)
+    return 'target' in deleted ? deleted : purged
+  }
   if (named !== null) return chooseNamedSources(finder, search, named)
   if (toTime !== null) return (await chooseSourcesAtTime(finder, search, toTime)) ?? nothingFound()
 

@@ -15,6 +15,15 @@ import { DEFAULT_RESTORE_OPTIONS, type RestoreArchive, type RestoreChain } from 
 import type { OpenedStore, StoredTopic } from './incarnations.ts'
 
 export type Borrowing = Pick<RestoreChain, 'borrowed' | 'postponed' | 'unprovenSettings'>
+
+export const joinBorrowings = (all: readonly Borrowing[]): Borrowing => ({
+  borrowed: [
+    ...new Map(all.flatMap(({ borrowed = [] }) => borrowed).map((one) => [JSON.stringify(one), one])).values(),
+  ],
+  postponed: all.flatMap(({ postponed = [] }) => postponed),
+  unprovenSettings: new Set(all.flatMap(({ unprovenSettings = [] }) => [...unprovenSettings])),
+})
+
 export type CompletedTopic = StoredTopic & { readonly borrowing?: Borrowing }
 
 /** Returns the topic with the settings and group offsets that its backup lacks, from earlier backups. */

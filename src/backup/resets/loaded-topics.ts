@@ -11,15 +11,20 @@ import type { ResetNote } from './notes.ts'
 
 type LoadedPartition = Pick<PartitionRestorePlan, 'target' | 'partition' | 'base' | 'records'>
 
+export interface TopicOrigin {
+  /** All backups with records of the topic. */
+  readonly sources: readonly string[]
+  readonly recipe?: RecoveryRecipe
+}
+
 /** The partitions that a restore of some topics has written, and the backup with their records. */
 export interface TopicLoad {
   readonly backup: string
-  /** All backups with their records, if a recovery has combined several. */
-  readonly sources?: readonly string[]
   readonly partitions: readonly LoadedPartition[]
   /** The former topic of each loaded one, by name. */
   readonly formers?: ReadonlyMap<string, FormerTopic>
-  readonly recipe?: RecoveryRecipe
+  /** How a recovery has combined each topic, by name. */
+  readonly origins?: ReadonlyMap<string, TopicOrigin>
   /** Set right after the load, while the run has other work left. kdr then notes only new topics, and ends no loss. */
   readonly isEarly?: true
 }

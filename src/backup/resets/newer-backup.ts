@@ -11,7 +11,7 @@ import { type ClusterIds, readBackupState, selectStateBackups, sharesTopic } fro
 /** Whether the backups of the note's former cluster have other data from then on. */
 const endsHistory = (note: ResetNote): boolean =>
   note.formerClusterId === note.clusterId &&
-  !['seen', 'closed', 'loaded', 'copied'].includes(note.kind) &&
+  !['seen', 'closed', 'loaded', 'copied', 'given-up'].includes(note.kind) &&
   isReset(note)
 
 /** Returns the last backup of the `restored` topics, if it is newer than the restore's state. Throws the store's errors. */

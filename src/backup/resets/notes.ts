@@ -58,8 +58,9 @@ const noteSchema = v.object({
    * - `loaded`: a restore has written these topics. It settles no loss by itself. kdr 0.8.0 ignores it.
    * - `copied`: a restore has written these topics under new names, from a backup of the time `lastSeenAt`. kdr 0.8.0
    *   ignores it.
+   * - `given-up`: the operator has accepted the deletion of these topics. kdr 0.10.0 ignores it.
    */
-  kind: v.picklist(['noticed', 'restored', 'accepted', 'truncated', 'closed', 'seen', 'loaded', 'copied']),
+  kind: v.picklist(['noticed', 'restored', 'accepted', 'truncated', 'closed', 'seen', 'loaded', 'copied', 'given-up']),
   at: v.number(),
   /** The user, or the run of the restore. */
   by: v.string(),
@@ -80,13 +81,17 @@ const noteSchema = v.object({
       logs: v.optional(v.array(v.tuple([v.number(), v.number(), v.number(), v.number()]))),
       /** In a `loaded` note: the topic whose records were loaded, and which of its offsets were kept. */
       former: v.optional(formerTopicSchema),
+      /** In a `loaded` note of kdr recover topic: the backups of this topic, and how kdr has combined them. */
+      origin: v.optional(
+        v.object({ source: v.string(), otherSources: v.array(v.string()), recipe: v.optional(recipeSchema) }),
+      ),
     }),
   ),
   /** The backup from which the topics of a `loaded` note come. */
   source: v.optional(v.string()),
   /** The further backups from which kdr recover topic has taken records. */
   otherSources: v.optional(v.array(v.string())),
-  /** How kdr recover topic has combined those backups. */
+  /** How kdr 0.10.0 has combined those backups for the only topic of the note. */
   recipe: v.optional(recipeSchema),
   /** When the restore has finished, if another command has written its note later. */
   restoredAt: v.optional(v.number()),

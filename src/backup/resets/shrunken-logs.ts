@@ -120,16 +120,8 @@ const listUnread = ({ name, extents }: ComparedTopic): readonly string[] =>
     }),
   )
 
-/** The comparison must end within the time of a diagnosis, however many logs the cluster has. */
-const FETCH_TIME_LIMIT_MS = seconds(2)
-
-const readComparedTopics = async (
-  ports: LogPorts,
-  topics: readonly EarlierTopic[],
-  stored: EarlierLogs['stored'],
-  signal: AbortSignal,
-): Promise<readonly ComparedTopic[]> => {
-  const all = topics.flatMap(({ name: topic, id: topicId, extents }) =>
+export const toEarlierLogs = (topics: readonly EarlierTopic[]): readonly EarlierLog[] =>
+  topics.flatMap(({ name: topic, id: topicId, extents }) =>
     extents.flatMap(({ logs, start, end }) =>
       logs.map(
         ({ partition, epoch }): EarlierLog => ({
@@ -143,12 +135,22 @@ const readComparedTopics = async (
       ),
     ),
   )
+
+/** The comparison must end within the time of a diagnosis, however many logs the cluster has. */
+const FETCH_TIME_LIMIT_MS = seconds(2)
+
+const readComparedTopics = async (
+  ports: LogPorts,
+  topics: readonly EarlierTopic[],
+  stored: EarlierLogs['stored'],
+  signal: AbortSignal,
+): Promise<readonly ComparedTopic[]> => {
   const comparison = stored && {
     ...stored,
     isDue: ({ topic }: EarlierLog) => stored.due === 'all' || stored.due.has(topic),
     search: { timeLimit: FETCH_TIME_LIMIT_MS },
   }
-  const compared = await compareLogs(ports, all, comparison, signal)
+  const compared = await compareLogs(ports, toEarlierLogs(topics), comparison, signal)
   return topics.map((topic) => ({
     ...topic,
     extents: topic.extents.map((extent) => ({

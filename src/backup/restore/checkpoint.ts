@@ -150,6 +150,8 @@ interface ExpectedRestore {
   readonly records: number
   /** The offset for the first record if kdr can preserve the offsets, else null. */
   readonly preserve: bigint | null
+  /** Otherwise the offset for the first record at which none gets a lower offset than it had. */
+  readonly raise?: bigint | null
   readonly toTime: Instant | null
 }
 
@@ -201,11 +203,12 @@ export const readRestoreCheckpoint = async (
   loading: boolean,
   signal: AbortSignal,
 ): Promise<RestoreCheckpoint> => {
-  const { stored, records, preserve, toTime } = restore
-  // The first record may be at its original offset, or at the log start offset. After a finished restore, retention may
-  // have moved the log start, so offset 0 is possible too.
+  const { stored, records, preserve, raise = null, toTime } = restore
+  // The first record may be after filler, or at the log start offset. After a finished restore, retention may have
+  // moved the log start, so offset 0 is possible too.
   const bases = compact([
     preserve !== null && { how: 'preserved' as const, base: preserve },
+    raise !== null && { how: 'mapped' as const, base: raise },
     { how: 'mapped' as const, base: start },
     !loading && { how: 'mapped' as const, base: 0n },
   ])
@@ -220,7 +223,7 @@ export const readRestoreCheckpoint = async (
   for (const { how, base } of bases) {
     const restored = Number(end - base)
     // Deleted filler records may come back: a broker that dies can forget deletions of the last minute.
-    const hasReturnedFiller = how === 'preserved' && start < base
+    const hasReturnedFiller = start < base
     // Retention is off during a load, so the log must then still start at the first record.
     if (restored <= 0 || restored > records || (loading && base !== start && !hasReturnedFiller)) continue
     // A topic that has its final settings must have all records.
@@ -229,7 +232,10 @@ export const readRestoreCheckpoint = async (
     if (expected === null || !isSameRecordContent(expected, last)) continue
     if (hasReturnedFiller) {
       const first = await readTargetRecord(backup, partition, start, signal)
-      if (first === null || !isFillerRecord(first))
+      const isFiller = first !== null && isFillerRecord(first)
+      // Records can be equal, so a load without filler may have matched by chance.
+      if (!isFiller && how === 'mapped') continue
+      if (!isFiller)
         return { state: 'foreign', because: `its records from offset ${start} to ${base} do not come from this backup` }
     }
     return restored === records
@@ -238,7 +244,8 @@ export const readRestoreCheckpoint = async (
   }
 
   // A partition without records in the backup ends with filler records even after its load.
-  if (preserve !== null && isFillerRecord(last) && (loading ? end <= preserve : records === 0 && end === preserve))
+  const fillerEnd = preserve ?? raise
+  if (fillerEnd !== null && isFillerRecord(last) && (loading ? end <= fillerEnd : records === 0 && end === fillerEnd))
     return { state: 'filling' }
 
   // The backup may itself end with a placeholder, so leave out one at a time.

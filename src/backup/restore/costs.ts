@@ -16,7 +16,13 @@ import {
 } from './forecast.ts'
 import type { RestoreArchive, RestoreOptions } from './options.ts'
 import { applyLogStarts } from './retained.ts'
-import { computePreservedBaseOffset, listStoredPartitions } from './stored-partitions.ts'
+import {
+  computePreservedBaseOffset,
+  computeRaisedBaseOffset,
+  findSourceEnd,
+  listStoredPartitions,
+  type StoredPartition,
+} from './stored-partitions.ts'
 
 /**
  * The most filler records that kdr writes to one partition. That many take some minutes, and about 1 GB of disk until
@@ -108,7 +114,7 @@ export const planCosts = (input: RestoreCostInput, costs: readonly PartitionCost
   const { options, disks, areDisksPredicted } = input
   const work = sumRestoreWork(costs, input.expiredBytes ?? 0, input.shapes)
   const { notes, refused } = checkRestoreDiskSpace({ needs: costs.map(toSpaceNeed), disks, deleted: deletedTopics })
-  const advice = options.isTopicRecovery ? 'free disk space, or try --retained-only' : adviseOnDiskSpace(work)
+  const advice = options.isTopicRecovery ? 'free disk space, or recover fewer topics' : adviseOnDiskSpace(work)
   if (refused !== null && !areDisksPredicted) {
     const isProven = disks?.every(({ fileSystems }) => fileSystems?.size)
     const caveat = isProven ? '' : "; kdr counts a broker's log directories with the same free space as one disk"
@@ -137,19 +143,25 @@ const listChainCosts = async (archives: readonly RestoreArchive[], globs: readon
   const factors = new Map(topics.map(({ source }) => [source.name, source.replicationFactor]))
   const { deleted } = await applyLogStarts(archives, new Set(factors.keys()), { toTime: null }, signal)
   const partitions = listStoredPartitions(archives, [...factors.keys()])
-  const costs = partitions.map((stored): PartitionCost => {
-    const base = computePreservedBaseOffset(stored, stored.records) ?? 0n
-    return {
-      topic: stored.topic,
-      bytes: stored.bytes,
-      // Above the limit, a restore writes no filler, and gives the records new offsets.
-      filledOffsets: base > MAX_FILLED_OFFSETS ? 0 : Number(base),
-      replicationFactor: factors.get(stored.topic) ?? 1,
-      replicas: null,
-      replaced: false,
-    }
+  const toCost = (stored: StoredPartition, base: bigint): PartitionCost => ({
+    topic: stored.topic,
+    bytes: stored.bytes,
+    // Above the limit, a restore writes no filler, and gives the records new offsets.
+    filledOffsets: base > MAX_FILLED_OFFSETS ? 0 : Number(base),
+    replicationFactor: factors.get(stored.topic) ?? 1,
+    replicas: null,
+    replaced: false,
   })
-  return { partitions, costs, expiredBytes: deleted?.bytes ?? 0 }
+  const compacted = new Set(
+    topics.flatMap(({ name, source }) => (source.configs?.['cleanup.policy']?.includes('compact') ? [name] : [])),
+  )
+  const findBase = (stored: StoredPartition, raises: boolean): bigint =>
+    computePreservedBaseOffset(stored, stored.records) ??
+    (raises ? computeRaisedBaseOffset(findSourceEnd(stored), stored.records) : 0n)
+  const costs = partitions.map((stored) => toCost(stored, findBase(stored, !compacted.has(stored.topic))))
+  // A restore leaves out the filler that only raises offsets if the disks have no room for it.
+  const needs = partitions.map((stored) => toSpaceNeed(toCost(stored, findBase(stored, false))))
+  return { partitions, costs, needs, expiredBytes: deleted?.bytes ?? 0 }
 }
 
 /** Returns the disk space that a chain needs in an empty cluster: for the topics that match `globs`, or for all. */
@@ -157,14 +169,14 @@ export const listChainSpaceNeeds = async (
   archives: readonly RestoreArchive[],
   globs: readonly string[],
   signal: AbortSignal,
-): Promise<readonly PartitionSpaceNeed[]> => (await listChainCosts(archives, globs, signal)).costs.map(toSpaceNeed)
+): Promise<readonly PartitionSpaceNeed[]> => (await listChainCosts(archives, globs, signal)).needs
 
 /** Returns the costs of restoring a whole chain into an empty cluster. Reads one segment of each large topic. */
 export const measureChainCosts = async (
   archives: readonly RestoreArchive[],
   signal: AbortSignal,
 ): Promise<ChainCosts> => {
-  const { partitions, costs, expiredBytes } = await listChainCosts(archives, [], signal)
+  const { partitions, costs, needs, expiredBytes } = await listChainCosts(archives, [], signal)
   const shapes = await readBatchShapes(partitions, signal, await archives.at(-1)?.metadata(signal))
-  return { work: sumRestoreWork(costs, expiredBytes, shapes), needs: costs.map(toSpaceNeed) }
+  return { work: sumRestoreWork(costs, expiredBytes, shapes), needs }
 }

@@ -15,7 +15,7 @@ import { days, type Instant } from '../../units.ts'
 import { formatRestoreOfTopics, type RestoreOptions } from './options.ts'
 import { compareChoices, type PastRestore } from './past-restores.ts'
 import type { EarlierLoads } from './plan.ts'
-import { hasFilledCluster, matchRunTopic, type RecordChoices, type RunTopic } from './restore-run.ts'
+import { getTopicChoices, hasFilledCluster, matchRunTopic, type RecordChoices, type RunTopic } from './restore-run.ts'
 
 /** A topic of the cluster. */
 export interface FoundTopic {
@@ -130,7 +130,7 @@ const listLoadDifferences = (
   earlier: PastRestore,
   live: JudgedTopic,
 ): Differences => [
-  ...compareChoices(earlier.choices, choices),
+  ...compareChoices(getTopicChoices(earlier, live.name), choices),
   ...compact([
     live.role === 'deferred' && (['these topics', '--exclude-topic for them'] as const),
     // A load that has begun with the old offsets can keep them, which is as good as translating them.
@@ -225,7 +225,7 @@ export const refuseTopicRecovery = (
 ) => {
   if (owner === undefined || !isUnfinishedLoad(owner)) return null
   const { restore, topic } = owner
-  const differences = compareChoices(restore.choices, choices)
+  const differences = compareChoices(getTopicChoices(restore, topic.name), choices)
   return differences.length === 0 ? null : explainConflicts([{ restore, name: topic.name, differences }], options)
 }
 
@@ -250,7 +250,11 @@ export const isOfUnknownOrigin = (restores: readonly PastRestore[], { id }: Pick
  * Whether the journals show that a saved incarnation has only records of clients, and of restores with these choices.
  * Only then may kdr append those of its records that the backup lacks.
  */
-export const hasOnlyClientExtras = (restores: readonly PastRestore[], choices: RecordChoices, id: string): boolean => {
+export const hasOnlyClientExtras = (
+  restores: readonly PastRestore[],
+  choices: RecordChoices,
+  { topic, id }: { readonly topic: string; readonly id: string },
+): boolean => {
   const witnesses = restores.filter(({ incarnations }) => incarnations.has(id))
   return (
     witnesses.length > 0 &&
@@ -258,7 +262,7 @@ export const hasOnlyClientExtras = (restores: readonly PastRestore[], choices: R
     witnesses.every(
       (each) =>
         (each.incarnations.get(id) === 'seen' && !each.mayLackLines) ||
-        compareChoices(each.choices, choices).length === 0,
+        compareChoices(getTopicChoices(each, topic), choices).length === 0,
     )
   )
 }

@@ -27,6 +27,8 @@ export interface RestoreOptions {
   readonly excludeTopics?: readonly string[]
   /** Restores `orders` as `<prefix>orders`. */
   readonly topicPrefix: string | null
+  /** Restores only records from this time on. It needs `topicPrefix`, because the result is only a part of a topic. */
+  readonly fromTime?: Instant
   /** Restores only records up to this time. */
   readonly toTime: Instant | null
   /** The other backups that the restore reads. A run without this field follows the rules of kdr 0.6.0. */
@@ -58,15 +60,14 @@ export interface RestoreOptions {
   readonly retainedOnly?: true | undefined
   /** Restores the remaining archives of a chain that lacks some. */
   readonly allowGaps?: true | undefined
-  /**
-   * Turns the retention of a rebuilt cluster's topics back on without asking, even if restored records then expire at
-   * once.
-   */
+  /** Turns the retention of the topics back on without asking, even if restored records then expire at once. */
   readonly restoreRetention?: true
   /** Turns off the restore's fence. By default, kdr sets it on a rebuilt cluster where it can. */
   readonly fence?: false
   /** The operator confirms that the Kafka Connect workers outside the platform are stopped. */
   readonly connectStopped?: true
+  /** The operator confirms that every Kafka Streams instance starts with an empty state directory. */
+  readonly streamsStateEmpty?: true
   /** Reads every byte of the chain before the first change, even if it is verified. */
   readonly verifyFirst?: true
   /** Loads the topic of the Schema Registry like any other, and neither adds nor checks schemas. Drills use this. */
@@ -238,8 +239,6 @@ export interface RestoreChain {
   readonly rewound?: RewoundTopics
   /** These topics would need an earlier archive for `toTime`, but the chain has none. */
   readonly unrewound?: readonly string[]
-  /** These topics are not rewound for `toTime`, although kdr has searched only a part of them for transactions. */
-  readonly undecided?: readonly string[]
   readonly moment?: {
     /** The records of that moment that may be missing. Each item makes the restore incomplete. */
     readonly missing: readonly NotRestoredItem[]
@@ -295,6 +294,7 @@ export const formatRetentionCommand = (
     'restore',
     options.name,
     'retention',
+    ...formatRestoreFlag(options, 'topics'),
     ...formatRestoreFlag(options, 'toTime'),
     ...formatRestoreFlag(options, 'topicPrefix'),
     ...formatRestoreFlag(options, 'allowGaps'),
@@ -354,6 +354,8 @@ export interface RestoreReport {
   readonly status: BackupStatus
   readonly topics: number
   readonly records: number
+  /** At least this many of these records are beyond their topic's retention; missing in reports of an older kdr. */
+  readonly expiring: number
   /** `preserved` only if every partition has its old offsets. */
   readonly offsets: 'preserved' | 'mapped'
   readonly groups: number

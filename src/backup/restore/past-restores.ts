@@ -12,7 +12,7 @@ import { formatRestoreFlag, getRestoreFlag, RECORD_OPTIONS } from '../../model/r
 import { isRunOfScenario } from '../../model/run-id.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
-import { RESTORE_KINDS, type RecordChoices, type RestoreRun, readRestoreRuns } from './restore-run.ts'
+import { getTopicChoices, RESTORE_KINDS, type RecordChoices, type RestoreRun, readRestoreRuns } from './restore-run.ts'
 
 export interface PastRestore extends RestoreRun {
   /** Whether the run has nothing left to do. */
@@ -56,12 +56,14 @@ const findSuccessor = (restore: PastRestore, all: readonly PastRestore[]): PastR
 
   // A resume would take the other run's records for those of clients. It no longer touches a topic that it has opened.
   const opened = new Set(restore.opened.topics)
-  const withOtherRecords = takers.findLast(
-    ({ run, choices, topics }) =>
-      compareChoices(restore.choices, choices).length > 0 &&
-      [...restore.takenOver].some(
-        ([name, by]) => by === run && !opened.has(name) && !topics.get(name)?.isWithoutRecords,
-      ),
+  const withOtherRecords = takers.findLast((taker) =>
+    [...restore.takenOver].some(
+      ([name, by]) =>
+        by === taker.run &&
+        !opened.has(name) &&
+        !taker.topics.get(name)?.isWithoutRecords &&
+        compareChoices(getTopicChoices(restore, name), getTopicChoices(taker, name)).length > 0,
+    ),
   )
   if (withOtherRecords !== undefined) return withOtherRecords
 

@@ -3,13 +3,14 @@
 // 1. Compare each topic with the target: it is missing, can be continued, must be replaced, or clients have used it.
 // 2. Refuse if that needs a deletion that the operator has not allowed, or that may destroy a last copy.
 // 3. Choose the replication factor and the settings of each topic, during the load and afterwards.
-// 4. Choose the first offset of each partition. Offsets are `preserved` where possible, and else `mapped`: new.
-// 5. Check the disk space, and list what cannot be restored or would expire right afterwards.
+// 4. Choose the first offset of each partition. Offsets are `preserved` where possible, and else `mapped`: new, but
+//    where possible no lower than before.
+// 5. Check the disk space, and list what cannot be restored.
 //
 // The target is the cluster that the restore writes to. To preserve offsets, kdr fills a partition with empty records
 // up to its first offset, and deletes them again.
 import { compact, groupBy, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
-import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, kdr, type Message } from '../../model/advice.ts'
 import {
   type ClusterContents,
   getBrokerDefaults,
@@ -32,9 +33,8 @@ import type { StoredPartition } from './stored-partitions.ts'
 import {
   buildFinalTopicConfigs,
   buildLoadModeConfigs,
-  describeRetention,
   type ExpiringRecords,
-  findExpiringRecords,
+  hasPolicy,
   pickUnknownConfigs,
   UNLIMITED_RETENTION,
 } from './topic-configs.ts'
@@ -109,7 +109,7 @@ export interface RestorePlan {
   readonly partitions: readonly PartitionRestorePlan[]
   /**
    * The topics on which kdr leaves retention off for now, each with the restored records that would otherwise expire at
-   * once.
+   * once (see expiry.ts).
    */
   readonly beyond: readonly (ExpiringRecords & { readonly topic: string })[]
   readonly records: number
@@ -148,6 +148,8 @@ export interface PartitionRestoreFacts {
   readonly records: number
   /** The offset for the first record if kdr can preserve the offsets, else null. */
   readonly preserve: bigint | null
+  /** Otherwise the offset for the first record at which none gets a lower offset than it had. */
+  readonly raise?: bigint | null
   /** How far an earlier restore came (see checkpoint.ts), or null if the topic does not exist or is another one. */
   readonly checkpoint: RestoreCheckpoint | null
 }
@@ -168,18 +170,15 @@ interface RestorePlanInput extends RestoreCostInput {
   readonly replicas: ReadonlyMap<string, readonly number[]>
   /** The bytes of existing partitions. One that `contents` lacks belongs to a topic that the caller deletes first. */
   readonly sizes?: ReadonlyMap<string, number> | undefined
-  readonly now: Instant
   /** Existing topics without any records, which kdr may delete. */
   readonly emptyTopics: ReadonlySet<string>
-  /** Whether kdr must leave retention off on topics whose restored records would expire, until the operator agrees. */
-  readonly keepOld: boolean
-  /** The source topics for which that holds even without `keepOld`, because their settings are from another time. */
-  readonly unprovenSettings?: ReadonlySet<string> | undefined
   /**
    * Returns whether a topic gets its retention from a Kubernetes resource, such as Strimzi's KafkaTopic, and not from
    * the backup.
    */
   readonly isDeclared?: (topic: string) => boolean
+  /** The topics, by their names in the target, in which filler may raise offsets that cannot be preserved. */
+  readonly raisable?: ReadonlySet<string> | undefined
   /** What must differ from the usual plan on this cluster, such as a managed service that refuses some settings. */
   readonly fit?: TargetFit
   /**
@@ -197,9 +196,8 @@ interface RestorePlanInput extends RestoreCostInput {
  * Advises what to do about a topic that already exists in the target. It has records that no backup has, so the advice
  * is never to delete it.
  */
-const adviseOnLiveTopic = (topic: string): Message =>
-  advise`${kdrNext('recover', 'topic', topic)} brings back a deleted topic and keeps the new records, or removes bad
-    writes and all later records with --to-time; ${kdr('recover', 'offsets', '--group', 'NAME')} sets only the offsets of a group;
+export const LIVE_TOPIC_ADVICE: Message = advise`${kdr('recover', 'topic', 'NAME', '--to-time', 'TIME')} removes bad writes and all later records;
+    ${kdr('recover', 'offsets', '--group', 'NAME')} sets only the offsets of a group;
     --topic-prefix restores under other names`
 
 const PURGED_REASON =
@@ -312,7 +310,11 @@ const findRestoreRefusal = (
       hint: advise`first run ${kdr('backup', 'restore', options.name, 'metadata')}, or restore all`,
     }
 
-  const occupied = comparisons.filter(({ was, selected }) => was === 'replace' && !input.emptyTopics.has(selected.name))
+  // A window of time is only a part of a topic, so it does not even replace an empty one.
+  const isWindow = options.fromTime !== undefined
+  const occupied = comparisons.filter(
+    ({ was, selected }) => was === 'replace' && (isWindow || !input.emptyTopics.has(selected.name)),
+  )
   const incompletePartitions = occupied.flatMap(({ selected }) => listIncompletePartitions(input, selected))
   if (options.existing === 'recreate' && incompletePartitions.length > 0)
     return {
@@ -322,7 +324,8 @@ const findRestoreRefusal = (
   if (options.existing !== 'refuse' || occupied.length === 0) return null
 
   const reasons = occupied.slice(0, 5).map(({ selected, because }) => `${selected.name} already exists: ${because}`)
-  return { refused: reasons.join('; '), hint: adviseOnLiveTopic(occupied[0]?.selected.name ?? 'NAME') }
+  if (isWindow) return { refused: reasons.join('; '), hint: 'choose a --topic-prefix that no topic has yet' }
+  return { refused: reasons.join('; '), hint: LIVE_TOPIC_ADVICE }
 }
 
 /** Chooses a topic's replication factor. It adds an item to `notRestored` if that is not the requested one. */
@@ -467,7 +470,7 @@ const planPartitionRestore = (
   topic: TopicRestorePlan,
   facts: PartitionRestoreFacts,
 ): PartitionRestorePlan => {
-  const { stored, records, preserve, checkpoint } = facts
+  const { stored, records, preserve, raise = null, checkpoint } = facts
   const gone = topic.was === 'there' ? countDeletedRecords(checkpoint) : 0
   const names = { topic: topic.topic, target: topic.target, partition: stored.partition }
 
@@ -488,39 +491,12 @@ const planPartitionRestore = (
 
   const end = findTargetEndOffset(input, topic, stored.partition)
   const fillable = explainUnfillable(input, topic) === null ? MAX_FILLED_OFFSETS : 0n
-  if (preserve !== null && preserve >= end && preserve - end <= fillable) return buildPlan('preserved', preserve)
-  return buildPlan('mapped', end)
-}
-
-const findExpiringByTopic = (
-  { contents, partitions, now }: RestorePlanInput,
-  topics: readonly TopicRestorePlan[],
-): RestorePlan['beyond'] =>
-  topics.flatMap(({ topic, target, final }) => {
-    const stored = (partitions.get(topic) ?? []).map((facts) => facts.stored)
-    const found = findExpiringRecords(final, getBrokerDefaults(contents), stored, now)
-    return found.records === 0 ? [] : [{ topic: target, ...found }]
-  })
-
-const keepsOldRecords = ({ keepOld, unprovenSettings, options }: RestorePlanInput, target: string): boolean =>
-  keepOld || unprovenSettings?.has(target.slice(options.topicPrefix?.length ?? 0)) === true
-
-/** Returns a note for each topic whose restored records exceed its retention. */
-const formatExpiryNotes = (
-  input: RestorePlanInput,
-  topics: readonly TopicRestorePlan[],
-  expiring: RestorePlan['beyond'],
-): readonly string[] => {
-  const settings = new Map(topics.map(({ target, final }) => [target, final]))
-  const defaults = getBrokerDefaults(input.contents)
-  return expiring.map(({ topic, records }) => {
-    const limits = describeRetention(settings.get(topic) ?? {}, defaults)
-    const limitSuffix = limits === '' ? '' : ` of ${limits}`
-    const message = `at least ${plural(records, 'record')} of ${topic} exceed its retention${limitSuffix}`
-    return keepsOldRecords(input, topic) || input.isDeclared?.(topic)
-      ? `${message}: kdr keeps them until you agree that they expire`
-      : `${message}: Kafka deletes them soon after the restore`
-  })
+  const canReach = (base: bigint) => base >= end && base - end <= fillable
+  if (preserve !== null && canReach(preserve)) return buildPlan('preserved', preserve)
+  // Compaction leaves so many gaps that filler would cost much, and leave most old positions before the log's start.
+  const isRaised =
+    input.raisable?.has(topic.target) && !hasPolicy('compact', topic.final, getBrokerDefaults(input.contents))
+  return buildPlan('mapped', isRaised && raise !== null && canReach(raise) ? raise : end)
 }
 
 const formatPlannedPartition = ({ target, partition }: PartitionRestorePlan): string =>
@@ -669,7 +645,6 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
 
   const mappedCount = partitions.filter(({ how }) => how === 'mapped').length
   const deletedSinceRestore = listDeletedSinceRestore(partitions)
-  const expiring = findExpiringByTopic(input, loaded)
   // These partitions keep their offsets, except for the records before a range that expired between two backups.
   const movedCount = partitions.filter(
     ({ how, base }, at) => how === 'preserved' && base > (partitionFacts[at]?.stored.first ?? base),
@@ -681,7 +656,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       earlier: NO_EARLIER_LOADS,
       topics,
       partitions,
-      beyond: expiring.filter(({ topic }) => keepsOldRecords(input, topic)),
+      beyond: [],
       records: sumBy(partitions, ({ records }) => records),
       bytes: sumBy(partitionFacts, ({ stored }) => stored.bytes),
       reporterTopics: [],
@@ -690,7 +665,6 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       notes: compact([
         ...space.notes,
         describeUnsavedRecords(topics.filter(({ target }) => !input.savedFirst?.has(target))),
-        ...formatExpiryNotes(input, topics, expiring),
         ...otherCounts.map(({ what, why }) => advise`not restored: ${what}: ${why}`),
         ...deletedSinceRestore.map(({ what, why }) => advise`${what}: ${why}`),
         shortened.length > 0 && describeShortenedPartitions(shortened.length),

@@ -8,6 +8,7 @@ import { openReleasedMoment } from '../moment/released.ts'
 import { describeGaps, formatGapRestore, selectGaps, trimOverlaps } from '../read/chain-gaps.ts'
 import { tryKeys } from '../read/try-keys.ts'
 import { selectTopicsToRestore } from '../topic-selection.ts'
+import { filterArchive, keepTimeWindow } from './archive-view.ts'
 import type { RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
 import { applyLogStarts } from './retained.ts'
 import { indexArchivePartitions, iterateSegments } from './stored-partitions.ts'
@@ -88,6 +89,21 @@ const openState = async (
   return { ...chain, ...state, ...(chain.gaps && !hasRecords && { gaps: [] }) }
 }
 
+/** Hides the records of these topics that lie before --from-time. */
+const applyTimeWindow = async (
+  archives: Archives,
+  topics: ReadonlySet<string>,
+  { fromTime, toTime }: RestoreOptions,
+  signal: AbortSignal,
+): Promise<Archives> => {
+  if (fromTime === undefined) return archives
+  const filter = keepTimeWindow(fromTime, toTime)
+  const views: RestoreArchive[] = []
+  for (const archive of archives)
+    views.push(await filterArchive(archive, ({ topic }) => (topics.has(topic) ? filter : undefined), signal))
+  return views
+}
+
 /**
  * Opens what a restore with these options reads, and tries the keys on it. `chosen` has the archives that an earlier
  * call has returned.
@@ -103,7 +119,12 @@ export const openRestoreChain = async (
   if (last === undefined || chain.lossy !== null) return chain
   const { topics } = selectTopicsToRestore((await last.metadata(signal)).topics, options)
   const loaded = new Set(options.what === 'metadata' ? [] : topics.map(({ source }) => source.name))
-  const retained = await applyLogStarts(chain.archives, loaded, options, signal)
+  const retained = await applyLogStarts(
+    await applyTimeWindow(chain.archives, loaded, options, signal),
+    loaded,
+    options,
+    signal,
+  )
   if (retained.archives.some(({ manifest }) => manifest.encryption !== null))
     await tryKeys(listLoadedArchives(retained.archives, loaded), signal)
   const gaps = chain.gaps?.map((gap) => ({ ...gap, topics: gap.topics.filter((topic) => loaded.has(topic)) }))

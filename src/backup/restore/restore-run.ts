@@ -78,6 +78,8 @@ export interface RestoreRun {
   readonly identity: string
   readonly options: RestoreOptions
   readonly choices: RecordChoices
+  /** The recovery of topics chooses for each of them. Read this with `getTopicChoices`. */
+  readonly choicesByTopic: ReadonlyMap<string, RecordChoices>
   /** Whether it is a rebuild that has deployed the cluster, or has found it deployed. */
   readonly hasDeployed: boolean
   /** These two are null until the run has decided them. */
@@ -104,6 +106,9 @@ export interface RestoreRun {
   readonly changedAt: Instant
 }
 
+export const getTopicChoices = ({ choices, choicesByTopic }: RestoreRun, topic: string): RecordChoices =>
+  choicesByTopic.get(topic) ?? choices
+
 const getNestedField = (value: unknown, ...path: readonly string[]): unknown =>
   path.reduce((parent, name) => (isPlainObject(parent) ? parent[name] : undefined), value)
 
@@ -120,9 +125,9 @@ const readOptions = (kind: RestoreRun['kind'], journalled: unknown): RestoreOpti
   // A rebuild on volumes that have survived restores nothing.
   if (!isPlainObject(found) || getNestedField(journalled, 'rebuild', 'fromBackup') === 'kept') return null
   const options = { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [], ...found }
-  return kind === 'topic'
-    ? { ...options, name: toStringOrNull(found['backup']) ?? 'latest', topics: [options.name], isTopicRecovery: true }
-    : options
+  if (kind !== 'topic') return options
+  const topics = options.topics.length > 0 ? options.topics : [options.name]
+  return { ...options, name: toStringOrNull(found['backup']) ?? 'latest', topics, isTopicRecovery: true }
 }
 
 /** Returns the latest result of one of these steps, provided that it has all these lists. */
@@ -207,9 +212,18 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
       for (const name of names) topics.set(name, { ...UNTOUCHED, name, isWithoutRecords: true })
       create(names)
     },
-    'step.intent replace-topic': (_, target) => {
+    // Up to kdr 0.10.0, the target was one topic with its id.
+    'step.intent replace-topic': (names, target) => {
       noteIds([target], 'topic', 'id', 'formerId')
-      create(toNames([getNestedField(target, 'topic')]))
+      for (const [name, topic] of topics) if (!beforeReplacement.has(name)) beforeReplacement.set(name, topic)
+      create([...names, ...toNames([getNestedField(target, 'topic')])])
+    },
+    'step.acted replace-topic': (_, receipt) => {
+      const left = toArray(getNestedField(receipt, 'obstacles')).map((each) => getNestedField(each, 'topic'))
+      for (const name of toNames(left)) {
+        update([name], () => beforeReplacement.get(name) ?? {})
+        loadable.delete(name)
+      }
     },
     [`step.settled ${NOTE_TOPIC_IDS_STEP_ID}`]: (_, target) => noteIds(getNestedField(target, 'ids'), 'topic', 'id'),
     'step.settled written-combine-records': (_, target) => {
@@ -262,7 +276,7 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
   for (const line of lines) {
     if (!('step' in line)) continue
     at = parseInstant(line.at)
-    const target = getNestedField(line, 'target')
+    const target = getNestedField(line, line.type === 'step.acted' ? 'receipt' : 'target')
     handlers[`${line.type} ${line.step}`]?.(toNames(getNestedField(target, 'topics')), target, line.key)
     if (line.type === 'step.settled') advance(toNames(line.opened?.topics), 'open')
   }
@@ -271,13 +285,23 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
   return { topics, incarnations }
 }
 
-const readTopicChoices = (lines: readonly JournalLine[]): Partial<RecordChoices> => {
-  const sources = getNestedField(findDecision(lines, ['find-topic'], []), 'sources')
-  const appended = getNestedField(findDecision(lines, ['combine-records'], []), 'appended')
-  return {
-    backup: toStringOrNull(getNestedField(sources, 'base', 'backup', 'name')),
-    hasSavedRecords: Boolean(appended) || Boolean(getNestedField(sources, 'continuation')),
+const readTopicChoices = (lines: readonly JournalLine[], options: RestoreOptions): Map<string, RecordChoices> => {
+  /** Up to kdr 0.10.0, the result of a step was that of its only topic. */
+  const indexResults = (step: string) => {
+    const result = findDecision(lines, [step], [])
+    const all = toArray(getNestedField(result, 'topics') ?? [result])
+    return new Map(all.map((each) => [getNestedField(each, 'topic') ?? options.topics[0], each]))
   }
+  const [incidents, counts] = [indexResults('find-topic'), indexResults('combine-records')]
+  const toChoices = (topic: string) => {
+    const read = (...path: readonly string[]) => getNestedField(incidents.get(topic), ...path)
+    return toRecordChoices(options, {
+      backup: toStringOrNull(read('sources', 'base', 'backup', 'name')),
+      hasSavedRecords: Boolean(getNestedField(counts.get(topic), 'appended') || read('sources', 'continuation')),
+      ...(read('retainedOnly') === true && { retainedOnly: true }),
+    })
+  }
+  return new Map(options.topics.map((topic) => [topic, toChoices(topic)]))
 }
 
 /** Reads one journal. Returns null if its run is no restore. */
@@ -294,12 +318,14 @@ export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null
   const digests = (chosen?.archives ?? []).slice(-1).map(({ sha256 }) => sha256)
   const { topics, incarnations } = replayTopics(lines, plan ?? { topics: [], partitions: [] })
   const all = [...topics.values()]
+  const choicesByTopic = kind === 'topic' ? readTopicChoices(lines, options) : new Map<string, RecordChoices>()
   return {
     run: started.run,
     kind,
     identity: started.identity,
     options,
-    choices: toRecordChoices(options, kind === 'topic' ? readTopicChoices(lines) : { digests }),
+    choices: [...choicesByTopic.values()][0] ?? toRecordChoices(options, { digests }),
+    choicesByTopic,
     hasDeployed: lines.some(
       (line) =>
         (line.type === 'step.intent' && line.step === 'apply-deployment') ||

@@ -2,22 +2,18 @@
 // back, because a wrong retention is a disaster too. This file counts them, and hides them from a restore with
 // --retained-only.
 
-import { joinTruncated, sumBy } from '../../collections.ts'
-import { walkBatches } from '../../model/batches/batch.ts'
+import { compact, joinTruncated, sumBy } from '../../collections.ts'
 import { PartitionMap } from '../../model/partitions.ts'
-import { forEachConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
 import { formatBytes, parseInstant, plural } from '../../units.ts'
-import { trimBatch } from '../create/batches.ts'
 import type { ArchiveSegment, PartitionBackup } from '../format/manifest.ts'
-import { createLazyArray } from '../format/packed-rows.ts'
 import { decodeGap } from '../format/stored-reasons.ts'
-import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { cutArchive, keepFromOffset, measureRest, type PartitionCut } from './archive-view.ts'
 import type { DeletedRecords, RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
 import {
   type ArchivePartitionRef,
   indexArchivePartitions,
   iterateSegments,
-  readStoredSegment,
   type StoredSegment,
 } from './stored-partitions.ts'
 
@@ -34,105 +30,27 @@ const findLogStart = (parts: readonly ArchivePartitionRef[], toTime: RestoreOpti
   return 0n
 }
 
-/** Returns a copy of the batches from this offset on. */
-const readFrom = (stored: StoredSegment, from: bigint, signal: AbortSignal): Promise<Buffer> =>
-  withBorrowedBuffer(readStoredSegment(stored, signal), (bytes) =>
-    Buffer.concat(
-      [...walkBatches(bytes)]
-        .filter(({ lastOffset }) => lastOffset >= from)
-        .flatMap((batch) => (batch.baseOffset >= from ? [batch] : trimBatch(batch, from, batch.lastOffset + 1n)))
-        .map((batch) => batch.bytes),
-    ),
-  )
+const countSegmentOffsets = ({ baseOffset, lastOffset }: ArchiveSegment): number =>
+  Number(BigInt(lastOffset) - BigInt(baseOffset)) + 1
 
-const PARALLEL_CUTS = 8
+/** Returns the share of a segment's offsets that lie before `logStart`. */
+const computeDeletedShare = (segment: ArchiveSegment, logStart: bigint): number =>
+  Math.max(0, Math.min(1, Number(logStart - BigInt(segment.baseOffset)) / countSegmentOffsets(segment)))
 
-interface LogStartCut {
-  readonly logStart: bigint
-  /** What stays of the segment in which the log begins. */
-  readonly rest: { readonly segment: ArchiveSegment; readonly largestBatch: number } | undefined
-}
-
-/** Describes what remains of a segment from offset `from` on. */
-const measureRest = async (stored: StoredSegment, from: bigint, signal: AbortSignal) => {
-  const bytes = await readFrom(stored, from, signal)
-  const batches = [...walkBatches(bytes)]
-  const segment = {
-    ...stored.segment,
-    baseOffset: String(batches[0]?.baseOffset ?? from),
-    records: sumBy(batches, ({ count }) => count),
-    batches: batches.length,
-    bytes: bytes.length,
+/** Returns an estimator of how many records of a partition Kafka had deleted by the restored moment. */
+export const createDeletedCounter = (
+  archives: readonly RestoreArchive[],
+  topics: ReadonlySet<string>,
+  toTime: RestoreOptions['toTime'],
+) => {
+  let index: ReturnType<typeof indexArchivePartitions<RestoreArchive>> | undefined
+  return ({ topic, partition }: TopicPartition): number => {
+    index ??= indexArchivePartitions(archives, topics)
+    const parts = index.get(topic)?.get(partition) ?? []
+    const logStart = findLogStart(parts, toTime)
+    const countIn = ({ segment }: StoredSegment) => computeDeletedShare(segment, logStart) * segment.records
+    return Math.round(sumBy(iterateSegments(parts), countIn))
   }
-  return { segment, largestBatch: batches.reduce((most, batch) => Math.max(most, batch.bytes.length), 0) }
-}
-
-/** Returns a partition's row of the manifest, without the records before its log start offset. */
-const cutRow = (row: PartitionBackup, cut: LogStartCut | undefined): PartitionBackup => {
-  if (cut === undefined) return row
-  const { logStart, rest } = cut
-  const segments = row.segments.flatMap((segment) => {
-    if (segment.path === rest?.segment.path) return [rest.segment]
-    return BigInt(segment.baseOffset) >= logStart ? [segment] : []
-  })
-
-  return {
-    ...row,
-    segments,
-    records: sumBy(segments, ({ records }) => records),
-    bytes: sumBy(segments, ({ bytes }) => bytes),
-    largestBatch: Math.max(row.largestBatch, rest?.largestBatch ?? 0),
-  }
-}
-
-/** Returns a view of the archive in which each partition of `cuts` begins at its log start offset. */
-const cutArchive = (archive: RestoreArchive, cuts: PartitionMap<LogStartCut> | undefined): RestoreArchive => {
-  if (cuts === undefined) return archive
-  const { partitions } = archive.manifest
-
-  const rowAt = (at: number): PartitionBackup => {
-    const row = partitions[at] as PartitionBackup
-    return cutRow(row, cuts.get(row))
-  }
-
-  return {
-    ...archive,
-    manifest: { ...archive.manifest, partitions: createLazyArray(partitions.length, rowAt) },
-    segment: async (partition, segment, signal) => {
-      const cut = cuts.get(partition)
-      if (cut === undefined || cut.rest?.segment.path !== segment.path)
-        return archive.segment(partition, segment, signal)
-      return { bytes: await readFrom({ archive, partition, segment }, cut.logStart, signal), release: () => {} }
-    },
-    // The backup's counts of the records before each group's offset include the deleted records, so clear them. The
-    // restore then counts again.
-    metadata: async (signal) => {
-      const metadata = await archive.metadata(signal)
-      const groups = metadata.groups.map((group) => ({
-        ...group,
-        offsets: group.offsets.map((row) => (cuts.get(row) === undefined ? row : { ...row, archivedIndex: null })),
-      }))
-      return { ...metadata, groups }
-    },
-  }
-}
-
-/** Returns a view of the archive without the records before these offsets. It reads the segments that they divide. */
-export const omitRecordsBefore = async (
-  archive: RestoreArchive,
-  offsets: PartitionMap<bigint>,
-  signal: AbortSignal,
-): Promise<RestoreArchive> => {
-  if ([...offsets.values()].length === 0) return archive
-  const cuts = new PartitionMap<LogStartCut>()
-  await forEachConcurrently(archive.manifest.partitions, PARALLEL_CUTS, async (partition) => {
-    const from = offsets.get(partition)
-    if (from === undefined) return
-    const segment = partition.segments.find((one) => BigInt(one.baseOffset) < from && BigInt(one.lastOffset) >= from)
-    const rest = segment && (await measureRest({ archive, partition, segment }, from, signal))
-    cuts.set(partition, { logStart: from, rest })
-  })
-  return cutArchive(archive, cuts)
 }
 
 /**
@@ -146,23 +64,23 @@ export const applyLogStarts = async (
   { toTime, retainedOnly }: Pick<RestoreOptions, 'toTime' | 'retainedOnly'>,
   signal: AbortSignal,
 ): Promise<Pick<RestoreChain, 'archives' | 'deleted'>> => {
-  const cuts = new Map<RestoreArchive, PartitionMap<LogStartCut>>()
+  const cuts = new Map<RestoreArchive, PartitionMap<PartitionCut>>()
   const deleted = { topics: new Set<string>(), records: 0, bytes: 0, isExact: true }
 
   /** Counts the deleted records of a segment that begins before `logStart`, and with `retainedOnly` notes the cut. */
   const cutSegment = async (stored: StoredSegment, logStart: bigint): Promise<void> => {
     const { archive, partition, segment } = stored
-    const span = Number(BigInt(segment.lastOffset) - BigInt(segment.baseOffset)) + 1
-    const deletedShare = Math.min(1, Number(logStart - BigInt(segment.baseOffset)) / span)
-    const rest = deletedShare < 1 && retainedOnly ? await measureRest(stored, logStart, signal) : undefined
+    const deletedShare = computeDeletedShare(segment, logStart)
+    const filter = keepFromOffset(logStart)
+    const rest = deletedShare < 1 && retainedOnly ? await measureRest(stored, filter, signal) : undefined
     deleted.topics.add(partition.topic)
     deleted.records +=
       rest === undefined ? Math.round(deletedShare * segment.records) : segment.records - rest.segment.records
     deleted.bytes += Math.round(deletedShare * segment.bytes)
-    deleted.isExact &&= deletedShare === 1 || rest !== undefined || span === segment.records
+    deleted.isExact &&= deletedShare === 1 || rest !== undefined || countSegmentOffsets(segment) === segment.records
     if (!retainedOnly) return
     if (!cuts.has(archive)) cuts.set(archive, new PartitionMap())
-    cuts.get(archive)?.set(partition, { logStart, rest })
+    cuts.get(archive)?.set(partition, { filter, rests: compact([rest]) })
   }
 
   for (const rows of indexArchivePartitions(archives, topics).values())

@@ -5,8 +5,9 @@
 // moved alike as a group, and measures which part of the group's new bytes each of them has lost: all on a shared disk,
 // and a third on three separate ones. The rest of the load will take the same part.
 //
-// That part is at most the whole, so kdr does not extrapolate what other clients write to a disk that it knows to be
-// separate. Their writes count by leaving less free space.
+// A topic that grows on all brokers at once makes separate disks look shared too, and may stop growing at any time. So
+// kdr expects more than a directory's own rest only once most of its space is gone, and only as far as the whole load
+// so far bears that out. Until then, the writes of others count only by leaving less free space.
 
 import { sumBy, unique } from '../../collections.ts'
 import { GIB, MIB } from '../../units.ts'
@@ -26,11 +27,11 @@ export type SpaceReading = ReadonlyMap<string, LogDirSpace>
 
 export const toLogDirKey = ({ broker, path }: Pick<LogDirSpace, 'broker' | 'path'>): string => `${broker}:${path}`
 
-/** For each log directory, the readings at which its latest intervals begin and end, oldest first. */
-export type SpaceTrend = ReadonlyMap<
-  string,
-  { readonly firstFreeBytes: number; readonly marks: readonly SpaceReading[] }
->
+/**
+ * Has an entry for each log directory. `peak` is the reading with its most free space. `marks` are the readings at
+ * which its latest intervals begin and end, oldest first.
+ */
+export type SpaceTrend = ReadonlyMap<string, { readonly peak: SpaceReading; readonly marks: readonly SpaceReading[] }>
 
 /** An interval ends when the directory has got, or has lost, this part of its free space. */
 const INTERVAL_SHARE = 1 / 20
@@ -41,6 +42,8 @@ const INTERVAL_SHARE = 1 / 20
 const [AGREEING_INTERVALS, KEPT_INTERVALS] = [3, 5]
 /** A directory that loses this part of its group's bytes shares one disk with the whole group. */
 const SHARED_DISK_PART = 0.75
+/** Below this part of its most free space, kdr expects a directory to lose the bytes of its group too. */
+const LOW_SPACE_PART = 1 / 4
 
 /** Returns the space that a load leaves free on a disk, for the broker's own files. */
 const computeReserve = ({ totalBytes }: LogDirSpace): number => Math.min(GIB / 8, totalBytes / 50)
@@ -56,11 +59,12 @@ const measureChange = (key: string, from: SpaceReading | undefined, to: SpaceRea
 export const addSpaceReading = (trend: SpaceTrend, reading: SpaceReading): SpaceTrend => {
   const next = new Map(trend)
   for (const [key, { usableBytes }] of reading) {
-    const { firstFreeBytes, marks } = trend.get(key) ?? { firstFreeBytes: usableBytes, marks: [] }
+    const { peak: earlier, marks } = trend.get(key) ?? { peak: reading, marks: [] }
+    const peak = measureChange(key, earlier, reading).fall < 0 ? reading : earlier
     const { fall, written } = measureChange(key, marks.at(-1), reading)
     const isEnd =
       marks.length === 0 || (written > 0 && Math.max(fall, written) >= (usableBytes + fall) * INTERVAL_SHARE)
-    if (isEnd) next.set(key, { firstFreeBytes, marks: [...marks.slice(-KEPT_INTERVALS), reading] })
+    next.set(key, { peak, marks: isEnd ? [...marks.slice(-KEPT_INTERVALS), reading] : marks })
   }
   return next
 }
@@ -99,23 +103,29 @@ export interface SpaceShortage {
 
 const judgeLogDir = (trend: SpaceTrend, now: SpaceReading, dir: LogDirSpace): SpaceShortage | null => {
   const key = toLogDirKey(dir)
-  const { firstFreeBytes = dir.usableBytes, marks = [] } = trend.get(key) ?? {}
+  const { peak = now, marks = [] } = trend.get(key) ?? {}
   const group = listAlikeDirs(dir, marks[0], now)
   const part = measureLostPart(key, group, marks)
   const reserve = computeReserve(dir)
   if (part === null && dir.usableBytes > reserve) return null
 
-  const forecast = part === null ? dir.restBytes : part * sumBy(group, ({ restBytes }) => restBytes)
-  const isShared = part !== null && part >= SHARED_DISK_PART
-  // A smaller part may also come from other clients, or from a file system that allocates ahead, as XFS does. So kdr
-  // relies on it only once three quarters of the space are gone.
-  const bytes = isShared || dir.usableBytes <= firstFreeBytes / 4 ? forecast : Math.min(forecast, dir.restBytes)
-  if (bytes + reserve < dir.usableBytes) return null
+  const groupRest = sumBy(group, ({ restBytes }) => restBytes)
+  const own = part === null ? dir.restBytes : Math.min(part * groupRest, dir.restBytes)
+  const { fall } = measureChange(key, peak, now)
+  const written = sumBy(group, (each) => measureChange(toLogDirKey(each), peak, now).written)
+  const lastingPart = part === null ? 0 : Math.min(part, fall / Math.max(1, written))
+  const forecast = Math.max(own, lastingPart * groupRest)
+  // With large batches, one more interval may take all the space that is left.
+  const nextFall = Math.max(0, measureChange(key, marks.at(-2), marks.at(-1)).fall)
+  const isLow = dir.usableBytes - nextFall <= (dir.usableBytes + fall) * LOW_SPACE_PART
+  if ((isLow ? forecast : own) + reserve < dir.usableBytes) return null
+
+  const isShared = lastingPart >= SHARED_DISK_PART
   return {
     brokers: unique((isShared ? group : [dir]).map(({ broker }) => broker)).sort((a, b) => a - b),
     path: dir.path,
     freeBytes: dir.usableBytes,
-    neededBytes: Math.round(bytes + reserve),
+    neededBytes: Math.round((isLow || isShared ? forecast : own) + reserve),
   }
 }
 

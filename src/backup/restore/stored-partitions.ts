@@ -11,7 +11,7 @@ import {
   type PartitionBackup,
   type TopicRestart,
 } from '../format/manifest.ts'
-import { compareByPartition, minOffset } from '../offsets.ts'
+import { compareByPartition, maxOffset, minOffset } from '../offsets.ts'
 import { isMendedBy } from '../read/links.ts'
 import type { RestoreArchive } from './options.ts'
 
@@ -95,6 +95,17 @@ export const computePreservedBaseOffset = (
     if (from < endOffset || (from === endOffset && records === stored.records)) endOffset += to - from
   return endOffset - BigInt(records)
 }
+
+/**
+ * Returns the offset that the first of `records` records must get so that none gets a lower offset than it had, and the
+ * log ends at `end` again. A position from the old log then repeats records, and skips none. For example, records from
+ * the offsets 0, 1, 3 and 4 of a log that ended at 6 get the offsets 2 to 5.
+ */
+export const computeRaisedBaseOffset = (end: bigint, records: number): bigint => end - BigInt(records)
+
+/** Returns the offset after the last record, or the end of the backup if that is later, as after a marker. */
+export const findSourceEnd = ({ end, segments }: StoredPartition): bigint =>
+  maxOffset(end, BigInt(segments.at(-1)?.segment.lastOffset ?? -1) + 1n)
 
 /**
  * Returns the number of records before this offset of the source, if kdr can preserve the offsets; negative before the

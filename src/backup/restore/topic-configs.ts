@@ -5,8 +5,8 @@
 import { compact, pick, sumBy } from '../../collections.ts'
 import { hasLoadMarker, LOAD_MARKER } from '../../model/contents.ts'
 import { days, formatBytes, formatDuration, hours, type Instant, KIB, MIB, minutes } from '../../units.ts'
+import type { ArchiveSegment } from '../format/manifest.ts'
 import type { NotRestoredItem } from './options.ts'
-import type { StoredPartition, StoredSegment } from './stored-partitions.ts'
 
 /** The topic settings that have the same meaning on another cluster. */
 const PORTABLE_CONFIGS: ReadonlySet<string> = new Set([
@@ -217,8 +217,11 @@ export const diffTopicConfigs = (
   ...Object.fromEntries(Object.entries(want).filter(([key, value]) => have.get(key) !== value)),
 })
 
-const hasPolicy = (policy: 'delete' | 'compact', configs: TopicConfigValues, defaults: BrokerConfigDefaults): boolean =>
-  (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').includes(policy)
+export const hasPolicy = (
+  policy: 'delete' | 'compact',
+  configs: TopicConfigValues,
+  defaults: BrokerConfigDefaults,
+): boolean => (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').includes(policy)
 
 /**
  * Returns the size limit of a partition in bytes, or null without a limit. If the brokers' defaults are unknown,
@@ -295,16 +298,23 @@ export interface ExpiringRecords {
 
 const NOTHING_EXPIRES: ExpiringRecords = { records: 0, partitions: [], by: [] }
 
-/** Returns the segments whose newest record is too old. Kafka deletes whole segments. */
-const findSegmentsOverAge = (segments: readonly StoredSegment[], oldest: Instant | null): readonly StoredSegment[] =>
-  oldest === null ? [] : segments.filter(({ segment }) => segment.maxTimestamp < oldest)
+/** Neighbouring records of a partition, such as a segment or a batch. */
+export type RecordRun = Pick<ArchiveSegment, 'records' | 'bytes' | 'minTimestamp' | 'maxTimestamp'>
+
+type Segments = readonly { readonly segment: RecordRun }[]
+
+interface PartitionSegments {
+  readonly partition: number
+  readonly bytes: number
+  readonly segments: Segments
+}
+
+/** Returns the segments whose newest record is too old. Without timestamps, the age counts from the restore. */
+const findSegmentsOverAge = (segments: Segments, oldest: Instant | null): Segments =>
+  oldest === null ? [] : segments.filter(({ segment }) => segment.maxTimestamp >= 0 && segment.maxTimestamp < oldest)
 
 /** Returns the oldest segments, until the rest fits the size limit of the topic. */
-const findSegmentsOverSize = (
-  segments: readonly StoredSegment[],
-  bytes: number,
-  maxBytes: number | null,
-): readonly StoredSegment[] => {
+const findSegmentsOverSize = (segments: Segments, bytes: number, maxBytes: number | null): Segments => {
   if (maxBytes === null) return []
   let remainingBytes = bytes
   return segments.filter(({ segment }) => {
@@ -320,7 +330,7 @@ const findSegmentsOverSize = (
 export const findExpiringRecords = (
   configs: TopicConfigValues,
   defaults: BrokerConfigDefaults,
-  partitions: readonly StoredPartition[],
+  partitions: readonly PartitionSegments[],
   now: Instant,
 ): ExpiringRecords => {
   const retention = getRetentionMs(configs, defaults)
@@ -345,7 +355,7 @@ export const findExpiringRecords = (
 /** Records that expire this soon after a restore count as lost by it: no consumer has had time to read them. */
 const EXPIRY_HORIZON_MS = minutes(10)
 
-type PartitionRecords = Pick<StoredPartition, 'partition' | 'records' | 'bytes' | 'segments'>
+type PartitionRecords = PartitionSegments & { readonly records: number }
 
 interface DeclaredSettings {
   readonly declared: TopicConfigValues

@@ -278,6 +278,7 @@ export const checkBackupChain = async (
     contents: [],
     lacking: [],
     records: null,
+    ...(keyring === null && links.some(({ backupManifest }) => backupManifest?.encrypted) && { undecrypted: true }),
     seen: toCoverage(0, 'seen'),
     whole: toCoverage(0, 'whole'),
   }

@@ -48,6 +48,8 @@ export interface VerifyFindings {
   readonly lacking: readonly ArchiveProblem[]
   /** The number of decoded records, or null at file level. */
   readonly records: number | null
+  /** Set if an archive is encrypted, and this worker has no key. */
+  readonly undecrypted?: true | undefined
   /** What this worker has checked, and how much all workers must check together. */
   readonly seen: VerifyCoverage
   readonly whole: VerifyCoverage
@@ -63,6 +65,8 @@ export interface BackupVerifyResult {
   readonly warnings: readonly ArchiveProblem[]
   /** The number of decoded records, or null at file level. */
   readonly records: number | null
+  /** Set if kdr has no key, so that nothing shows that the encrypted contents can be read. */
+  readonly undecrypted?: true
 }
 
 const toProblemKey = ({ what, where }: ArchiveProblem): string => JSON.stringify([where, what])
@@ -145,6 +149,7 @@ export const mergeVerifyFindings = (
     problems: [...problems, ...lacking],
     warnings: contents.flatMap((each) => each.warnings),
     records: level === 'file' ? null : sumBy(shards, ({ records }) => records ?? 0),
+    ...(shards.some(({ undecrypted }) => undecrypted) && { undecrypted: true }),
   }
 }
 

@@ -46,6 +46,7 @@ const findingsSchema = v.object({
   contents: v.array(v.array(v.object({ at: v.number(), problems: problemsSchema, warnings: problemsSchema }))),
   lacking: problemsSchema,
   records: v.nullable(v.number()),
+  undecrypted: v.optional(v.literal(true)),
   seen: coverageSchema,
   whole: coverageSchema,
 })

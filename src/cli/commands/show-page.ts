@@ -178,7 +178,7 @@ const describeCluster = ({ name, platform, id, example }: PageCluster): string =
   "Fill in the words in capitals. If a tool of Kafka runs on a broker that is down, name another broker's node."
 
 /** The runbooks that measure a lost period. The others count records, even if their RPO is a period. */
-const LOST_PERIOD_RUNBOOK_IDS: readonly string[] = ['complete-loss', 'failover']
+const LOST_PERIOD_RUNBOOK_IDS: readonly string[] = ['complete-loss', 'failover', 'topic']
 
 const describeTarget = ({ id, objectives: { rto, rpoRecords, rpoWindow } }: RunbookPage['runbook']): string => {
   const loss =

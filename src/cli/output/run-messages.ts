@@ -36,7 +36,7 @@ import {
   secondsBetween,
 } from '../../report/journal-summary.ts'
 import { formatStepPosition } from '../../report/numbered-steps.ts'
-import { formatDuration, plural } from '../../units.ts'
+import { formatDuration, formatUtcTime, plural } from '../../units.ts'
 import { formatLeftChanges } from './left-changes.ts'
 import { type AdviceLayout, formatNext } from './next.ts'
 import { joinWithLimit, wrapText } from './text.ts'
@@ -256,6 +256,10 @@ const describeLossLine = (finished: FinishedRun, started: RunEventOfType<'run.st
       started.rpoTargetSeconds ?? null,
       isFinal && !judged.missedTargets.includes('rpo'),
     )
+    if (judged.deletion !== undefined) {
+      const period = `writes from ${formatUtcTime(judged.deletion.backedUpAt)} until the deletion`
+      return `${period} (${compact([`at most ${formatDurationSeconds(rpoSeconds)}`, records]).join(', ')})${verdict}`
+    }
     const period = `${judged.isLossUpperBound ? 'at most ' : ''}${formatLostPeriod(rpoSeconds)}`
     return `${compact([records, period]).join(', ')}${acceptance}${verdict}`
   }

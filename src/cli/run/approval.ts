@@ -356,10 +356,39 @@ const formatAllowedChange = (
   ]
 }
 
+/**
+ * Lists the changes of a plan that one answer can approve: those that ask y/N, and one deletion. A loss, an optional
+ * change and a step by hand keep their own questions.
+ */
+const listJointChanges = (plan: ChangePlan | undefined): readonly PlannedChange[] => {
+  const required = plan?.asksOnce ? plan.changes.filter(({ gate }) => !gate.optional && !gate.manual) : []
+  const deletion = required.find(({ gate }) => gate.effect === 'delete')
+  const joint = required.filter((change) => change === deletion || isYesNo(change.gate))
+  return joint.length > 1 && joint[0] === plan?.changes[0] ? joint : []
+}
+
+/** Asks the question of the deletion, or else of the first change. The risks of the others are printed above it. */
+const askForJointChanges = (dialog: GateDialog, joint: readonly PlannedChange[]): Promise<GateAnswer> => {
+  const { prompt, layout, plan } = dialog
+  const gates = joint.map(({ gate }) => gate)
+  const main = gates.find((gate) => !isYesNo(gate)) ?? gates[0] ?? dialog.gate
+  const others = gates.filter((gate) => gate !== main && listGateLines(gate, false).length > 1)
+  const scope = joint.length === plan?.changes.length ? 'all' : 'the'
+  prompt.print([
+    ...(plan === undefined ? [] : formatPlan(layout, plan).lines),
+    ...others.flatMap((gate) => formatChange(layout, gate)),
+    ...prompt.wrap(`Your answer approves ${scope} ${joint.length} changes that the recovery needs.`),
+  ])
+  const alone = { ...dialog, gate: main, plan: undefined, showsPlan: false }
+  return isYesNo(main) ? askYesNo(alone) : askChallenge(alone)
+}
+
 /** Returns the approver that asks at the terminal, unless `--allow` or an earlier `a` has answered a y/N question. */
 const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): Approver => {
   /** The texts of the gates that `a` has answered. Each counts once, and a changed text needs a new answer. */
   const approvedByAll = new Set<string>()
+  /** The texts of the gates that the one question of `askForJointChanges` has approved. */
+  const approvedJointly = new Set<string>()
   const listed = new ListedChanges()
   const toGateText = ({ text }: Gate): string => text.join('\n')
 
@@ -376,7 +405,11 @@ const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): App
     needsPlan: true,
     ask: async (gate, signal, plan) => {
       const revision = plan?.revision ?? 0
-      const earlierAnswer = findEarlierAnswer(gate)
+      if (approvedJointly.delete(toGateText(gate))) return { approved: true, by: 'operator', answer: 'a' }
+      // With `--allow`, the one question still comes before the first change.
+      const joint = listJointChanges(plan)
+      const asksJointly = joint.some((each) => !isYesNo(each.gate) || deps.allow?.includes(each.gate.effect) !== true)
+      const earlierAnswer = asksJointly ? null : findEarlierAnswer(gate)
       const laterChanges = listLaterYesNo(plan)
       // The plan is shown when it has changed. It is also shown if the next y/N change has not been on the screen,
       // because `a` could not cover that change otherwise.
@@ -392,6 +425,11 @@ const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): App
 
       shown.atQuestion = revision
       const dialog = { prompt, layout: deps, gate: printed, plan, showsPlan, listed, signal }
+      if (asksJointly) {
+        const answer = await askForJointChanges(dialog, joint)
+        if (answer.approved) for (const change of joint.slice(1)) approvedJointly.add(toGateText(change.gate))
+        return answer
+      }
       const answer = await (isYesNo(gate) ? askYesNo(dialog) : askChallenge(dialog))
       if (isYesNo(gate) && answer.answer === 'a')
         for (const change of laterChanges) if (listed.has(change)) approvedByAll.add(toGateText(change.gate))

@@ -1,9 +1,9 @@
-// Supports `kdr recover topic` and `kdr recover offsets`, which recover one topic or one consumer group from backups.
+// Supports `kdr recover topic` and `kdr recover offsets`, which recover topics or one consumer group from backups.
 // It builds their options and prints their report. It also has the report of `kdr recover complete-loss`, which lists
 // what was not restored.
 import { BACKUPS_STEP_ID } from '../../backup/protect/after-rebuild.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
-import { compact, omitUndefined } from '../../collections.ts'
+import { compact, groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
 import { hasCode, usageError } from '../../errors.ts'
@@ -19,25 +19,52 @@ import {
   type OffsetsReport,
   type RepairsReport,
   type TopicReport,
+  type TopicsReport,
+  toTopicNames,
 } from '../../steps/data/context.ts'
-import { describeUnsavedPeriod } from '../../steps/data/find-topic.ts'
+import { describeUnsavedPeriod, migrateTopicsReport } from '../../steps/data/report-topics.ts'
 import { formatExactUtcTime, formatUtcTime, type Instant, plural } from '../../units.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import type { AdviceLayout } from '../output/next.ts'
-import { formatLabelledValues, joinWithLimit, wrapListItem, wrapText } from '../output/text.ts'
+import { formatLabelledValues, formatTable, joinWithLimit, wrapListItem, wrapText } from '../output/text.ts'
+import { readRestoreSettings } from '../wiring/backup-store.ts'
 
 interface DataRecoveryFlags extends CommonOptions {
   readonly group?: string
   readonly backup?: string
   readonly toTime?: Instant
+  readonly deletedSince?: Instant
+  readonly fence?: boolean
   readonly retainedOnly?: boolean
   readonly restorePurged?: boolean
+  readonly restoreRetention?: boolean
   readonly fromRun?: string
   readonly afterLoss?: boolean
 }
 
 const TOPIC_NAME_PATTERN = /^[\w.-]{1,249}$/
+
+/** Reads the topics to recover: their names, or the time of `--deleted-since`. */
+const readTopicNames = ({ args, options: { deletedSince } }: Invocation<DataRecoveryFlags>) => {
+  const names = unique(args[1] ? args[1].split(' ') : [])
+  const usage = kdr('recover', 'topic', 'orders', 'payments')
+  if (deletedSince !== undefined) {
+    if (names.length > 0) throw usageError(`--deleted-since takes no names, but got ${names[0]}`, 'use one of the two')
+    if (deletedSince > Date.now())
+      throw usageError(`--deleted-since ${formatExactUtcTime(deletedSince)} is in the future`, 'Z means UTC')
+    return { name: '', deletedSince }
+  }
+  if (names.length === 0)
+    throw usageError('the name of the topic is missing', advise`${usage}, or name a time with --deleted-since`)
+  const wrong = names.find((name) => !TOPIC_NAME_PATTERN.test(name))
+  if (wrong !== undefined)
+    throw usageError(
+      `${wrong} is not the name of a topic`,
+      advise`name each topic, without wildcards or commas: ${usage}`,
+    )
+  return toTopicNames(names)
+}
 
 /** Builds the options of `--after-loss`. It needs a store only for `--backup`, because the journals have the rest. */
 const buildRepairOptions = (
@@ -78,12 +105,10 @@ export const buildDataOptions = (
   stores: BackupStores,
 ): DataRecoveryOptions => {
   if (invocation.options.afterLoss) return buildRepairOptions(invocation.options, stores)
-  const { group, backup, toTime = null, retainedOnly, restorePurged, fromRun } = invocation.options
-  const name = subject === 'group' ? group : invocation.args[1]
-  const usage = subject === 'group' ? kdr('recover', id, '--group', 'billing') : kdr('recover', id, 'orders')
-  if (name === undefined || name === '') throw usageError(`the name of the ${subject} is missing`, usage)
-  if (subject === 'topic' && !TOPIC_NAME_PATTERN.test(name))
-    throw usageError(`${name} is not the name of a topic`, advise`name one topic, without wildcards: ${usage}`)
+  const { group, backup, toTime = null, retainedOnly, restorePurged, fromRun, fence } = invocation.options
+  if (subject === 'group' && !group)
+    throw usageError('the name of the group is missing', kdr('recover', id, '--group', 'billing'))
+  const named = subject === 'group' ? { name: group ?? '' } : readTopicNames(invocation)
   if (backup !== undefined && toTime !== null)
     throw usageError('--backup and --to-time contradict each other', 'use one of them')
   if (fromRun !== undefined && (backup !== undefined || toTime !== null))
@@ -104,33 +129,38 @@ export const buildDataOptions = (
   if (toTime !== null && toTime > Date.now())
     throw usageError(
       `--to-time ${formatExactUtcTime(toTime)} is in the future`,
-      'a time without a zone is local; Z means UTC',
+      'check the zone of that time: Z means UTC',
     )
 
   const { where } = stores.choose(backup)
   return {
     store: where,
-    name,
+    ...named,
     backup: backup === undefined ? null : toBackupName(backup),
     toTime,
     ...(retainedOnly && { retainedOnly }),
     ...(restorePurged && { restorePurged }),
+    ...(invocation.options.restoreRetention && { restoreRetention: true }),
+    ...(subject === 'topic' &&
+      (fence === false || readRestoreSettings(invocation).fence === false) && { fence: false }),
     ...omitUndefined({ fromRun }),
   }
 }
 
 type ReportRows = readonly (readonly [label: string, value: string])[]
 
-const describeRepeatingGroups = ({ groups }: TopicReport): string =>
+const describeRepeatingGroups = ({ groups }: Pick<TopicReport, 'groups'>): string =>
   joinWithLimit(
     groups.map(({ group, repeats }) =>
       repeats === 0 ? group : `${group} (reads ${plural(repeats, 'appended record')} again)`,
     ),
   )
 
+const describeLeftOutRecords = (count: number): string =>
+  `${plural(count, 'record')} that Kafka had deleted before the last backup`
+
 const listRestoredRows = ({ backups, saved, restored, purged }: TopicReport): ReportRows => {
-  // The report of a run that an older kdr has journalled lacks the field.
-  if (purged == null) return [['restored', `${plural(restored, 'record')} from ${backups[0] ?? saved}`]]
+  if (purged === null) return [['restored', `${plural(restored, 'record')} from ${backups[0] ?? saved}`]]
   return compact<ReportRows[number]>([
     ['restored', `${plural(purged.records, 'purged record')} from ${joinWithLimit(backups)}`],
     ['kept', `${plural(restored - purged.records, 'record')} that the topic still had`],
@@ -142,7 +172,7 @@ const listRestoredRows = ({ backups, saved, restored, purged }: TopicReport): Re
 }
 
 const listTopicRows = (report: TopicReport, selection: CommandSelection | undefined): ReportRows => {
-  const { topic, saved, appended, removed, unsaved, groups } = report
+  const { topic, saved, appended, removed, leftOut, unsaved, groups } = report
   const readCopy = kdr(
     'backup',
     'restore',
@@ -158,9 +188,52 @@ const listTopicRows = (report: TopicReport, selection: CommandSelection | undefi
     ...listRestoredRows(report),
     appended > 0 && ['appended', `${plural(appended, 'record')} written since the deletion`],
     removed > 0 && ['removed', `${plural(removed, 'record')}; to read them: ${spellCommands(readCopy, selection)}`],
+    leftOut > 0 && ['left out', describeLeftOutRecords(leftOut)],
     saved !== null && ['saved', `the replaced topic, as ${saved}`],
     ...unsaved.map((period) => ['lost', describeUnsavedPeriod(period)] as const),
     ['groups', groups.length === 0 ? 'none has an offset in the backups' : describeRepeatingGroups(report)],
+  ])
+}
+
+/** Formats one row for each topic. A column that is 0 for all of them is left out. */
+const formatTopicTable = ({ topics }: TopicsReport): readonly string[] => {
+  const counts: Readonly<Record<string, (report: TopicReport) => number>> = {
+    RESTORED: ({ restored }) => restored,
+    APPENDED: ({ appended }) => appended,
+    REMOVED: ({ removed }) => removed,
+    'LEFT OUT': ({ leftOut }) => leftOut,
+  }
+  const columns = Object.entries(counts).filter(([, count], at) => at === 0 || topics.some((each) => count(each) > 0))
+  const describeLoss = ({ unsaved }: TopicReport) => {
+    const atLeast = sumBy(unsaved, (period) => period.atLeast ?? 0)
+    return compact([
+      unsaved[0] && `from ${formatUtcTime(unsaved[0].from).slice(11)}`,
+      atLeast > 0 && `at least ${atLeast}`,
+    ])
+  }
+  const hasLoss = topics.some(({ unsaved }) => unsaved.length > 0)
+  return formatTable([
+    compact(['  TOPIC', ...columns.map(([title]) => title), hasLoss && 'LOST']),
+    ...topics.map((each) => [
+      `  ${each.topic}`,
+      ...columns.map(([, count]) => String(count(each))),
+      describeLoss(each).join(', '),
+    ]),
+  ])
+}
+
+/** Lists what the table of several topics has no room for. */
+const listSharedRows = ({ topics, intact }: TopicsReport): ReportRows => {
+  const copies = unique(compact(topics.map(({ saved }) => saved)))
+  const byGroup = groupBy(
+    topics.flatMap(({ groups }) => groups),
+    ({ group }) => group,
+  )
+  const groups = Array.from(byGroup, ([group, own]) => ({ group, repeats: sumBy(own, ({ repeats }) => repeats) }))
+  return compact<ReportRows[number]>([
+    copies.length > 0 && ['saved', `the replaced topics, as ${joinWithLimit(copies)}`],
+    groups.length > 0 && ['groups', describeRepeatingGroups({ groups })],
+    intact.length > 0 && ['intact', `nothing to recover: ${joinWithLimit(intact)}`],
   ])
 }
 
@@ -172,10 +245,18 @@ const listOffsetRows = ({ source, offsets }: OffsetsReport): ReportRows => [
   ['offsets', describeRepairedOffsets(offsets)],
 ]
 
-type DataReport = TopicReport | OffsetsReport | RepairsReport
+type DataReport = TopicsReport | OffsetsReport | RepairsReport
 
-const describeDataReport = (report: DataReport, { selection }: AdviceLayout): readonly [title: string, ReportRows] => {
-  if ('topic' in report) return [`Topic ${report.topic}`, listTopicRows(report, selection)]
+const describeDataReport = (
+  report: DataReport,
+  { selection }: AdviceLayout,
+): readonly [title: string, ReportRows, table?: readonly string[]] => {
+  if ('topics' in report) {
+    const [first] = report.topics
+    return first !== undefined && 'topic' in report
+      ? [`Topic ${first.topic}`, listTopicRows(first, selection)]
+      : [plural(report.topics.length, 'topic'), listSharedRows(report), formatTopicTable(report)]
+  }
   if ('group' in report) return [`Offsets of group ${report.group}`, listOffsetRows(report)]
   return [
     'Groups set back',
@@ -189,7 +270,10 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
   let restoreReport: Spelt<RestoreReport> | null = null
   const sink: EventSink = (event) => {
     if (event.type !== 'step.settled' || event.target === null) return
-    if (event.step === DATA_REPORT_STEP_ID) recoveryReport = decodeJournalValue(event.target) as DataReport
+    if (event.step === DATA_REPORT_STEP_ID) {
+      const report = decodeJournalValue(event.target) as DataReport
+      recoveryReport = 'topic' in report ? migrateTopicsReport(report) : report
+    }
     if (event.step === RESTORE_REPORT_STEP_ID) restoreReport = decodeJournalValue(event.target) as Spelt<RestoreReport>
   }
 
@@ -205,7 +289,7 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
   const lines = (): readonly string[] => {
     const report = getReport()
     if (report === null) return []
-    const [title, rows] = describeDataReport(report, layout)
+    const [title, rows, table = []] = describeDataReport(report, layout)
     const remarks = [
       ...report.warnings,
       ...(restoreReport?.notRestored ?? []).map(({ what, why }) => `${what}: ${why}`),
@@ -213,6 +297,7 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
     return [
       '',
       `${title}${report.status === 'incomplete' ? ', INCOMPLETE' : ''}`,
+      ...table,
       ...formatLabelledValues(rows, layout.columns),
       ...remarks.flatMap((remark) => wrapListItem(remark, layout.columns)),
     ]

@@ -4,7 +4,7 @@ import { readHealthyAt } from '../../backup/runs/incident-ends.ts'
 import { resolveConfiguredStore } from '../../config/backup.ts'
 import type { DiagnosisPorts } from '../../operations/ports.ts'
 import type { Invocation } from '../invocation.ts'
-import { chooseBackupStore, chooseStoreByLocation, toStoreAccess } from '../wiring/backup-store.ts'
+import { chooseBackupStore, chooseStoreByLocation, listClustersOfStore, toStoreAccess } from '../wiring/backup-store.ts'
 import { isPracticeLab, loadCommandConfig, withClusterName } from '../wiring/cluster-names.ts'
 import { findPairOfCluster, openPair, selectPair } from '../wiring/pair.ts'
 import { findLastLocation } from '../wiring/sightings.ts'
@@ -29,12 +29,8 @@ export const openDiagnosisPorts = (invocation: Invocation, runs?: RunHistoryWatc
       return toStoreAccess(chooseBackupStore(isListed ? withClusterName(unnamed, cluster.name) : unnamed))
     },
   },
-  isStoreShared: (cluster, where) => {
-    const config = loadCommandConfig(invocation)
-    return Object.keys(config.settings.clusters ?? {}).some(
-      (name) => name !== cluster && resolveConfiguredStore(config, name, process.cwd()) === where,
-    )
-  },
+  isStoreShared: (cluster, where) =>
+    listClustersOfStore(loadCommandConfig(invocation), where).some((name) => name !== cluster),
   findPair: (cluster) => findPairOfCluster(invocation, cluster),
   openPair: async (name, access) => openPair(invocation, await selectPair(invocation, name), access),
   openLocalState: () => openLocalState(invocation.env),

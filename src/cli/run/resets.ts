@@ -1,5 +1,5 @@
 // Connects a command line to the search for lost data in src/operations/resets.
-import { describeReset, describeSmallLoss } from '../../judgement/store-evidence.ts'
+import { describeOpenLosses, describeReset } from '../../judgement/store-evidence.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import type { ResetTarget } from '../../operations/resets/compare.ts'
 import { tryNoteLosses } from '../../operations/resets/notes.ts'
@@ -25,12 +25,12 @@ export const toResetTarget = ({ invocation, world, chosen }: CommandTarget): Res
 /** Warns if a new backup or saved state lacks data that an earlier backup has. */
 export const noteBackup = async (target: CommandTarget, what: 'backup' | 'saved state' = 'backup'): Promise<void> => {
   const { terminal } = target.invocation
-  const { reset, smallLoss } =
-    (await tryNoteLosses(toResetTarget(target), what === 'backup' ? 'backup' : 'check')) ?? {}
+  const found = await tryNoteLosses(toResetTarget(target), what === 'backup' ? 'backup' : 'check')
+  const [reset, lost] = [found?.reset, found && describeOpenLosses(found)]
   if (reset)
     printWrapped(
       terminal,
       advise`warning: ${describeReset(reset)}. The new ${what} lacks that data; ${kdr('diagnose')} lists your choices`,
     )
-  else if (smallLoss) printWrapped(terminal, advise`warning: the cluster has lost ${describeSmallLoss(smallLoss)}`)
+  else if (lost) printWrapped(terminal, advise`warning: the cluster has lost ${lost}`)
 }

@@ -17,6 +17,7 @@ const EMPTY_RESTORE_JSON = {
   status: null,
   topics: null,
   records: null,
+  expiring: null,
   offsets: null,
   groups: null,
   partitions: [],

@@ -70,6 +70,12 @@ const findStoreCluster = (invocation: Invocation, config: LoadedConfig): string 
   return name !== null && config.settings.clusters?.[name] !== undefined ? name : null
 }
 
+/** Lists the configured clusters whose backups go to the store `where`. */
+export const listClustersOfStore = (config: LoadedConfig, where: string | null): readonly string[] =>
+  Object.keys(config.settings.clusters ?? {}).filter(
+    (name) => where !== null && resolveConfiguredStore(config, name, process.cwd()) === where,
+  )
+
 /**
  * Returns the settings under `restore`. Each comes from the cluster's section, or else from the top level. `first`
  * names the topics to restore first, and `fence` says whether DENY ACLs keep clients out meanwhile.

@@ -58,6 +58,7 @@ import {
   pickRestoreWriter,
   pickZooKeeperReader,
 } from './port-halves.ts'
+import { openRequestGate } from './request-gate.ts'
 import { loadSavedNodes, openSavedWorkloads } from './saved-nodes.ts'
 import { withSighting } from './sightings.ts'
 import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout } from './timeouts.ts'
@@ -298,12 +299,21 @@ export const composeWorld = async (
   // Many requests listen to this signal at once. Lift the limit, or Node would warn of a leak.
   setMaxListeners(0, closed.signal)
 
+  const gate = openRequestGate(invocation, {
+    // The client of ZooKeeper is opened below, before any request needs the gate.
+    getEnsemble: () => coordination && { reader: coordination, configured: zookeeper },
+    platform,
+    dial: dialAdvertised,
+    requestTimeout,
+    closed: closed.signal,
+  })
   const { openWithTimeout, getTls, getSasl, getLoginFailure } = createKafkaOpener(chosen, invocation, {
     endpoints: firstGuess.endpoints,
     listener,
     dial: dialAdvertised,
     checkClusterId,
     closed: closed.signal,
+    gate,
   })
 
   const probeDeadline = clock.deadline(Math.max(0, surveyBeganAt + lookupTime - clock.monotonic()), interruption.signal)
@@ -364,8 +374,10 @@ export const composeWorld = async (
   }
 
   const close = async (): Promise<void> => {
+    // The clients of Kafka still need the platform's tunnels, to record the answers that a broker owes.
+    await Promise.allSettled([kafka.close(), backupKafka.close()])
     closed.abort()
-    await Promise.allSettled([kafka.close(), backupKafka.close(), coordination?.close(), platform.close()])
+    await Promise.allSettled([coordination?.close(), platform.close()])
   }
 
   const surveySettings = {

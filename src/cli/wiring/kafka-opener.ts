@@ -1,3 +1,4 @@
+import type { RequestGate } from '../../adapters/kafka/blocking/gate.ts'
 import type { LinkSettings } from '../../adapters/kafka/connection/link.ts'
 import { resolveSaslCredentials } from '../../adapters/kafka/connection/sasl.ts'
 import type { KafkaTlsSettings } from '../../adapters/kafka/connection/socket.ts'
@@ -59,13 +60,14 @@ interface KafkaAccess {
   readonly dial: PlatformReader['dial']
   readonly checkClusterId: ReturnType<typeof createClusterIdCheck>
   readonly closed: AbortSignal
+  readonly gate: RequestGate
 }
 
 /** Prepares kdr's login, and returns the function that opens a Kafka client with it. Connects to nothing. */
 export const createKafkaOpener = (
   chosen: ChosenCluster,
   { env, terminal }: Invocation,
-  { endpoints, listener, dial, checkClusterId, closed }: KafkaAccess,
+  { endpoints, listener, dial, checkClusterId, closed, gate }: KafkaAccess,
 ) => {
   const { settings } = chosen
   let loginFailure: KdrError | null = null
@@ -88,6 +90,7 @@ export const createKafkaOpener = (
     openKafka({
       bootstrap,
       capabilities,
+      gate,
       clientId: KDR_CLIENT_ID,
       listener,
       get tls() {

@@ -5,6 +5,7 @@ import { systemClock } from '../../adapters/system/clock.ts'
 import { createFileRunStore, openStateFiles } from '../../adapters/system/run-store.ts'
 import { readLastSeen } from '../../backup/last-seen.ts'
 import { readSavedLocation, sightingSchema, writeSavedLocation } from '../../backup/saved-location.ts'
+import { writeSavedName } from '../../backup/saved-names.ts'
 import { compact } from '../../collections.ts'
 import { resolveStateDir } from '../../config/load.ts'
 import { unlessAborted } from '../../errors.ts'
@@ -60,6 +61,21 @@ export const saveLocation = async (
   const save = async () => {
     const { clusterId } = await ports.kafka.partialMetadata([], deadline)
     if (clusterId) await writeSavedLocation(store, clusterId, { at: ports.clock.now(), location }, deadline)
+  }
+  await save().catch(unlessAborted(signal, () => {}))
+}
+
+/** Only a configured name counts: a lab or an address may well be another cluster than yesterday. */
+export const saveClusterName = async (
+  { name, kind, ports, surveyTimeout }: World,
+  store: BackupStore,
+  signal: AbortSignal,
+): Promise<void> => {
+  if (kind !== 'config') return
+  const deadline = ports.clock.deadline(surveyTimeout, signal)
+  const save = async () => {
+    const { clusterId } = await ports.kafka.partialMetadata([], deadline)
+    if (clusterId) await writeSavedName(store, { clusterId, name }, deadline)
   }
   await save().catch(unlessAborted(signal, () => {}))
 }

@@ -42,8 +42,8 @@ export const prepareTemporaryLab = async (invocation: Invocation, progress: (lin
   }
 
   const use = <T>(kafka: LabVersion, work: (opened: TemporaryWorld) => Promise<T>): Promise<T> =>
-    withTemporaryLab({ ...paths, kafka, progress, signal: interruption.signal }, async (lab) => {
-      const settings = buildLabSettings(lab.name, lab)
+    withTemporaryLab({ ...paths, kafka, progress, signal: interruption.signal }, async (lab, sasl) => {
+      const settings = { ...buildLabSettings(lab.name, lab), sasl }
       const world = await composeWorld({ name: lab.name, kind: 'lab', settings }, 'write', inFolder)
       try {
         return await work({ world, state: await openLocalState(inFolder.env) })

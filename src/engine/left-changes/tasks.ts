@@ -152,6 +152,10 @@ const removeTopics =
     for (const kind of kinds) ledger.remove(kind, toItems(topics))
   }
 
+/** Up to kdr 0.10.0, the recovery of a topic had a single one as its target. */
+type Replaced = Topics | { readonly topic: string }
+const toTopics = (target: Replaced): Topics => ('topic' in target ? { topics: [target.topic] } : target)
+
 const replaceTopics: Rule<Topics> = (ledger, target) => {
   addTopics('deleted-topics')(ledger, target)
   enterLoadModeRule(ledger, target)
@@ -299,11 +303,10 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   'restore-own-quotas': { done: (ledger) => ledger.remove('postponed-quotas', 'all') },
   'delete-topics': { begun: addTopics('deleted-topics') },
   'create-topics': { begun: enterLoadModeRule, done: removeTopics('deleted-topics') },
-  'written-replace-topics': { begun: replaceTopics, done: removeTopics('deleted-topics') },
-  'replace-topic': {
-    begun: (ledger, { topic }: { topic: string }) => replaceTopics(ledger, { topics: [topic] }),
-    done: (ledger, { topic }: { topic: string }) => ledger.remove('deleted-topics', toItems([topic])),
-  },
+  ...forTasks(['replace-topic', 'written-replace-topics'], {
+    begun: (ledger, target: Replaced) => replaceTopics(ledger, toTopics(target)),
+    done: (ledger, target: Replaced) => removeTopics('deleted-topics')(ledger, toTopics(target)),
+  }),
   ...forTasks(inStages('enter-load-mode'), { begun: enterLoadModeRule }),
   // A run that continues the load of an earlier one finds the topics in load mode, and takes them over.
   ...forTasks(inStages('preserve-offsets', 'load-data'), {

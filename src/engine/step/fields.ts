@@ -7,7 +7,7 @@ import type { Known } from '../../model/known.ts'
 import type { LossFinding } from '../../model/loss.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { ProbeResults, Survey, SurveyAspect } from '../../model/survey.ts'
-import type { Coverage, FollowUp, OpenedNames, Shortfall } from '../../model/verdict.ts'
+import type { Coverage, Deletion, FollowUp, OpenedNames, Shortfall } from '../../model/verdict.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import type { Millis } from '../../units.ts'
@@ -119,9 +119,11 @@ export interface StepReports<T> {
    * The length of the lost period for an RPO in time, as far as it is known once this step is done. The last step that
    * reports one counts.
    */
-  readonly lossWindow?: (now: Survey, target: T) => Known<Millis>
+  readonly lossWindow?: (now: Survey, target: T) => Known<Millis> | undefined
   /** Whether nothing proves the end of that period, so that it may be much shorter. */
-  readonly isLossUpperBound?: () => boolean
+  readonly isLossUpperBound?: (target: T) => boolean
+  /** Reports that topics were deleted. The incident begins then, and its loss needs no one's acceptance. */
+  readonly deletion?: (target: T) => Deletion | undefined
 }
 
 /** The fields that only a verification has. */

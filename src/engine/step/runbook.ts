@@ -13,7 +13,7 @@ import type { Recovery } from '../../model/recovery.ts'
 import type { Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import type { Millis } from '../../units.ts'
+import type { Instant, Millis } from '../../units.ts'
 import type { Step } from './fields.ts'
 import type { LossWarning, StepProgress } from './results.ts'
 
@@ -173,8 +173,18 @@ export interface Runbook<Options> {
    * True if the run recovers the cluster. Its reported loss then includes that of earlier runs for the same failure.
    */
   readonly joinsIncident?: boolean
+  /** True if one answer at a terminal approves all changes of the plan. A change that turns out differently asks again. */
+  readonly asksOnce?: boolean
+  /** Finds the earlier runs of its incident, for a run that recovers something other than the cluster. */
+  readonly findEarlierRuns?: (
+    runs: RunStore,
+    options: Options,
+    search: { readonly target: TargetIdentity; readonly now: Instant; readonly own: string | undefined },
+  ) => readonly string[]
   /** True if only a probe can show whether there is anything to recover. A dry run then cannot rule the run out. */
   readonly probesFirst?: boolean
+  /** Set if the run may give the cluster another id: the id of the step from which on the cluster keeps its id. */
+  readonly replacesClusterIdUntil?: string
   /**
    * Set if the runbook's result depends on what other runs have done, as that of a restore does. It throws if one of
    * them rules out the resume of `run`.

@@ -4,7 +4,7 @@
 // transactions, and a Kubernetes operator that does not run or that kdr has left paused.
 
 import { compact, unique } from '../../collections.ts'
-import { advise, asNext, kdr, kdrNext, type Message, shellLine } from '../../model/advice.ts'
+import { advise, asNext, kdr, kdrNext, type Message, nameLoss, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { COORDINATOR_TOPICS } from '../../model/client-view.ts'
@@ -215,12 +215,13 @@ const describeTooFewReplicas = (rows: readonly PartitionRow[]): string =>
 
 const LOWER_DEFAULT_ADVICE =
   'these topics take min.insync.replicas from the file of the brokers. Correct it there, and for the running brokers ' +
-  '(kafka-configs --alter --entity-type brokers --entity-default --add-config min.insync.replicas=1). Otherwise'
+  '(kafka-configs --alter --entity-type brokers --entity-default --add-config min.insync.replicas=1). ' +
+  'Every topic without its own value then acknowledges records that only one disk has. Otherwise'
 
 const adviseMoreReplicas = (topics: readonly string[]): string =>
   `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), ` +
   'or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ' +
-  `${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1)`
+  `${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1), so that one disk is enough to acknowledge a record`
 
 /**
  * Finds partitions that have fewer replicas than min.insync.replicas. They refuse every write with acks=all, although
@@ -356,7 +357,8 @@ const adviseTransactionAbort = ({ partition: name, openSince }: OpenTransaction,
   const address = broker?.endpoint ?? 'BROKER'
   const { topic, partition } = parsePartition(name)
   const target = `--topic ${shellQuote(topic)} --partition ${partition}`
-  return advise`end it: ${shellLine(`kafka-transactions --bootstrap-server ${shellQuote(address)} abort ${target} --start-offset ${openSince}`)}`
+  const lost = nameLoss(`the records that this transaction has written to ${name} from offset ${openSince} on`)
+  return advise`abort it, which discards ${lost}: ${shellLine(`kafka-transactions --bootstrap-server ${shellQuote(address)} abort ${target} --start-offset ${openSince}`)}`
 }
 
 const diagnoseHangingTransactions = (survey: Survey): RuleResult => {

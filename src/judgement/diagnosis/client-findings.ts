@@ -29,6 +29,13 @@ import { NO_RECOVERY } from '../../model/recovery.ts'
 import { type Diagnosis, findBrokerById, isKafkaFailing, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { formatDuration, formatInstant, type Millis, minutes, plural } from '../../units.ts'
+import {
+  describeDeletedTopics,
+  formatTopicRecovery,
+  NO_DELETIONS,
+  selectRecoverable,
+  type TopicDeletions,
+} from '../deleted-topics.ts'
 import { evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import { hasLoadedGroups } from './coordinators.ts'
 import { listHangingTransactions } from './hanging-transactions.ts'
@@ -286,6 +293,36 @@ const findStalledGroups = (
 }
 
 /**
+ * Replaces a finding about groups outside the log if their topics were deleted. A reset of such a group would make it
+ * read the new records twice once the topic is back, so the only advice is the recovery of the topic.
+ */
+const withDeletedTopics = (
+  finding: ClientFinding | null,
+  positions: readonly CommittedPosition[],
+  diagnosis: Diagnosis,
+  { topics, lost }: TopicDeletions,
+): ClientFinding | null => {
+  const beyond = positions.filter((each) => classifyOffset(each) === 'beyond-end')
+  const [first] = beyond
+  if (finding === null || first === undefined) return finding
+  const hasGroup = ({ name }: { readonly name: string }) => beyond.some(({ topic }) => topic === name)
+  const deleted = lost.some(hasGroup) ? lost : selectRecoverable(topics).filter(hasGroup)
+  if (deleted.length === 0) {
+    const mayBeDeleted = diagnosis.storedData !== undefined || diagnosis.recovery !== null
+    const offer = advise`If the topic was deleted, first bring it back: ${kdr('recover', 'topic', first.topic)}`
+    return mayBeDeleted ? { ...finding, advice: advise`${offer}. ${finding.advice}` } : finding
+  }
+
+  const names = listGroupNames(beyond.filter(({ topic }) => deleted.some(({ name }) => name === topic)))
+  const groups = `${plural(names.length, 'group holds', 'groups hold')} old offsets`
+  const text = `${describeDeletedTopics(deleted)}. ${groups}: ${joinTruncated(names, MAX_NAMES_PER_FINDING)}`
+  // The diagnosis itself advises on a loss.
+  if (deleted === lost) return { ...finding, names, text, advice: null, command: null }
+  const advice = advise`If that was intended, run ${kdr('assess', '--accept-reset')}, and diagnose again. Otherwise:`
+  return { ...finding, names, text, advice, command: formatTopicRecovery(deleted) }
+}
+
+/**
  * Splits the committed offsets that are outside the log into three lists: those of groups whose members are `stuck`,
  * those of groups whose members may still be `resetting` their offsets, and those of `idle` groups without members.
  */
@@ -444,6 +481,12 @@ const findBrokerErrors = (survey: SurveyWith<'brokers'>, { because }: Diagnosis)
   return { kind: 'broker-errors', names: errors.brokers.map(String), text: errors.text, advice, command: null }
 }
 
+interface ClientContext {
+  readonly commands: KafkaCommands
+  readonly hasPlatform: boolean
+  readonly deletions?: TopicDeletions | undefined
+}
+
 /**
  * Collects all findings about clients. While Kafka itself fails, it reports only the internal topics, because the other
  * findings would be consequences of that failure.
@@ -452,7 +495,7 @@ export const judgeClients = (
   survey: Survey,
   diagnosis: Diagnosis,
   view: ClientView,
-  { commands, hasPlatform }: { readonly commands: KafkaCommands; readonly hasPlatform: boolean },
+  { commands, hasPlatform, deletions = NO_DELETIONS }: ClientContext,
 ): ClientReport => {
   // The diagnosis of the servers names the facts of the survey that are unread, and `listUnseenGroups` the others.
   const offline = hasFacts(survey, 'partitions') ? findOfflineTopics(survey) : []
@@ -466,15 +509,16 @@ export const judgeClients = (
     ...offline,
     ...limits.filter(({ kind }) => kind === 'refusing-setting'),
     ...uncreatable.filter(({ kind }) => kind === 'refusing-setting'),
-    outside && findStuckGroups(outside.stuck, commands),
+    outside && withDeletedTopics(findStuckGroups(outside.stuck, commands), outside.stuck, diagnosis, deletions),
     findSlowBroker(survey, diagnosis, view, hasPlatform),
     sample && findLoadingCoordinators(sample.loading.filter((id) => !hasLoadedGroups(survey, id))),
     hasFacts(survey, 'brokers') && findBrokerErrors(survey, diagnosis),
     hasFacts(survey, 'transactions') && findLongTransactions(survey, commands),
     hasFacts(survey, 'transactions') && findUnnamedTransactions(survey),
     view.watched.known && findStalledGroups(view.watched.value, view, commands),
-    outside && findResettingGroups(outside.resetting, commands),
-    outside && findIdleGroups(outside.idle, commands),
+    outside &&
+      withDeletedTopics(findResettingGroups(outside.resetting, commands), outside.resetting, diagnosis, deletions),
+    outside && withDeletedTopics(findIdleGroups(outside.idle, commands), outside.idle, diagnosis, deletions),
     ...uncreatable.filter(({ kind }) => kind !== 'refusing-setting'),
     findStuckDeletions(survey),
     ...limits.filter(({ kind }) => kind !== 'refusing-setting'),
@@ -508,7 +552,7 @@ export const addClientReport = (ofServers: Diagnosis, report: ClientReport): Dia
   const problem = {
     verdict: 'at-risk',
     because: stuck.text,
-    instead: joinAdvice(compact([stuck.advice, stuck.command]), ' '),
+    instead: stuck.advice === null ? ofServers.instead : joinAdvice(compact([stuck.advice, stuck.command]), ' '),
   } as const
   return {
     ...diagnosis,

@@ -27,6 +27,11 @@ export const listHangingTransactions = (transactions: readonly OpenTransaction[]
 export const listProvenHanging = (transactions: readonly OpenTransaction[]): readonly OpenTransaction[] =>
   listHangingTransactions(transactions).filter(({ hangs }) => hangs !== 'unclear')
 
+type TransactionIdentity = Pick<OpenTransaction, 'partition' | 'producerId' | 'openSince'>
+
+export const isSameTransaction = (a: TransactionIdentity, b: TransactionIdentity): boolean =>
+  a.partition === b.partition && a.producerId === b.producerId && a.openSince === b.openSince
+
 export const describeHangingTransactions = ([one, ...others]: readonly Omit<OpenTransaction, 'state'>[]): string => {
   const first = `a transaction of producer ${one?.producerId} hangs on ${one?.partition} since offset ${one?.openSince}`
   const more = others.length > 0 ? `, and ${others.length} more hang` : ''

@@ -27,6 +27,7 @@ import {
 } from '../../model/client-limits.ts'
 import { type ClientView, COORDINATOR_TOPIC_BY_EXCUSE, COORDINATOR_TOPICS } from '../../model/client-view.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents.ts'
+import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { isDenied, valueForDisplay } from '../../model/known.ts'
 import type { PartitionMapKey, TopicInfo } from '../../model/partitions.ts'
 import { buildQuotaArgs, describeQuota, splitQuotas } from '../../model/quotas.ts'
@@ -60,6 +61,21 @@ const NO_TIME_LIMIT_MS = Number.MAX_SAFE_INTEGER
 const NO_ROOM_BATCH_BYTES = 128
 
 const RESTART_NOTE = 'A change in the file of a broker needs its restart:'
+
+/** kdr cannot always tell its own write block from another limit of 0, so it prints no command for any of them. */
+const WRITE_BLOCK_ADVICE =
+  'If a failover has closed this cluster, leave the limit: without it, both clusters take writes. ' +
+  'Raise it only if no failover has set it.'
+
+/** These records are wrong, and the setting that refuses them protects the others. So no command changes it. */
+const PRODUCER_ADVICE = {
+  'no-key':
+    'The producer is wrong: a compacted topic needs a key in every record. ' +
+    'Leave the compaction on, or the retention deletes the old records.',
+  timestamp:
+    'Correct the timestamps of the producer, or its clock. Keep the limit unless they are right: ' +
+    'the retention deletes records by their timestamps.',
+} as const
 
 const toKind = (isRefusing: boolean): LimitFinding['kind'] => (isRefusing ? 'refusing-setting' : 'tight-limit')
 
@@ -139,28 +155,37 @@ const judgeBrokerLimits = (facts: LimitFacts): readonly LimitFinding[] => {
   })
 }
 
-/**
- * Names a setting of topics where it was made, and advises on it. A topic that has the same value as a broker is taken
- * to have it from there.
- */
-const traceTopicSetting = ({ limits, commands }: LimitFacts, topics: readonly string[], key: string, value: string) => {
+/** Names a setting of topics where it was made. A topic that has the same value as a broker is taken to have it from there. */
+const traceTopicSetting = ({ limits }: LimitFacts, topics: readonly string[], key: string, value: string) => {
   const origins = limits.brokerSettings.filter(
     (each) => each.key === BROKER_KEY_BY_TOPIC_KEY[key] && each.value === value,
   )
   const [origin] = origins
+  const where = origin ? `on ${nameBrokers(origins.map(({ broker }) => broker))}` : `for ${joinTruncated(topics)}`
+  return { key: origin?.key ?? key, setting: `${origin?.key ?? key} is ${value} ${where}`, origin }
+}
+
+/** Returns the lowest default among the brokers of a topic's replicas, or null if kdr has not read that of each. */
+const findLowestDefault = ({ survey, limits }: LimitFacts, topic: string, key: string): number | null => {
+  if (!survey.partitions.known) return null
+  const brokers = unique([...survey.partitions.value.rowsOf(topic)].flatMap(({ replicas }) => replicas))
+  const values = brokers.map((id) =>
+    Number(limits.brokerSettings.find((it) => it.broker === id && it.key === BROKER_KEY_BY_TOPIC_KEY[key])?.value),
+  )
+  return values.length > 0 && values.every(Number.isFinite) ? Math.min(...values) : null
+}
+
+/** Advises on a size that is too small. The topic's own value may go only if that of the brokers is known to be larger. */
+const adviseLargerSize = (facts: LimitFacts, topic: string, key: string, value: string) => {
+  const { origin } = traceTopicSetting(facts, [topic], key, value)
   if (origin !== undefined)
-    return {
-      key: origin.key,
-      setting: `${origin.key} is ${value} on ${nameBrokers(origins.map(({ broker }) => broker))}`,
-      advice: `correct ${origin.key} of the brokers. ${RESTART_NOTE}`,
-      command: adviseRestartOf(origin.broker),
-    }
-  const entity = ['--entity-type', 'topics', '--entity-name', topics[0] ?? '']
+    return { advice: `correct ${origin.key} of the brokers. ${RESTART_NOTE}`, command: adviseRestartOf(origin.broker) }
+
+  const inherited = findLowestDefault(facts, topic, key)
+  if (inherited === null || inherited <= Number(value)) return { advice: `raise ${key} of ${topic}.`, command: null }
   return {
-    key,
-    setting: `${key} is ${value} for ${joinTruncated(topics)}`,
-    advice: `correct ${key} of the topic. This gives it the value of the brokers:`,
-    command: commands.kafka('kafka-configs', ['--alter', ...entity, '--delete-config', key]),
+    advice: `raise ${key} of ${topic}. This gives it the value of the brokers, ${inherited}:`,
+    command: formatAlterConfigCommand(facts.commands, { type: 'topic', name: topic }, { [key]: null }),
   }
 }
 
@@ -192,12 +217,17 @@ const judgeBatchLimits = (facts: LimitFacts): readonly LimitFinding[] =>
 
     const same = tight.filter(({ bytes }) => bytes === first.bytes).map(({ name }) => name)
     const names = unique([first.name, ...same])
-    const { setting, advice, ...cure } = traceTopicSetting(facts, names, key, String(first.bytes))
-    const text = `${setting}, so ${REFUSED_BATCH}`
+    const traced = traceTopicSetting(facts, names, key, String(first.bytes))
+    const text = `${traced.setting}, so ${REFUSED_BATCH}`
+    const finding = { kind: toKind(first.isRefusing), key: traced.key, names, text }
+    if (first.bytes === 0 && !isCoordinatorTopic(first.name))
+      return [{ ...finding, advice: WRITE_BLOCK_ADVICE, command: null }]
+
+    const { advice, command } = adviseLargerSize(facts, first.name, key, String(first.bytes))
     const condition = first.isRefusing
       ? `A default producer needs ${BATCH_BYTES} bytes, so`
       : 'Unless that is intended,'
-    return [{ kind: toKind(first.isRefusing), names, text, advice: `${condition} ${advice}`, ...cure }]
+    return [{ ...finding, advice: `${condition} ${advice}`, command }]
   })
 
 /** Whether the setting has a value that can refuse a record. */
@@ -228,11 +258,14 @@ const judgeRefusedRecords = (facts: LimitFacts, refusal: Exclude<BrokerRefusal, 
     .sort((a, b) => Number(a.value) - Number(b.value))
   if (cause === undefined) return null
 
-  const { setting, advice, ...cure } = traceTopicSetting(facts, [topic], cause.key, cause.value)
+  const { key, setting } = traceTopicSetting(facts, [topic], cause.key, cause.value)
   const isRefusing = !isWrittenOn(facts, topic, [broker])
   const outcome = isRefusing ? 'kdr sees no newer record there' : 'Other records still arrive'
   const text = `broker ${broker} keeps refusing ${what} in ${topic}: ${setting}. ${outcome}`
-  return { kind: toKind(isRefusing), names: [topic], text, advice: `Correct the producers, or ${advice}`, ...cure }
+  const finding = { kind: toKind(isRefusing), key, names: [topic], text }
+  if (refusal.kind !== 'index') return { ...finding, advice: PRODUCER_ADVICE[refusal.kind], command: null }
+  const { advice, command } = adviseLargerSize(facts, topic, cause.key, cause.value)
+  return { ...finding, advice: `To accept them, ${advice}`, command }
 }
 
 const judgeRefusedConnections = (facts: LimitFacts, refusal: Extract<BrokerRefusal, { kind: 'connection' }>) => {
@@ -281,13 +314,15 @@ const judgeQuotas = ({ limits, commands }: LimitFacts): readonly LimitFinding[] 
     const isTiny = ({ values }: (typeof quotas)[number]) => (values[key] ?? min) < min
     const quota = same.find((each) => isTiny(each) && each.entity.every(({ name }) => name === null))
     if (quota === undefined) return []
+    // Without this quota, a client may fall under another one.
+    const isLowest = same.every(({ values }) => (values[key] ?? 0) >= (quota.values[key] ?? 0))
     return {
       kind: toKind(same.every(isTiny)),
       key,
       names: [],
       text: `the quota ${describeQuota(quota)} is ${quota.values[key]}, so clients without a quota of their own stall`,
-      advice: 'Unless that is intended, raise the quota or remove it:',
-      command: commands.kafka('kafka-configs', buildQuotaArgs(quota, 'remove')),
+      advice: `Unless that is intended, raise the quota${isLowest ? ' or remove it:' : '.'}`,
+      command: isLowest ? commands.kafka('kafka-configs', buildQuotaArgs(quota, 'remove')) : null,
     }
   })
 }

@@ -46,6 +46,7 @@ import {
   joinTruncatedNames,
   listNames,
 } from '../findings.ts'
+import { adviseOnRunningMoves } from '../plans/reassignment.ts'
 import { isFencedWithoutQuorum } from '../quorum/expired.ts'
 import { adviseBrokerCures, staysOutOfService } from '../starts/cures.ts'
 import { isMisadvertised, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
@@ -296,12 +297,11 @@ const checkRestart = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | n
     )
   if (now.reassigning.value.length === 0) return checkMinIsr(now, now.partitions.value, target)
 
-  const instead = 'wait until it has ended (kafka-reassign-partitions --list), or cancel it'
   return buildRefusal(
     MIN_ISR_GUARD,
     'a reassignment is running and may wait for this broker',
     now.reassigning.value.map(formatPartition),
-    instead,
+    adviseOnRunningMoves(now, now.reassigning.value),
   )
 }
 

@@ -9,6 +9,7 @@
 //    may have read on from that point: a committed offset does not show how the group got there.
 import { compact } from '../../collections.ts'
 import type { LogEnds } from '../../model/loss.ts'
+import { isPastCut } from '../../model/old-offsets.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { OffsetEvidence, OffsetPastLoss } from '../../model/verdict.ts'
 import type { GroupOffset, GroupOffsets } from '../../ports/kafka-backup.ts'
@@ -57,7 +58,9 @@ export const listThreatenedGroups = (groups: readonly GroupOffsets[], logEnds: L
       .filter(({ end }) => end !== undefined)
     // The loss has not happened yet, so no offset is proof for a later repair.
     const beyond = onLosingLogs.flatMap(({ at: committed, end }) =>
-      end != null && committed.offset > end ? toOffsetPastLoss(committed, end, { certain: false, cutKnown: true }) : [],
+      end != null && isPastCut(committed.offset, end)
+        ? toOffsetPastLoss(committed, end, { certain: false, cutKnown: true })
+        : [],
     )
     const mayBeBeyond = onLosingLogs.some(({ end }) => end === null || !IDLE_GROUP_STATES.includes(state))
     return beyond.length > 0 || mayBeBeyond ? { group, isCertain: beyond.length > 0, offsets: beyond } : []
@@ -75,7 +78,7 @@ export interface LeaderAnswers {
 const judgeOffset = (committed: GroupOffset, log: InterruptedLog, { highWatermarks, epochEnds }: LeaderAnswers) => {
   const epochEnd = epochEnds.get(toEpochKey(log.name, committed.leaderEpoch))?.end
   const exceededEnds = compact([highWatermarks.get(log.name), epochEnd]).filter((end) => committed.offset > end)
-  const isSuspect = log.mayHaveLost && log.end !== null && committed.offset > log.end
+  const isSuspect = log.mayHaveLost && isPastCut(committed.offset, log.end)
   if (exceededEnds.length === 0 && !isSuspect) return null
   return toOffsetPastLoss(committed, Math.min(...compact([log.end]), ...exceededEnds), {
     certain: exceededEnds.length > 0,

@@ -4,11 +4,13 @@
 // groups.
 //
 // A partition's `cut` is the offset at which the records from before the loss end.
+import type { RolledBackOffsets } from '../../backup/resets/rolled-back-logs.ts'
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { classifyOffset } from '../../model/group-progress.ts'
 import { compareInventories, selectMissing } from '../../model/inventory/compare.ts'
 import { savedSurveyToInventory } from '../../model/inventory/inventory.ts'
+import { isPastCut } from '../../model/old-offsets.ts'
 import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import {
@@ -68,7 +70,7 @@ const classifyGroupOffset = (
   const side = classifyOffset({ committed: offset, start: partition.logStart, end: partition.highWatermark })
   if (side !== null) return side
   // The offset was committed before the loss, so the records up to it are different ones now.
-  return isUnchanged && cut !== null && offset > cut ? 'skips' : null
+  return isUnchanged && isPastCut(offset, cut) ? 'skips' : null
 }
 
 const toOffsetKey = (group: string, at: SavedOffset): string => `${group} ${formatPartition(at)}`
@@ -107,7 +109,8 @@ const assessGroups = (
     // If only records from after a saved survey are lost, the log was cut where the survey's leader epoch ends.
     const laterCut = isSameTopic && against.kind === 'survey' ? traces.get(formatPartition(row))?.end : null
     const next = cut ?? laterCut ?? null
-    if (next === null || against.kind === 'cluster') return [{ ...row, state, next: next ?? partition.highWatermark }]
+    // Without a known cut, any offset after the start of the log could skip records that the group has not read.
+    if (next === null || against.kind === 'cluster') return [{ ...row, state, next: next ?? partition.logStart }]
     const { offset: committed, ...where } = row
     const finding = {
       ...where,
@@ -146,6 +149,7 @@ interface AssessmentInput {
   readonly now: SavedSurvey
   /** Where the baseline's records end in the current log, by partition name. */
   readonly traces: ReadonlyMap<string, DivergencePoint>
+  readonly rolledBack?: ReadonlyMap<string, RolledBackOffsets>
   /** What the restores by kdr have reported about each partition, oldest first. */
   readonly restored: readonly RestoredPartitionReport[]
   readonly reporterTopics?: readonly string[]
@@ -299,6 +303,7 @@ export const assessLoss = (input: AssessmentInput): LossAssessment => {
       topicExists: currentTopics?.has(was.topic.name) === true,
       leftOut: baselineTopics?.has(was.topic.name) === false,
       trace: traces.get(formatSavedPartition(was)) ?? null,
+      rolledBack: input.rolledBack?.get(formatSavedPartition(was)),
       restored: report,
     })
   })

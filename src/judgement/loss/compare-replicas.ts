@@ -28,6 +28,7 @@ import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { isBrokerWithoutNode, isIsrHidden, isOutOfService, servesOldConnections } from '../brokers/status.ts'
 import { isDataProvenLost } from '../plans/unclean-election.ts'
 import { usesKraft } from '../quorum/identity.ts'
+import type { SavedReplicas } from './election-loss.ts'
 import { buildTopicIdInference } from './folder-identity.ts'
 import { compareBeginnings, findRemovedFrom, type OldestRecords, type TrimmedLeader } from './removed-segments.ts'
 
@@ -281,6 +282,8 @@ export interface ReplicaFacts {
   readonly copyFailures?: ReadonlyMap<string, readonly FailedReplicaCopy[]>
   /** The number of missing records whose loss the operator has accepted, by partition name. */
   readonly accepted?: ReadonlyMap<string, number>
+  /** What the saved states say about each partition, by name. It is read only for an election. */
+  readonly savedReplicas?: ReadonlyMap<string, readonly SavedReplicas[]>
   /** The leaders whose oldest segments were removed, by partition name. */
   readonly trimmedLeaders?: ReadonlyMap<string, TrimmedLeader>
   /** By broker id. */

@@ -15,6 +15,13 @@ export const getLongestEnd = (baseline: PartitionBaseline): number => {
   return 'longestEnd' in baseline ? baseline.longestEnd : Math.max(0, ...marks.map(({ end }) => end))
 }
 
+/**
+ * Whether the baseline has only the controller's view of an offline partition. Its end of 0 then shows no cut, because
+ * the disk may return. The next leader shows where the baseline's epoch ends.
+ */
+export const hasSeenNoDisk = (baseline: PartitionBaseline): boolean =>
+  baseline.leaderEpoch !== null && baseline.diskEpoch < 0 && getLongestEnd(baseline) === 0
+
 /** Whether every in-sync replica may have lost its page cache. Older releases did not record this. */
 export const haveMachinesFailed = (baseline: PartitionBaseline): boolean =>
   'machinesFailed' in baseline && baseline.machinesFailed

@@ -1,5 +1,5 @@
-// Decides how many acknowledged records an unclean election can lose. The question before the election shows this
-// result, and the ending of the run reads it from the journal.
+// Decides how many acknowledged records an unclean election can lose. Every election from outside the ISR and the ELR
+// is judged here. The question before the election shows this result, and the ending reads it from the journal.
 //
 // A record that was acknowledged with acks=all was on at least min.insync.replicas replicas. A "witness" is a replica
 // that still has all that it ever acknowledged. If fewer replicas than min.insync.replicas are no witnesses, a witness
@@ -8,12 +8,15 @@
 //
 // A log that is still being copied, to a new disk or in a reassignment, looks like any other. So a replica is a witness
 // only if a saved state shows it in sync, and its folder is older than that state.
+//
+// No witness is needed if a replica that Kafka itself would elect is intact, and the new leader has all of its log.
 import { pushToGroup } from '../../collections.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import {
   formatPartition,
   getEffectiveMinIsr,
   hasNoElectableReplica,
+  listElectableReplicas,
   type PartitionRow,
   type PartitionTable,
 } from '../../model/partitions.ts'
@@ -108,7 +111,7 @@ const isWitness = (
 export interface ElectionFacts extends ElectionEvidence {
   readonly table: PartitionTable
   readonly row: PartitionRow
-  /** The log ends that the live replicas report. */
+  /** The log ends that kdr has compared. */
   readonly logs: readonly { readonly broker: number; readonly end: number | null }[]
   /** The log end offset of the replica that will lead, or null if it is not known yet. */
   readonly end: number | null
@@ -125,6 +128,12 @@ export interface ElectionLoss {
   readonly lacksProof: boolean
 }
 
+/** Whether these brokers include one that was in sync to the end. If Kafka has erased which that was, all are needed. */
+const includesLastInSync = (row: PartitionRow, brokers: readonly number[]): boolean =>
+  hasNoElectableReplica(row)
+    ? row.replicas.every((id) => brokers.includes(id))
+    : listElectableReplicas(row)?.some((id) => brokers.includes(id)) === true
+
 /** Counts the acknowledged records that the new leader lacks. There is an upper limit only if it lacks none. */
 export const estimateElectionLoss = (facts: ElectionFacts): ElectionLoss => {
   const { table, row, logs, end, hasFullestLog, committed, folders } = facts
@@ -138,12 +147,14 @@ export const estimateElectionLoss = (facts: ElectionFacts): ElectionLoss => {
   // If Kafka has erased the electable replicas, min ISR has changed, and may have been 1 before.
   const minIsr = hasNoElectableReplica(row) ? 1 : valueOrSafeChoice(getEffectiveMinIsr(table, row, 'lowest'), 1)
   const areEnough = ({ length }: readonly unknown[]): boolean => row.replicas.length - length < minIsr
-  if (atLeast > 0 || !hasFullestLog || !areEnough(logs))
-    return { acknowledged: { atLeast, atMost: null }, lacksProof: false }
+  if (atLeast > 0 || !hasFullestLog) return { acknowledged: { atLeast, atMost: null }, lacksProof: false }
 
   // If the broker reports another end than its files had, they may have been replaced since kdr read them.
-  const isCurrent = (folder: IntactFolder) => logs.some((log) => log.broker === folder.broker && log.end === folder.end)
+  const current = folders.filter((folder) => logs.some((log) => log.broker === folder.broker && log.end === folder.end))
+  const contained = current.flatMap((folder) => (folder.end <= end ? folder.broker : []))
   const isRecent = newest !== undefined && newest.nextAt - newest.takenAt <= MAX_UNSAVED_MS
-  const isProven = isRecent && areEnough(folders.filter((folder) => isCurrent(folder) && isWitness(folder, saved, row)))
-  return { acknowledged: { atLeast: 0, atMost: isProven ? 0 : null }, lacksProof: !isProven }
+  const isProven =
+    includesLastInSync(row, contained) ||
+    (isRecent && areEnough(current.filter((folder) => isWitness(folder, saved, row))))
+  return { acknowledged: { atLeast: 0, atMost: isProven ? 0 : null }, lacksProof: !isProven && areEnough(logs) }
 }

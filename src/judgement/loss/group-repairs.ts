@@ -6,8 +6,8 @@
 // - A group is certain to skip records if it has not committed since a certain finding, or if the leader proves it now
 //   for this very cut. An offset that a later loss has left beyond the end proves nothing about an earlier cut.
 // - Any other group beyond a cut is only suspected: it may have been set back by hand, and have read on from there.
-import { maxOffset } from '../../backup/offsets.ts'
 import { groupBy, unique } from '../../collections.ts'
+import { placeOldOffset } from '../../model/old-offsets.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
@@ -113,7 +113,7 @@ const judgeFinding = (finding: GroupFinding, now: PresentOffset, isRecent: boole
   const isPastEpoch = epochEnd !== null && committed.offset > epochEnd
   const isCutAtEpochEnd = isPastEpoch && epochEnd <= finding.cut
   const cut = isCutAtEpochEnd ? epochEnd : finding.cut
-  const offset = maxOffset(cut, logStart)
+  const { offset } = placeOldOffset(committed.offset, { start: logStart, sameUntil: cut })
   if (cut > highWatermark && committed.offset > highWatermark)
     return leave(`${name} has lost more records since ${source}, and ends at ${highWatermark} now`)
   if (committed.offset <= cut) return null

@@ -30,6 +30,7 @@ import {
   findDiskLoss,
   getLongestEnd,
   groupBaselines,
+  hasSeenNoDisk,
   haveMachinesFailed,
   listLostIsr,
   sortBaselines,
@@ -420,7 +421,10 @@ const findLogEnd = (
 ): number | null => {
   const harmed = recorded.filter((each) => each.missing > 0 || each.damaged !== 0 || haveMachinesFailed(each))
   const ends = (harmed.length > 0 ? harmed : recorded).flatMap((each) =>
-    compact([epochEnds.get(toEpochKey(name, getLastEpoch(each)))?.end, each.damaged !== null && getLongestEnd(each)]),
+    compact([
+      epochEnds.get(toEpochKey(name, getLastEpoch(each)))?.end,
+      each.damaged !== null && !hasSeenNoDisk(each) && getLongestEnd(each),
+    ]),
   )
   return ends.length === 0 ? null : Math.min(...ends)
 }

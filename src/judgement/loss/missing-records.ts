@@ -34,7 +34,7 @@ const countNewest = (loss: RecordsOnNoDisk): number => loss.records - ('oldest' 
 const countLost = ({ missing, lostOldest }: ReplicaComparison): number => missing + (lostOldest?.records ?? 0)
 
 /** Returns the number of missing records of a partition, or 0 if the operator has already accepted that many. */
-export const countUnacceptedRecords = ({ accepted }: ReplicaFacts, compared: ReplicaComparison): number =>
+const countUnacceptedRecords = ({ accepted }: ReplicaFacts, compared: ReplicaComparison): number =>
   countLost(compared) > (accepted?.get(compared.name) ?? 0) ? countLost(compared) : 0
 
 /**

@@ -5,6 +5,7 @@
 // kdr uses the report of the restore that filled the topic, or else the timestamps of the records.
 
 import { maxOffset } from '../../backup/offsets.ts'
+import type { RolledBackOffsets } from '../../backup/resets/rolled-back-logs.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { isLogRecreated, type SavedPartition, type SavedSurvey } from '../../model/saved-survey.ts'
 import { type DivergencePoint, isLogUnbroken } from '../../survey/saved-survey.ts'
@@ -95,6 +96,8 @@ interface PartitionHistory {
   readonly surveyedAt: Instant
   /** Where the earlier records end in the current log, or null if kdr has not looked for that point. */
   readonly trace: DivergencePoint | null
+  /** Set if the log has other records than a backup. */
+  readonly rolledBack?: RolledBackOffsets | undefined
   readonly restored: RestoredPartitionReport | null
 }
 
@@ -279,11 +282,20 @@ const findEarlierEnd = ({ was, trace }: PartitionHistory, now: SavedPartition): 
   return trace?.end ?? `the end of the earlier log could not be read: ${trace?.why ?? 'kdr did not read it'}`
 }
 
-/** Judges a partition whose topic was not recreated, by its offsets. */
+/** Judges a log that has other records than a backup. It counts only the offsets that are certainly lost. */
+const assessRolledBack = (history: PartitionHistory, { backup, from, to }: RolledBackOffsets, end: bigint | string) => {
+  const cutOff = typeof end === 'string' ? 0 : countOffsetsFrom(history.was, maxOffset(end, to))
+  const because = `the log has other records than ${backup} from offset ${from} on; more may be lost`
+  return buildFinding('truncated', because, { lost: Number(to - from) + cutOff, sure: false })
+}
+
+/** Judges a partition whose topic was not recreated, by its offsets and by the records of a backup. */
 const assessSameTopic = (history: PartitionHistory, now: SavedPartition): PartitionLossFinding => {
-  const { was, trace, against } = history
+  const { was, trace, against, rolledBack } = history
   const highWatermarkBefore = was.highWatermark ?? 0n
   const end = findEarlierEnd(history, now)
+  if (rolledBack !== undefined && (typeof end === 'string' || rolledBack.from < end))
+    return assessRolledBack(history, rolledBack, end)
   if (typeof end === 'string') return buildUnknownFinding('not-comparable', end)
   if (end < highWatermarkBefore) {
     const because = `the log ended at ${highWatermarkBefore}, but a later leader had records only up to ${end}`

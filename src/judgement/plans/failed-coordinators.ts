@@ -6,7 +6,7 @@
 //
 // Such a copy is a stall with the cause `unloadable`, and replica-repairs.ts plans its repair.
 import { groupBy, unique } from '../../collections.ts'
-import { advise, kdr, type Message } from '../../model/advice.ts'
+import { advise, kdr, type Message, nameLoss } from '../../model/advice.ts'
 import { type CoordinatorKind, findCoordinatorKind, TOPIC_BY_COORDINATOR } from '../../model/coordinators.ts'
 import { listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
@@ -84,12 +84,13 @@ const adviseWithoutOtherCopy = (failure: LoadFailure): Message => {
     row.replicas.length === 1
       ? [`${name} has no other replica`, `broker ${broker}`]
       : [`no replica of ${name} can be loaded`, 'all its brokers']
-  const repair =
-    `${state}, so do not delete it or its topic. Stop ${whose}, and save the folder ${name}. ` +
-    'Find the damaged segment with kafka-dump-log, and move only its files out of that folder'
+  const lost = `the ${kind === 'group' ? 'committed offsets' : 'states of transactions'} in the damaged segment of ${name}`
+  const repair = advise`${state}, so do not delete it or its topic. Stop ${whose}, and save the folder ${name}.
+    Find the damaged segment with kafka-dump-log, and move only its files out of that folder.
+    That loses ${nameLoss(lost)}`
   return kind === 'group'
     ? advise`${repair}. After the start, set the offsets that it had: ${kdr('recover', 'offsets', '--group', 'GROUP')}`
-    : `${repair}. After the start, restart the transactional producers`
+    : advise`${repair}. After the start, restart the transactional producers`
 }
 
 /**

@@ -4,6 +4,7 @@
 // has.
 import { compact } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import type { SurveyWith } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerById, type Survey } from '../../model/survey.ts'
@@ -17,7 +18,7 @@ import {
   type ReplicaComparison,
   type ReplicaFacts,
 } from '../loss/compare-replicas.ts'
-import { countUnacceptedRecords } from '../loss/missing-records.ts'
+import { countElectionLoss } from '../loss/elected-copy.ts'
 import { lacksTieredEpochs } from '../loss/tiering.ts'
 import { type ElectionCandidate, rankCandidates } from './unclean-election.ts'
 
@@ -31,6 +32,8 @@ export interface LeaderByLogs extends Pick<PartitionRow, 'topic' | 'partition' |
   /** How many acknowledged records the leader lacks, or null if kdr cannot tell. */
   readonly lost: number | null
   readonly logEnd: number
+  /** There is a sign that another replica has, or had, records that the leader lacks. */
+  readonly mayBeBehind: boolean
 }
 
 /**
@@ -75,7 +78,11 @@ const findChosenLogDoubt = (
 }
 
 /** Returns the election of the replica with the most records, or null while the log of some replica is unread. */
-export const chooseLeaderByLogs = (now: Survey, facts: ReplicaFacts, row: PartitionRow): LeaderByLogs | null => {
+export const chooseLeaderByLogs = (
+  now: SurveyWith<'partitions'>,
+  facts: ReplicaFacts,
+  row: PartitionRow,
+): LeaderByLogs | null => {
   const compared = compareReplicas(now, facts, row)
   const logs = listLogs(now, facts, compared)
   if (logs.length < row.replicas.length) return null
@@ -89,7 +96,7 @@ export const chooseLeaderByLogs = (now: Survey, facts: ReplicaFacts, row: Partit
   const chosen = candidates.find(({ end, epoch }) => end === best?.end && epoch === best.epoch)
   if (chosen === undefined) return null
 
-  const { broker: leader } = chosen
+  const [leader, end] = [chosen.broker, chosen.end ?? 0]
   const { topic, partition, leaderEpoch, replicas } = row
   const trimmed = compared.behind.flatMap(({ copy, oldRecords }) =>
     oldRecords === undefined ? [] : [`broker ${copy.broker} lacks the oldest ${plural(oldRecords, 'record')}`],
@@ -99,7 +106,8 @@ export const chooseLeaderByLogs = (now: Survey, facts: ReplicaFacts, row: Partit
     ...{ topic, partition, leaderEpoch, name, leader },
     reordered: replicas[0] === leader ? null : [leader, ...replicas.filter((id) => id !== leader)],
     because: compact([`${name}: the log of ${describeLogs(logs)}`, ...trimmed, doubt]).join('; '),
-    lost: doubt === null ? countUnacceptedRecords(facts, compared) : null,
-    logEnd: chosen.end ?? 0,
+    lost: doubt === null ? countElectionLoss(now, facts, compared, { row, logs, end }) : null,
+    logEnd: end,
+    mayBeBehind: doubt !== null,
   }
 }

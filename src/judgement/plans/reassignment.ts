@@ -7,6 +7,7 @@ import {
   formatPartition,
   getEffectiveMinIsr,
   getTargetReplicas,
+  listElectableReplicas,
   type OngoingReassignment,
   type PartitionRow,
   PartitionTable,
@@ -98,8 +99,28 @@ export const listRunningMovesAway = (
   })
 
 /** Whether all replicas from before this reassignment were on brokers in `gone`. */
-export const beganOnGoneBrokers = ({ replicas, adding }: OngoingReassignment, gone: readonly number[]) =>
+const beganOnGoneBrokers = ({ replicas, adding }: OngoingReassignment, gone: readonly number[]) =>
   replicas.every((id) => gone.includes(id) || adding.includes(id))
+
+/**
+ * Whether a replica that has every record would remain after a cancellation, which deletes the replicas that the
+ * reassignment has added.
+ */
+export const isSafeToCancel = (table: PartitionTable, move: OngoingReassignment, gone: readonly number[]): boolean => {
+  const row = table.find(move)
+  const inSync = row && (row.leader >= 0 ? row.isr : listElectableReplicas(row))
+  return inSync?.some((id) => !move.adding.includes(id) && !gone.includes(id)) === true
+}
+
+/** Says what to do about reassignments that are in the way of a step. It offers a cancellation only if that is safe. */
+export const adviseOnRunningMoves = (now: Survey, moves: readonly OngoingReassignment[]): string => {
+  const { partitions } = now
+  const listDown = ({ replicas }: OngoingReassignment) => replicas.filter((id) => !isBrokerUp(now, id))
+  const wait = 'wait until it has ended (kafka-reassign-partitions --list)'
+  return partitions.known && moves.every((move) => isSafeToCancel(partitions.value, move, listDown(move)))
+    ? `${wait}, or cancel it`
+    : `${wait}. Do not cancel it: that may delete the only complete copy`
+}
 
 /** Returns why these replicas are too few for the topic, or null if they are enough. */
 export const findMinIsrObstacle = (
@@ -130,6 +151,7 @@ export const buildPlacement = (
 /**
  * Plans new brokers for the replicas of brokers that will not come back. The plan respects racks, and never leaves
  * fewer replicas than min.insync.replicas needs. Partitions that are already moving away are not planned again.
+ * A reassignment that must not be cancelled keeps its live targets, and gets new ones for the others.
  */
 export const planReassignment = (
   now: SurveyWith<'brokers' | 'partitions' | 'reassigning'>,
@@ -137,6 +159,7 @@ export const planReassignment = (
 ): ReassignmentPlan => {
   const placement = buildPlacement(now, gone)
   const emptied = new Set(now.reassigning.value.filter((each) => beganOnGoneBrokers(each, gone)).map(formatPartition))
+  const targets = new Map(now.reassigning.value.map((each) => [formatPartition(each), getTargetReplicas(each)]))
   const moves: ReplicaMove[] = []
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
   const stuck: { name: string; because: string }[] = []
@@ -150,7 +173,7 @@ export const planReassignment = (
       else stuck.push({ name, because: 'there is no leader to copy from' })
       continue
     }
-    const after = replaceLostReplicas(placement, row, gone)
+    const after = replaceLostReplicas(placement, { replicas: targets.get(name) ?? row.replicas }, gone)
     const because = findMinIsrObstacle(now.partitions.value, { topic: row.topic, after })
     if (because !== null) stuck.push({ name, because })
     else moves.push({ topic: row.topic, partition: row.partition, before: row.replicas, after })

@@ -9,7 +9,7 @@
 
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import type { StepProgress } from '../../engine/step.ts'
-import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
+import { advise, joinAdvice, kdr, type Message, nameLoss } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
@@ -107,25 +107,44 @@ export const listReassigningPartitions = ({ reassigning }: Survey): ReadonlySet<
  */
 const CANCEL_ADVICE = 'cancel its reassignment (kafka-reassign-partitions --cancel)'
 
+/** Lists the intact copies that a cancellation would keep. It deletes those that the reassignment has added. */
+const listCopiesAfterCancel = (now: Survey, row: PartitionRow, damaged: number): readonly number[] => {
+  const move = valueForDisplay(now.reassigning, []).find((each) => formatPartition(each) === formatPartition(row))
+  return listOtherCopies(now, row, [damaged, ...(move?.adding ?? [])])
+}
+
+const adviseAgainstCancel = (name: string): string =>
+  `do not cancel the reassignment of ${name}: that would delete its only intact copies`
+
 /** Advises the repair by hand of a leader's damaged copy. Returns null if kdr can repair it. */
-const adviseOnDamagedLeader = (now: Survey, row: PartitionRow, isMoving: boolean): string | null => {
+const adviseOnDamagedLeader = (now: Survey, row: PartitionRow, isMoving: boolean): Message | null => {
   const [other] = listOtherCopies(now, row, [row.leader])
   const name = formatPartition(row)
   if (other === undefined)
-    return (
-      `bring back a broker that has ${name} in sync. If there is none, back up the topic, and give up the records ` +
-      'up to the end of the damaged batch (kafka-delete-records)'
-    )
+    return advise`bring back a broker that has ${name} in sync. If there is none, back up the topic.
+      Then kafka-delete-records can remove the damage, but it deletes
+      ${nameLoss(`all records of ${name} up to the end of the damaged batch`)}, also the intact ones`
   if (!isMoving) return null
+
+  const [kept] = listCopiesAfterCancel(now, row, row.leader)
+  if (kept === undefined)
+    return (
+      `${adviseAgainstCancel(name)}. Reassign it with broker ${other} first and without broker ${row.leader} ` +
+      `(kafka-reassign-partitions --execute --additional), and elect broker ${other} (kafka-leader-election)`
+    )
   return (
-    `${name}: ${CANCEL_ADVICE}. Put broker ${other} first in its replicas, and elect it (kafka-leader-election). ` +
+    `${name}: ${CANCEL_ADVICE}. Put broker ${kept} first in its replicas, and elect it (kafka-leader-election). ` +
     `Then reassign it again, without broker ${row.leader}`
   )
 }
 
 /** Advises the repair by hand of a follower's copy. Returns null if kdr can repair it. */
-export const adviseOnFollower = (now: Survey, row: PartitionRow, broker: number, isMoving: boolean): string | null => {
-  if (isMoving) return `${formatPartition(row)}: ${CANCEL_ADVICE}, and start it again`
+export const adviseOnFollower = (now: Survey, row: PartitionRow, broker: number, isMoving: boolean): Message | null => {
+  const name = formatPartition(row)
+  if (isMoving)
+    return listCopiesAfterCancel(now, row, broker).length > 0
+      ? `${name}: ${CANCEL_ADVICE}, and start it again`
+      : advise`${adviseAgainstCancel(name)}. Instead, ${adviseMovingCopyAside(name, broker)}`
   const down = row.replicas.filter((id) => !isBrokerUp(now, id))
   return down.length === 0 ? null : `bring ${nameBrokers(down)} back, or restart broker ${broker}`
 }

@@ -79,6 +79,7 @@ export interface SuspendedRetentionFacts {
   readonly topic: string
   readonly backup: string
   readonly toTime: Instant | null
+  readonly topicPrefix?: string | undefined
   /** The retention is still suspended. */
   readonly isSuspended: boolean
 }

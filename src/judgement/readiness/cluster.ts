@@ -50,16 +50,8 @@ const withPartitionTable =
 const listNonProbeTopics = (table: PartitionTable): readonly TopicInfo[] =>
   table.topics.filter(({ name }) => !isProbeTopic(name))
 
-const formatAlterTopic = ({ commands }: ReadinessFacts, topic: string, setting: string): string =>
-  commands.kafka('kafka-configs', [
-    '--alter',
-    '--entity-type',
-    'topics',
-    '--entity-name',
-    topic,
-    '--add-config',
-    setting,
-  ])
+const formatAlterTopic = ({ commands }: ReadinessFacts, name: string, key: string, value: string): string =>
+  formatAlterConfigCommand(commands, { type: 'topic', name }, { [key]: value })
 
 /** Returns how many replicas a partition should have: the limit, capped at the number of brokers, but at least two. */
 const getRequiredReplicas = ({ survey, limits }: ReadinessFacts): number =>
@@ -129,10 +121,16 @@ const checkReplicationFactor = (
     withTooFewReplicas.length > MAX_ITEMS_PER_COMMAND
       ? `; the command has the first ${MAX_ITEMS_PER_COMMAND} partitions`
       : ''
+  // Kafka caps the minimum ISR at the number of replicas, and counts the new ones from the start of the reassignment.
+  const stopsWrites = withTooFewReplicas.some(({ topic, isr }) => {
+    const minIsr = table.topic(topic)?.minIsr
+    return minIsr?.known !== true || minIsr.value > isr.length
+  })
+  const pause = stopsWrites ? '. Until the new replicas are in sync, writes with acks=all may fail' : ''
 
   return failReadiness(
     evidence,
-    `give each partition ${required} replicas${rest}`,
+    `give each partition ${required} replicas${rest}${pause}`,
     [command],
     withOneReplica.length > 0 ? 'critical' : 'medium',
   )
@@ -156,12 +154,19 @@ const buildTopicSettingCheck = ({ isWrong, evidence, good, key, value }: TopicSe
       compact([isWrong(topic, table)]).map((bad) => ({ name: topic.name, bad })),
     )
     const names = listNames(examined.filter(({ bad }) => isKnownTrue(bad)))
+    const isBelowMinIsr = (topic: string) => [...table.rowsOf(topic)].some(({ isr }) => isr.length < Number(value))
+    const postponed = new Set(key === MIN_ISR_KEY ? names.filter(isBelowMinIsr) : [])
+    const ready = names.filter((topic) => !postponed.has(topic))
     const rest =
-      names.length > MAX_ITEMS_PER_COMMAND ? `, and of ${names.length - MAX_ITEMS_PER_COMMAND} more topics` : ''
-    const commands = names
-      .slice(0, MAX_ITEMS_PER_COMMAND)
-      .map((topic) => formatAlterTopic(facts, topic, `${key}=${value}`))
-    const fix = `set ${key}=${value} of each topic${rest}${key === MIN_ISR_KEY ? `. ${ELR_ERASURE_WARNING}` : ''}`
+      ready.length > MAX_ITEMS_PER_COMMAND ? `, and of ${ready.length - MAX_ITEMS_PER_COMMAND} more topics` : ''
+    const commands = ready.slice(0, MAX_ITEMS_PER_COMMAND).map((topic) => formatAlterTopic(facts, topic, key, value))
+    const fix = compact([
+      `set ${key}=${value} of each topic${rest}`,
+      postponed.size > 0 &&
+        `Wait with ${joinTruncated([...postponed])} until each partition has ${value} replicas in sync, ` +
+          'or writes with acks=all fail',
+      key === MIN_ISR_KEY && ELR_ERASURE_WARNING,
+    ]).join('. ')
     if (names.length > 0) return failReadiness(`${joinTruncated(names)}: ${evidence}`, fix, commands)
 
     const unreadable = examined.find(({ bad }) => !bad.known)
@@ -197,10 +202,14 @@ const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): Readines
     .filter(({ cleanupPolicy }) => cleanupPolicy.known && !cleanupPolicy.value.includes('compact'))
     .map(({ name }) => name)
   if (uncompacted.length === 0) return null
-  const commands = uncompacted.map((topic) => formatAlterTopic(facts, topic, 'cleanup.policy=compact'))
+  const commands = uncompacted.map((topic) => formatAlterTopic(facts, topic, 'cleanup.policy', 'compact'))
   const risk = 'Kafka deletes schemas or connector settings after the retention time'
   const evidence = `${joinTruncated(uncompacted)} not compacted: ${risk}`
-  return failReadiness(evidence, 'set cleanup.policy=compact', commands, 'critical')
+  // kdr knows these topics only by their names.
+  const fix =
+    'set cleanup.policy=compact, but only for topics of the Schema Registry or of Connect: ' +
+    'Kafka then deletes all records but the last of each key, and refuses records without a key'
+  return failReadiness(evidence, fix, commands, 'critical')
 }
 
 export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
@@ -303,7 +312,7 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: Readiness
   const percent = (share: number) => `${Math.round(share * 100)} %`
   if (full.length > 0) {
     const disks = joinTruncatedBy(full, ({ id, path, used }) => `broker ${id} ${path} ${percent(used)} full`, 3)
-    const fix = advise`${kdrNext('recover', 'disk-full')} makes room; or add disks, or shorten the retention of large topics`
+    const fix = advise`${kdrNext('recover', 'disk-full')} makes room; or add disks, or shorten the retention of large topics, which deletes their oldest records`
     return failReadiness(`${disks}: a broker with a full disk stops`, fix, [kdr('recover', 'disk-full', '--dry-run')])
   }
 

@@ -70,9 +70,11 @@ const checkSuspendedRetention = ({ suspendedRetention }: ReadinessFacts): Readin
       'the restored topics have their retention',
     )
   return failReadiness(
-    `since the cluster was rebuilt, the retention of ${plural(names.length, 'topic')} is off, so the disks fill up: ${joinTruncated(names)}`,
+    `since a restore, the retention of ${plural(names.length, 'topic')} is off, so the disks fill up: ${joinTruncated(names)}`,
     'restore their retention; the backup keeps the restored records that then expire',
-    suspended.map(({ backup, toTime }) => formatRetentionCommand({ name: backup, toTime })),
+    suspended.map(({ backup, toTime, topicPrefix = null }) =>
+      formatRetentionCommand({ name: backup, toTime, topicPrefix }),
+    ),
   )
 }
 
@@ -90,9 +92,11 @@ const checkUnfinishedRestore = ({ survey, openRestore }: ReadinessFacts): Readin
 const checkRebuildLoginReadiness = ({ rebuildLogin = null }: ReadinessFacts): ReadinessAnswer => {
   if (rebuildLogin === null) return null
 
-  const { state, because } = rebuildLogin
+  const { state, because, isSuspected } = rebuildLogin
   if (state === 'survives') return passReadiness(toEvidence(1, 'login'), because)
-  return state === 'lost' ? failReadiness(because, REBUILD_LOGIN_FIX) : unknownReadiness(because, REBUILD_LOGIN_FIX)
+  // Many machines deliberately lack the secrets of this login, which are in the recovery kit.
+  if (state === 'unknown') return unknownReadiness(because, REBUILD_LOGIN_FIX, 'low')
+  return failReadiness(because, REBUILD_LOGIN_FIX, [], isSuspected && 'low')
 }
 
 /**
@@ -104,7 +108,5 @@ export const RESTORE_READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'restore-time', title: 'Time of a restore', severity: 'high', evaluate: checkRestoreTime },
   { id: 'restore-space', title: 'Disk space for a restore', severity: 'high', evaluate: checkRestoreSpace },
   { id: 'retention', title: 'Retention after a restore', severity: 'high', evaluate: checkSuspendedRetention },
-  // This check is only a warning, because the deployment or the team's recovery kit may have another login that kdr
-  // cannot see from here.
-  { id: 'rebuild-login', title: 'Login for a complete loss', severity: 'low', evaluate: checkRebuildLoginReadiness },
+  { id: 'rebuild-login', title: 'Login for a complete loss', severity: 'high', evaluate: checkRebuildLoginReadiness },
 ]

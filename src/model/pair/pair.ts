@@ -194,6 +194,11 @@ export interface PairRecord {
   readonly copiedBack: readonly CopiedBackRange[]
   /** Every topic to which the write block has added ACLs. An ACL outlives its topic. */
   readonly fencedTopics: readonly string[]
+  /**
+   * Has an entry for each side on which kdr has set a write block of ACLs, by its alias: the keys of the equal ACLs
+   * that were there before. They are the user's, so they stay when kdr lifts the write block.
+   */
+  readonly userDenials: Readonly<Record<string, readonly string[]>>
 }
 
 export interface MirrorStatus {

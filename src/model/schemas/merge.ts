@@ -49,14 +49,14 @@ export interface SchemaClash {
 }
 
 /**
- * Builds a soft-deleted version whose only purpose is to raise the id counter. Its schema needs 16 MiB of data, so no
- * real record can be decoded with it by mistake.
+ * Builds a version whose only purpose is to raise the id counter. It is not soft-deleted, because a clean-up of such
+ * subjects would remove it. Its schema needs 16 MiB of data, so no real record can be decoded with it by mistake.
  */
 export const buildIdPlaceholder = (context: string, id: number): SchemaVersion => ({
   subject: `${context}${RESERVED_IDS_SUBJECT}`,
   version: id,
   id,
-  deleted: true,
+  deleted: false,
   type: 'AVRO',
   schema: JSON.stringify({ type: 'fixed', name: `KdrReservedId${id}`, size: 2 ** 24 }),
   references: [],
@@ -295,7 +295,7 @@ export const planSchemaMerge = (
   const rewritten = [...restored, ...moves.flatMap(({ twin }) => twin ?? [])]
   const liveSubjects = new Set(live.map(({ subject }) => subject))
   const records = [
-    ...placeholders.map(encodeSchemaRecord),
+    ...placeholders.map((each) => encodeSchemaRecord({ ...each, deleted: !mustKeepPlaceholder })),
     ...[...obsolete, ...(mustKeepPlaceholder ? [] : placeholders)].map(encodeSchemaTombstone),
     ...encodeMoves(moves, byFate.get('stays') ?? []),
     ...withLiveTexts(selectRecords(savedRecords, liveRecords, rewritten, liveSubjects), live),

@@ -1,11 +1,9 @@
 // The operation `diagnose`: judges the servers, their data and their clients. Every command gets its verdict here, so
 // that no two disagree. Only the tasks of a run call the pure `diagnoseCluster` themselves.
-import { topicGlobToRegExp } from '../../backup/topic-selection.ts'
 import { EMPTY_CLIENT_REPORT, judgeClients } from '../../judgement/diagnosis/client-findings.ts'
 import { addWhereabouts, seesNoBrokerRun } from '../../judgement/diagnosis/whereabouts.ts'
 import type { ClientView } from '../../model/client-view.ts'
 import { hasFacts } from '../../model/facts.ts'
-import { DEFAULT_IGNORED_GROUPS, OUTSIDE_LOG_WINDOW_MS } from '../../model/group-progress.ts'
 import { type Diagnosis, isKafkaFailing, type Survey } from '../../model/survey.ts'
 import type { WriteTest } from '../../model/write-test.ts'
 import { type ClusterFindings, diagnoseCluster } from '../../scenarios/shared/diagnose.ts'
@@ -15,6 +13,7 @@ import { type Millis, seconds } from '../../units.ts'
 import type { DiagnosisPorts } from '../ports.ts'
 import type { World } from '../world.ts'
 import { compareWithStore, surveyForDiagnosis } from './evidence.ts'
+import { createIgnoredGroupTest, mayWaitForGroups } from './watched-groups.ts'
 
 export interface DiagnosisRequest {
   readonly world: World
@@ -73,11 +72,8 @@ const diagnoseServers = async (request: DiagnosisRequest, ports: DiagnosisPorts,
 /** Reads the state of the consumer groups and other clients, while the survey and the diagnosis are under way. */
 const observeClients = (request: DiagnosisRequest, surveying: Promise<Survey>, diagnosing: Promise<Diagnosis>) => {
   const { world, previous, signal } = request
-  const { ports, settings, surveyTimeout, timeout } = world
-  const ignored = (settings.thresholds.ignoreGroups ?? DEFAULT_IGNORED_GROUPS).map(topicGlobToRegExp)
-  const isIgnored = (group: string) => ignored.some((pattern) => pattern.test(group))
-  // A second sample of a group takes `OUTSIDE_LOG_WINDOW_MS`. Skip it if the operator's --timeout is not longer.
-  const mayWait = timeout === undefined || timeout > OUTSIDE_LOG_WINDOW_MS
+  const { ports, surveyTimeout } = world
+  const [isIgnored, mayWait] = [createIgnoredGroupTest(world), mayWaitForGroups(world)]
   return readClientView(ports, surveying, { timeout: surveyTimeout, diagnosing, mayWait, isIgnored, previous }, signal)
 }
 
@@ -90,5 +86,7 @@ export const diagnose = async (request: DiagnosisRequest, ports: DiagnosisPorts)
   const diagnosing = judging.then(({ diagnosis }) => diagnosis)
   const [servers, clientView] = await Promise.all([judging, observeClients(request, surveying, diagnosing)])
   const platform = { commands: world.ports.platform.commands, hasPlatform: world.settings.platform.kind !== 'none' }
-  return { ...servers, clientView, clients: judgeClients(servers.survey, servers.diagnosis, clientView, platform) }
+  const deletions = servers.store?.topics.known ? servers.store.topics.value.deletions : undefined
+  const clients = judgeClients(servers.survey, servers.diagnosis, clientView, { ...platform, deletions })
+  return { ...servers, clientView, clients }
 }

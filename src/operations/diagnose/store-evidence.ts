@@ -2,6 +2,7 @@ import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { countUnsearchedBackups } from '../../backup/resets/baselines.ts'
 import { readHasUserRecords } from '../../backup/resets/user-records.ts'
 import { compact } from '../../collections.ts'
+import { NO_DELETIONS, type TopicDeletions } from '../../judgement/deleted-topics.ts'
 import {
   COMPLETE_LOSS_ASPECTS,
   classifyCompleteLoss,
@@ -9,15 +10,16 @@ import {
 } from '../../judgement/loss/complete-loss.ts'
 import type { ClusterReset, LostSchemas, StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
-import { type Known, known, unknown, unknownAfter, unknownBecause } from '../../model/known.ts'
+import { type Known, known, mapKnown, unknown, unknownAfter, unknownBecause } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { isToolTopic, listReporterTopics } from '../../model/tool-topics.ts'
-import { raceAbort } from '../../ports/async.ts'
+import { raceAbort, suppressUnhandledRejection } from '../../ports/async.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { Millis } from '../../units.ts'
 import { findLostSchemas } from '../lost-schemas.ts'
 import type { DiagnosisPorts } from '../ports.ts'
 import { compareTopics } from '../resets/compare.ts'
+import { findRecentDeletions } from '../resets/deletions.ts'
 import type { World } from '../world.ts'
 
 const SOURCE = 'backup store'
@@ -70,19 +72,18 @@ export const readStoreEvidence = async (
     deadline,
   )
 
+  let deleting: Promise<TopicDeletions> | undefined
   const readTopics = async (): Promise<StoreEvidence['topics']> => {
     const { chosen, ...scanned } = await scanning
     if (!complete.known) return complete
     const endpoints = compact(brokers.map(({ endpoint }) => endpoint))
     const present = { clusterId: seen.value.clusterId, topics: partitions.topics, endpoints }
-    const { compared, reset, smallLoss, unread } = await compareTopics({
-      ...{ ports, world, access: chosen, interrupt: signal },
-      ...scanned,
-      present,
-      table: partitions,
-      signal: deadline,
-    })
+    const context = { ports, world, access: chosen, interrupt: signal, ...scanned, present, table: partitions }
+    const comparison = await compareTopics({ ...context, signal: deadline })
+    const { compared, reset, smallLoss, unread } = comparison
     if (unread !== null && reset === null && smallLoss === null) return unknown(unread, SOURCE)
+    // This may wait for the consumers, so it has a deadline of its own, and does not hold up the other reads.
+    deleting = suppressUnhandledRejection(findRecentDeletions(context, comparison, timeout))
     const unsearched = countUnsearchedBackups({ backups: scanned.listing.backups, clusterId: present.clusterId })
     return known({ compared, reset, ...(smallLoss && { smallLoss }), ...(unsearched > 0 && { unsearched }) }, SOURCE)
   }
@@ -122,7 +123,8 @@ export const readStoreEvidence = async (
         lostSchemas,
         hasUserRecords,
       }
-    return { topics, lostSchemas, hasUserRecords }
+    const deletions = (await deleting) ?? NO_DELETIONS
+    return { topics: mapKnown(topics, (found) => ({ ...found, deletions })), lostSchemas, hasUserRecords }
   } finally {
     // A store that hangs must not hold up the answer.
     void opening.then(({ store }) => store.close()).catch(() => {})

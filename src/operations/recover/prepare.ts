@@ -25,6 +25,7 @@ import type { OperationPorts } from '../ports.ts'
 import type { RecoveryPlan } from '../requests.ts'
 import type { PreparedRun, RunScope } from '../run.ts'
 import type { World } from '../world.ts'
+import { nameDeletedTopics } from './deleted-since.ts'
 import { openGroupFindings } from './group-findings.ts'
 import { buildResumedOptions, buildScenarioOptions, confirmStoppedConnect, withClusterTitle } from './options.ts'
 
@@ -75,7 +76,8 @@ const buildOptions = async (
   }
   const { backup } = choices
   return buildScenarioOptions(world.settings, choices, {
-    ...pick(choices, ['schemas', 'snapshot', 'data']),
+    ...pick(choices, ['schemas', 'snapshot']),
+    ...(choices.data && { data: await nameDeletedTopics(ports, world, choices.data) }),
     // For the recovery of the Schema Registry, a backup supplies the file of the schemas.
     ...(backup !== undefined &&
       'schemas' in scenario.flags && { schemas: await ports.saveBackupSchemas(world, backup) }),

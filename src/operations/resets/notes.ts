@@ -19,8 +19,9 @@ import {
   selectStateBackups,
   sharesTopic,
 } from '../../backup/resets/states.ts'
-import { compact, groupBy, omitUndefined, pick } from '../../collections.ts'
+import { compact, groupBy, omitUndefined, pick, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
+import { NO_DELETIONS, type TopicDeletions } from '../../judgement/deleted-topics.ts'
 import { kdr } from '../../model/advice.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { type Instant, parseInstant, seconds } from '../../units.ts'
@@ -31,6 +32,7 @@ import {
   type ResetContext,
   type ResetTarget,
 } from './compare.ts'
+import { findRecentDeletions } from './deletions.ts'
 
 type Comparison = Awaited<ReturnType<typeof compareTopics>>
 type NewNote = Omit<ResetNote, 'by'>
@@ -146,19 +148,23 @@ const listLoadNotes = (
     const former = loaded?.formers?.get(name)
     // Under the old id, the note would replace the backups as the baseline before kdr has compared the logs with them.
     if (loaded?.isEarly && (topic.id === null || topic.id === former?.id)) return []
-    return { name, id: topic.id, ...describeLoadedLogs(partitions, table), ...omitUndefined({ former }) }
+    const found = loaded?.origins?.get(name)
+    const origin = found && {
+      source: found.sources[0] ?? '',
+      otherSources: found.sources.slice(1),
+      ...omitUndefined({ recipe: found.recipe }),
+    }
+    return { name, id: topic.id, ...describeLoadedLogs(partitions, table), ...omitUndefined({ former, origin }) }
   })
   if (loaded === undefined || topics.length === 0) return []
-  const otherSources = (loaded.sources ?? []).filter((name) => name !== loaded.backup)
-  const sources = {
-    source: loaded.backup,
-    ...(otherSources.length > 0 && { otherSources }),
-    ...omitUndefined({ recipe: loaded.recipe }),
-  }
+  const allSources = unique([...(loaded.origins?.values() ?? [])].flatMap((origin) => origin.sources))
+  const otherSources = allSources.filter((name) => name !== loaded.backup)
+  const sources = { source: loaded.backup, ...(otherSources.length > 0 && { otherSources }) }
   return [{ kind: 'loaded', at, lastSeenAt: at, formerClusterId: clusterId, clusterId, topics, ...sources }]
 }
 
 const MAX_WITNESS_TOPICS = 100
+const DELETIONS_TIMEOUT_MS = seconds(5)
 
 /** Notes the topic ids that a backup with --topic lacks. Without them, deleting its topics would look like a reset. */
 const listWitnessNotes = async (
@@ -185,7 +191,7 @@ export const noteLosses = (
   target: ResetTarget,
   occasion: Occasion,
   signal: AbortSignal,
-): Promise<Pick<Comparison, 'reset' | 'smallLoss' | 'unread'>> =>
+): Promise<Pick<Comparison, 'reset' | 'smallLoss' | 'unread'> & { readonly deletions: TopicDeletions }> =>
   target.access.withoutOutageWait().use(async (store) => {
     const { clock, kafka } = target.world.ports
     const at = clock.now()
@@ -197,7 +203,7 @@ export const noteLosses = (
     }
     // The next recovery and the prune depend on the note of a load, so it must not wait for a comparison that may fail.
     await write(listLoadNotes(target, clusterId, table, at))
-    if (target.loaded?.isEarly) return { reset: null, smallLoss: null, unread: null }
+    if (target.loaded?.isEarly) return { reset: null, smallLoss: null, unread: null, deletions: NO_DELETIONS }
     if (!complete.known)
       throw new KdrError(`kdr cannot see all topics: ${complete.why}`, {
         code: 'cluster-not-seen',
@@ -216,7 +222,13 @@ export const noteLosses = (
       ...(await listNewIdNotes(context, comparison, occasion, at)),
     ])
     if (occasion === 'backup') await write(await listWitnessNotes(context, comparison, at))
-    return comparison
+
+    const deletions =
+      occasion === 'restore' ? NO_DELETIONS : await findRecentDeletions(context, comparison, DELETIONS_TIMEOUT_MS)
+    const givenUp = occasion === 'acceptance' ? deletions.topics.map(({ name, id }) => ({ name, id })) : []
+    if (givenUp.length > 0)
+      await write([{ kind: 'given-up', at, lastSeenAt: at, formerClusterId: clusterId, clusterId, topics: givenUp }])
+    return { ...comparison, deletions }
   })
 
 const NOTE_TIMEOUT_MS = seconds(15)

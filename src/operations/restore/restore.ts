@@ -8,6 +8,7 @@ import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
 import { describeKnownDamage, findBackup } from '../../backup/read/catalog.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { RunResult } from '../../engine/interaction.ts'
+import { usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { identifyCluster, resolveBackupName, toBackupName } from '../backup-names.ts'
@@ -34,6 +35,24 @@ const resolveExistingBackup = async (store: BackupStoreReader, given: string, si
   return (await isLegacyArchive(store, name, signal)) ? name : (await findBackup(store, name, signal)).name
 }
 
+/** A window of time is only a part of a topic, so it must never take the place of one. */
+const requireCopyForWindow = ({ fromTime, toTime, topicPrefix, existing, what }: RestoreChoices): void => {
+  if (fromTime === undefined) return
+  if (!topicPrefix)
+    throw usageError(
+      '--from-time restores only a part of a topic, and so only into a copy',
+      'name the copy with --topic-prefix, such as --topic-prefix copy.',
+    )
+  if (existing === 'recreate')
+    throw usageError(
+      '--from-time never replaces a topic, so it does not take --existing recreate',
+      'choose a --topic-prefix that no topic has yet',
+    )
+  if (what === 'metadata') throw usageError('--from-time chooses records, and metadata has none', 'restore all instead')
+  if (toTime !== null && toTime < fromTime)
+    throw usageError('--from-time is later than --to-time', 'give the start of the window to --from-time')
+}
+
 /**
  * Returns the options of the restore. The coordinator replaces `latest` by the exact name, so that a resume restores
  * the same backup. The other shards keep `latest`, and load whichever backup the coordinator restores.
@@ -43,6 +62,7 @@ export const chooseRestoreOptions = async (
   ports: OperationPorts,
   isCoordinator: boolean,
 ): Promise<RestoreOptions> => {
+  requireCopyForWindow(choices)
   const { signal } = ports.interrupt
   const chosen = ports.stores.choose(backup)
   const stored = withRestoreStore(ports, chosen, choices)

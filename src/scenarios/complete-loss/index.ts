@@ -140,13 +140,14 @@ export const completeLossScenario: Scenario = {
     restoreRetention: 'give each topic its retention without a question; the backup keeps the records that then expire',
     noFence: 'do not keep clients out with DENY ACLs, which make some producers drop records (else restore.fence)',
     connectStopped: 'you confirm that the Kafka Connect workers outside the platform are stopped',
+    streamsStateEmpty: 'you confirm that every Kafka Streams instance starts with an empty state.dir',
   },
   usages: [
     '--cluster prod --dry-run',
     '--namespace kafka --store s3://backups/kafka --deployment ./manifests',
     '--cluster prod --backup full_backup_20261123_031500 --gone 1,2,3',
     '--cluster prod --retained-only --restore-retention',
-    '--cluster prod --no-fence --connect-stopped',
+    '--cluster prod --no-fence --connect-stopped --streams-state-empty',
     '--cluster prod --first payments --exclude-topic clicks',
     '--cluster prod --in-cluster --workers 4 --image registry.example/kdr:0.10.0 --offsets mapped',
     '--cluster prod --to-time 2026-11-23T03:15:00Z',
@@ -156,6 +157,7 @@ export const completeLossScenario: Scenario = {
   // kdr needs all its permissions on the platform, or those to create the Kubernetes resources that a backup has.
   need: ({ rebuild }) => (rebuild?.fromBackup === undefined ? 'everything' : 'saved-resources'),
   rebuilds: true,
+  replacesClusterIdUntil: 'note-brokers',
   aspects: ['schemas', 'contents', 'rights', 'applications', 'volumes', 'deployment', 'declarations'],
   about: ({ rebuild }) => ({
     applications: rebuild?.applications.map(({ name }) => name) ?? [],

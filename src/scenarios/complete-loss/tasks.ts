@@ -43,6 +43,7 @@ import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-dis
 import { startOtherServices } from '../../steps/rebuild/other-services.ts'
 import { planRegistryRebuild } from '../../steps/rebuild/registry.ts'
 import { checkStillStopped } from '../../steps/rebuild/still-stopped.ts'
+import { confirmEmptyStreamsState } from '../../steps/rebuild/streams-state.ts'
 import { restoreBrokerSettings, restoreScramUsers } from '../../steps/rebuild/users-and-configs.ts'
 import { showClientNeeds } from '../../steps/restore/client-needs.ts'
 import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
@@ -361,7 +362,11 @@ const wireRebuildAndRestore = (
     repairGroupOffsets: repairGroupOffsets(),
     startSchemaRegistry: registry.start,
     startConnect: startApplications('connect', applications, health),
-    startApplications: [startApplications('application', applications, health), startOtherServices()],
+    startApplications: [
+      ...confirmEmptyStreamsState(result, applications),
+      startApplications('application', applications, health),
+      startOtherServices(),
+    ],
     sendTestEvent: sendTestEvent(rebuild?.event ?? null, problems, (url, now) =>
       findSwitchedOffAt(url, applications, health, now),
     ),

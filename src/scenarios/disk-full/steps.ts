@@ -34,6 +34,6 @@ export const DISK_FULL_STEPS = [
     t.verify,
     t.electPreferredLeaders,
     t.checkStability,
-    t.checkGroups,
+    t.checkConsumers,
   ]),
 ]

@@ -50,6 +50,6 @@ export const MULTI_BROKER_STEPS = [
     t.verify,
     t.electPreferredLeaders,
     t.checkStability,
-    t.checkGroups,
+    t.checkConsumers,
   ]),
 ]

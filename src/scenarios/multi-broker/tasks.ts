@@ -32,14 +32,12 @@ import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operato
 import { electUncleanLeaders } from '../../steps/partitions/elect-unclean.ts'
 import { moveReplicasOfGoneBrokers } from '../../steps/partitions/gone-replicas.ts'
 import {
-  checkHangingTransactions,
   electPreferredIfAnyLost,
   judgeLeaderlessPartitions,
   requirePartitionLeaders,
 } from '../../steps/partitions/leaderless.ts'
 import { excludeGoneBrokers, planReplicaMoves } from '../../steps/partitions/reassign.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
-import { createSavedReplicaReader } from '../../steps/partitions/saved-replicas.ts'
 import { removeReplicationThrottle } from '../../steps/partitions/throttle.ts'
 import {
   disableUncleanElection,
@@ -101,7 +99,6 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
     ],
     electLeadersAfterLoss: electPreferredIfAnyLost(leaderless, decisions),
     checkLeftovers: [
-      checkHangingTransactions(),
       reportRemainingOverrides(decisions.listUncleanTopics),
       // This check comes last, so that a partition that was lost with its broker does not keep the others from being
       // moved.
@@ -120,10 +117,9 @@ const declareMultiBrokerDecisions = (
   const outage = identifyOutage({ gone, ifNeeded })
   const snapshot = takeOutageSnapshot(outage)
   // `disks` tracks the replicas on the brokers' disks, to keep starts safe and to measure a loss of records.
-  const disks = createReplicaDisks(() => outage.value().dead, gone)
+  const disks = createReplicaDisks(() => outage.value().dead, sources, gone)
   const replicasBefore = disks.record('record-replicas')
-  const savedReplicas = createSavedReplicaReader(sources.findStatesBeforeOutage)
-  const leaderless = judgeLeaderlessPartitions({ snapshot, outage, disks, savedReplicas })
+  const leaderless = judgeLeaderlessPartitions({ snapshot, outage, disks })
   const fullDisks = repairFullDisks({ diskUsed: thresholds.diskUsed, outage })
 
   // A broker whose full disk cannot get room yet is left to the second round.
@@ -180,7 +176,6 @@ const declareMultiBrokerDecisions = (
       laterBrokers,
       uncleanTopics,
       listUncleanTopics,
-      savedReplicas,
     },
   }
 }

@@ -75,8 +75,8 @@ export const partitionsScenario: Scenario = {
   },
   outline: toOutline(PARTITIONS_STEPS),
   page: async () => (await import('./page.ts')).writePartitionsPage,
-  steps: async () => {
+  steps: async (sources) => {
     const { wirePartitions } = await import('./tasks.ts')
-    return (options) => arrangeTasks(PARTITIONS_STEPS, wirePartitions(options))
+    return (options) => arrangeTasks(PARTITIONS_STEPS, wirePartitions(options, sources))
   },
 }

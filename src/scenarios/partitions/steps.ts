@@ -26,6 +26,6 @@ export const PARTITIONS_STEPS = [
     t.verify,
     t.electPreferredLeaders,
     t.checkStability,
-    t.checkGroups,
+    t.checkConsumers,
   ]),
 ]

@@ -21,8 +21,9 @@ import { findUnreadBrokerNode } from '../../judgement/unread-facts.ts'
 import { adviseOnUnknown } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
-import type { OpenTransaction, Survey } from '../../model/survey.ts'
+import type { Survey } from '../../model/survey.ts'
 import { findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
+import { describeUnclear } from '../../steps/checks/hanging-transactions.ts'
 import { plural } from '../../units.ts'
 
 /** The brokers that are up, and a description of what is stuck. */
@@ -30,14 +31,6 @@ export interface StuckPartitions {
   readonly brokers: readonly number[]
   readonly because: string
 }
-
-/** Returns the answer `unknown` for a transaction that may hang, but whose coordinator kdr cannot ask. */
-export const describeUnclear = ({ producerId, partition }: Pick<OpenTransaction, 'producerId' | 'partition'>) => ({
-  unknown:
-    `kdr cannot tell whether the transaction of producer ${producerId} on ${partition} hangs: ` +
-    'its coordinator may be down, or hide it from kdr',
-  hint: 'with every broker up, run kafka-transactions find-hanging as a user that may describe all transactional ids',
-})
 
 /** Finds out why partitions are stuck. If none is, the run is blocked, unless `ifNeeded` asks it to only verify. */
 export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResolution<StuckPartitions> => {

@@ -5,6 +5,7 @@ import { act, type Decision, decide, inspect, type Step } from '../../engine/ste
 import { findMissedFact } from '../../judgement/brokers/status.ts'
 import {
   describeHangingTransactions,
+  isSameTransaction,
   listHangingTransactions,
   listProvenHanging,
 } from '../../judgement/diagnosis/hanging-transactions.ts'
@@ -23,19 +24,19 @@ import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import type { OpenTransaction } from '../../model/survey.ts'
+import { confirmHangingTransactions, describeUnclear } from '../../steps/checks/hanging-transactions.ts'
 import { createLossMeter, requireFullBaseline } from '../../steps/checks/loss-meter.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { requireCoordinatorsServe } from '../../steps/partitions/coordinators.ts'
-import { TRANSACTION_RECHECK_DELAY_MS } from '../../steps/partitions/leaderless.ts'
 import { restartDeadCleaners } from '../../steps/partitions/repair-replicas.ts'
 import { createReplicaDisks, readLeaderEpochEndOffsets } from '../../steps/partitions/replica-disks.ts'
 import { repairStuckReplicas } from '../../steps/partitions/wait-for-isr.ts'
 import { decideIncident } from '../../steps/polling.ts'
 import { isProjected, projectPart } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
-import type { RecoveryOptions } from '../shared/scenario.ts'
+import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 import { watchNodes, wireVerification } from '../shared/tasks.ts'
-import { describeUnclear, resolveStuckPartitions, type StuckPartitions } from './stuck.ts'
+import { resolveStuckPartitions, type StuckPartitions } from './stuck.ts'
 
 const identifyStuckPartitions = (ifNeeded?: boolean) =>
   decideIncident<StuckPartitions>({
@@ -60,9 +61,6 @@ interface TransactionAborts {
   readonly transactions: readonly HangingTransaction[]
 }
 
-const isSameTransaction = (a: Omit<HangingTransaction, 'mayBeCommitted'>, b: typeof a): boolean =>
-  a.partition === b.partition && a.producerId === b.producerId && a.openSince === b.openSince
-
 /** Lists the partitions on which an abort may discard committed records. */
 const listAtRisk = ({ transactions }: TransactionAborts): readonly string[] => [
   ...new Set(transactions.flatMap(({ partition, mayBeCommitted }) => (mayBeCommitted ? [partition] : []))),
@@ -86,8 +84,7 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
       // A cluster or a login that never shows transactions must still get its other repairs.
       const suspects = listProvenHanging(valueOrSafeChoice(first.transactions, []))
       if (suspects.length === 0) return { target: { transactions: [] } }
-      await world.clock.sleep(TRANSACTION_RECHECK_DELAY_MS)
-      const now = await world.survey()
+      const { now, hanging } = await confirmHangingTransactions(world, suspects, () => world.survey())
       if (!now.transactions.known) return { unknown: `the transactions could not be read: ${now.transactions.why}` }
       if (!hasFacts(now, 'brokers', 'partitions')) return explainUnread(now, 'brokers', 'partitions')
 
@@ -98,9 +95,6 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
       )
       if (forgetful.some(({ instead }) => instead === null)) return { target: { transactions: [] } }
       const mayHaveForgotten = forgetful.length > 0 || listDoubtfulLoads(now).some(({ kind }) => kind === 'transaction')
-      const hanging = listProvenHanging(now.transactions.value).filter((each) =>
-        suspects.some((one) => isSameTransaction(each, one)),
-      )
 
       // Find out where the current leader epoch began, to see whether a transaction is older than its leader. That is
       // where the epoch before it ended. The epoch to ask for is -1 if the current one is the first, and -2 if it is
@@ -225,10 +219,10 @@ const requireCleanersWork = (): Step =>
 
 export type PartitionsTasks = ReturnType<typeof wirePartitions>
 
-export const wirePartitions = ({ thresholds, stability, ifNeeded }: RecoveryOptions) => {
+export const wirePartitions = ({ thresholds, stability, ifNeeded }: RecoveryOptions, sources: ScenarioSources) => {
   const stuck = identifyStuckPartitions(ifNeeded)
   // `disks` records the brokers' replicas, to measure a loss of records. This recovery restarts no broker.
-  const disks = createReplicaDisks(() => [])
+  const disks = createReplicaDisks(() => [], sources)
   const hanging = findHangingTransactions()
   const doubt = () => {
     const atRisk = listAtRisk(hanging.valueOrNull() ?? { transactions: [] })

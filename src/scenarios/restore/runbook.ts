@@ -13,7 +13,7 @@ import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options
 import { refuseSupersededRun } from '../../backup/restore/past-restores.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { restoresNoTopic } from '../../backup/topic-selection.ts'
-import { omitUndefined } from '../../collections.ts'
+import { compact, omitUndefined } from '../../collections.ts'
 import { arrangeTasks, defineNumberedSteps, toOutline } from '../../engine/outline.ts'
 import type { Runbook } from '../../engine/step.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -27,6 +27,7 @@ import { commitGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, type RestoreContext, restoresData, trackRestoreTopics } from '../../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
+import { offerDeletedTopics } from '../../steps/restore/deleted-topics.ts'
 import { noteTopicIds } from '../../steps/restore/earlier-restores.ts'
 import { compareFeatureLevels } from '../../steps/restore/features.ts'
 import { liftLeftoverFence } from '../../steps/restore/fence.ts'
@@ -38,7 +39,7 @@ import { noteLoadedRecords, noteTopicRestore, type TopicRestoreNoter } from '../
 import { openTopics } from '../../steps/restore/opening.ts'
 import { decideRestoreOrder } from '../../steps/restore/order.ts'
 import { findRestoreOutage } from '../../steps/restore/outage.ts'
-import { checkRestorePermissions, restoreAcls } from '../../steps/restore/permissions.ts'
+import { checkRestorePermissions, restoreAcls, restoreAclsAfterLoad } from '../../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.ts'
 import { listPlannedTopics } from '../../steps/restore/plan-views.ts'
 import { restoreQuotas } from '../../steps/restore/quotas.ts'
@@ -50,7 +51,8 @@ import {
   restoreSchemas,
 } from '../../steps/restore/schemas.ts'
 import { forEachFirstStage, planStages } from '../../steps/restore/stages.ts'
-import { enterLoadMode, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
+import { planTopicAcls } from '../../steps/restore/topic-acls.ts'
+import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../../steps/restore/topics-without-records.ts'
 import { tryTarget } from '../../steps/restore/trial.ts'
@@ -79,7 +81,7 @@ export const RESTORE_STEPS = [
   step('restore-groups', 'Restore topic settings and consumer groups', FINISH, (t) => [
     t.restoreTopicSettings,
     t.restoreGroupOffsets,
-    t.restoreOwnQuotas,
+    t.restoreOwnLimits,
     t.handBackToOperator,
   ]),
   step('verify', 'Verify the restore', VERIFY, (t) => [t.verify, t.checkSchemas, t.compare, t.openTopics, t.report]),
@@ -134,14 +136,16 @@ const wireRestore = (
   const chosenBackup = chooseBackupChain(options, open)
   const trial = tryTarget({ options, open, chosen: chosenBackup })
 
-  // The inputs that the following tasks share.
-  const restore = {
+  const planned = {
     options,
     open,
     chosen: chosenBackup,
     plan: checkRestoreTarget(options, open, trial),
     ...omitUndefined({ sharing }),
   }
+  const acls = planTopicAcls(planned)
+  // The inputs that the following tasks share.
+  const restore = { ...planned, acls }
 
   const clients = findRunningClients(restore)
   // The tasks that get `guarded` refuse while clients use the topics. Before the first of them acts, kdr stops any load
@@ -164,7 +168,13 @@ const wireRestore = (
 
   const tasks = {
     chooseBackup: chosenBackup.step,
-    checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore), schemaIds.note],
+    checkTarget: compact([
+      trial.step,
+      offerDeletedTopics(restore.plan.step, options, openStore),
+      acls?.step,
+      checkRestorePermissions(restore),
+      schemaIds.note,
+    ]),
     findClients: [...(options.ignoresSchemas ? [] : [memory.step]), clients.step],
     planLoad: [order.step, ...(sharing?.loaders === undefined ? [] : [startLoaderPods(main, sharing.loaders)])],
 
@@ -202,7 +212,7 @@ const wireRestore = (
       ? [restoreTopicConfigs(main), schemaIds.skip(main), restoreUnknownConfigs(main)]
       : [...restoreLiveSettings(restore), restoreUnknownConfigs(restore)],
     restoreGroupOffsets: [main.groups.step, commitGroupOffsets(main.groups)],
-    restoreOwnQuotas: quotas.afterLoad,
+    restoreOwnLimits: compact([quotas.afterLoad, acls && restoreAclsAfterLoad(acls)]),
     handBackToOperator: manageTopics(restore),
 
     verify: [
@@ -224,7 +234,8 @@ const wireRestore = (
       openTopics(main, advanceAllToVerified),
     ],
     report: [
-      reportRestore(restore, stages.groups, comparison),
+      expireOldRecords(restore),
+      reportRestore({ ...restore, asksForRetention: true }, stages.groups, comparison),
       ...noteTopicRestore(restore, comparison, noteLosses),
       ...noteCopiedTopics(restore, openStore),
       noteFinishedRestore(restore, comparison, openStore).step,

@@ -8,6 +8,8 @@
 //    or lacks schemas of a backup.
 // 3. Stop if that recovery has already been tried on the same state of the cluster.
 // 4. Run it. Stop if the operator has declined or interrupted it, or if an approval is missing.
+//
+// Before it ends with working brokers, it offers once to set back the consumer groups that a loss has left beyond a cut.
 
 import { compact, sumBy } from '../../collections.ts'
 import type { RunEvent } from '../../engine/events.ts'
@@ -56,6 +58,8 @@ export interface RecoveryRequest extends Pick<Recovery, 'scenario' | 'broker'> {
   /** The run to continue; null: a new one. */
   readonly resume: string | null
   readonly isRestore?: true
+  /** The run is `kdr recover offsets --after-loss`. */
+  readonly isAfterLoss?: true
   /** The crashed restore whose lock the run takes. */
   readonly takeOver?: string
 }
@@ -387,11 +391,29 @@ const diagnoseAndTest = async <State extends DiagnosedState>(
   return ((endsHealthy || endsWithLostSchemas) && !isLeftToRun) || doubtsRegistry ? deps.testWrites(state) : state
 }
 
+const GROUP_REPAIR: RecoveryRequest = { scenario: 'offsets', broker: null, resume: null, isAfterLoss: true }
+
+/** Whether the brokers need no further run, and a run has found a group that certainly skips records after a loss. */
+const needsGroupRepair = (
+  state: DiagnosedState,
+  next: RecoveryRequest | RecoveryEnd,
+  attempts: readonly RecoveryAttempt[],
+): boolean =>
+  (next === 'healthy' || (next === 'by-hand' && !isKafkaFailing(state.diagnosis))) &&
+  attempts
+    .flatMap((each) => findRunEnd(each)?.verdict?.followUps ?? [])
+    .some(({ offsets = [] }) => offsets.some(({ certain, cutKnown }) => certain && cutKnown))
+
+/** A No or a refusal leaves the groups to the operator, and does not change how the recovery has ended. */
+const hasStoppedLoop = (repair: RecoveryAttempt): boolean =>
+  (findRunEnd(repair)?.verdict?.cause ?? '') in SIGNAL_EXITS || (hasActed(repair) && !hasCompleted(repair))
+
 /** Runs recoveries until the cluster is healthy or the loop must stop, as the top of this file describes. */
 export const recoverUntilHealthy = async <State extends DiagnosedState>(
   deps: RecoveryLoopDeps<State>,
 ): Promise<RecoveryLoopResult<State>> => {
   const attempts: RecoveryAttempt[] = []
+  let groupRepair: RecoveryAttempt | null = null
   for (;;) {
     const state = await (deps.isDryRun ? deps.diagnose() : diagnoseAndTest(deps, attempts))
     const finish = (end: RecoveryEnd) => ({
@@ -399,12 +421,23 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
       exit: decideExit(end, attempts),
       loss: findLoss(attempts),
       state,
-      attempts,
+      attempts: compact([...attempts, groupRepair]),
+    })
+    const run = async (request: RecoveryRequest, stateKey: string): Promise<RecoveryAttempt> => ({
+      request,
+      stateKey,
+      running: listRunningNodeNames(state.survey),
+      ...(await deps.run(request, state)),
     })
 
     const chosen = chooseRecovery(state, deps.takeOver)
     // Even a healthy cluster needs one more run if an earlier one has acted but not verified.
     const diagnosed = (chosen === 'healthy' && findUnverifiedRun(attempts)) || chosen
+    if (groupRepair === null && needsGroupRepair(state, diagnosed, attempts)) {
+      groupRepair = await run(GROUP_REPAIR, computeStateKey(state))
+      if (hasStoppedLoop(groupRepair)) return { ...finish('run-stopped'), exit: 'stopped' }
+      continue
+    }
     if (diagnosed === 'healthy') {
       const ended = finish(decideHealthyEnd(state, attempts))
       if (deps.isDryRun) return ended
@@ -425,12 +458,7 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
     )
     if (request === undefined || attempts.length === MAX_RUNS_PER_LOOP) return finish('no-progress')
 
-    const attempt = {
-      request,
-      stateKey,
-      running: listRunningNodeNames(state.survey),
-      ...(await deps.run(request, state)),
-    }
+    const attempt = await run(request, stateKey)
     attempts.push(attempt)
     if (deps.isDryRun) return { ...finish('dry-run'), exit: attempt.exit }
     if (!mayContinueAfter(attempt)) return finish('run-stopped')

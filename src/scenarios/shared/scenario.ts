@@ -23,7 +23,8 @@ import type { Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
 import type { Fault } from '../../ports/faults.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
 import { warnOfAffectedGroups } from '../../steps/checks/affected-groups.ts'
-import type { DataRecoveryOptions, RecoveryStoreOpener } from '../../steps/data/context.ts'
+import { type DataRecoveryOptions, listNamedTopics, type RecoveryStoreOpener } from '../../steps/data/context.ts'
+import { findEarlierRecoveries } from '../../steps/data/earlier-recoveries.ts'
 import type { GroupFindingsReader } from '../../steps/data/repair-records.ts'
 import type { SavedStateFinder } from '../../steps/partitions/saved-replicas.ts'
 import type { ZkSnapshotFiles } from '../../steps/quorum/snapshot.ts'
@@ -149,12 +150,14 @@ export type ScenarioFlag =
   | 'snapshot'
   | 'backup'
   | 'toTime'
+  | 'deletedSince'
   | 'retainedOnly'
   | 'restorePurged'
   | 'fromRun'
   | 'restoreRetention'
   | 'noFence'
   | 'connectStopped'
+  | 'streamsStateEmpty'
   | 'group'
   | 'afterLoss'
 
@@ -218,6 +221,8 @@ export interface Scenario {
   readonly rebuilds?: true
   /** See `Runbook.probesFirst`. */
   readonly probesFirst?: true
+  /** See `Runbook.replacesClusterIdUntil`. */
+  readonly replacesClusterIdUntil?: string
   /** Set if the scenario recovers one topic or group from a store, without a platform. Its options have `data`. */
   readonly subject?: 'topic' | 'group'
   /** Aspects that its surveys need in addition to those of every survey. */
@@ -269,15 +274,19 @@ export const loadRunbook = async (
     objectives,
     ...(aspects && { aspects }),
     ...(scenario.probesFirst && { probesFirst: true }),
+    ...(scenario.replacesClusterIdUntil && { replacesClusterIdUntil: scenario.replacesClusterIdUntil }),
     ...(rebuildQuery && { rebuildQuery }),
-    // The recovery of one topic needs to survey only that topic, and that of a group needs none.
-    ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),
+    // The recovery of topics needs to survey only those, and that of a group needs none.
+    ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? listNamedTopics(data) : []) }),
     // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
     ...(!subject && !rebuilds && { adviseOnFailedNodes }),
     ...(!subject && { isOwnRecovery: isRecoveryOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
     ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
-    ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage } }),
+    ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage }, asksOnce: true }),
+    ...(subject === 'topic' && {
+      findEarlierRuns: (runs, { data }, search) => (data ? findEarlierRecoveries(runs, data, search) : []),
+    }),
     ...((rebuilds || subject === 'topic') && { checkOtherRuns: refuseSupersededRun }),
     outline: scenario.outline,
     steps,

@@ -7,6 +7,7 @@ import type { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { type RunSubjects, watchForNodeFailures } from '../../steps/brokers/second-failure.ts'
 import { checkAffectedGroups } from '../../steps/checks/affected-groups.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+import { checkHangingTransactions } from '../../steps/checks/hanging-transactions.ts'
 import { createLossMeter, requireFullBaseline } from '../../steps/checks/loss-meter.ts'
 import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
 import { checkOldRecords } from '../../steps/checks/old-records.ts'
@@ -39,6 +40,12 @@ export const watchNodes = <Name extends string>(
   return Object.fromEntries(entries) as Record<Name, Tasks>
 }
 
+/** Builds the last tasks of a recovery of brokers or of the quorum: they find consumers that skip records, or are stuck. */
+export const checkConsumers = (criteria: RecoveryCriteria) => [
+  checkAffectedGroups(criteria),
+  checkHangingTransactions(),
+]
+
 /**
  * Builds the tasks that verify a recovery: test records prove that the cluster serves, the preferred leaders are
  * elected, and the cluster must stay healthy. `getBroker` names the broker that gets its partitions back, or null for
@@ -57,7 +64,7 @@ export const wireVerification = (
     checkOldRecords(disks, criteria.through),
   ],
   checkStability: checkStability({ ...criteria, interval: stability }),
-  checkGroups: checkAffectedGroups(criteria),
+  checkConsumers: checkConsumers(criteria),
 })
 
 /** Builds the decisions and tasks that single-broker and disk-full share. */
@@ -67,7 +74,7 @@ export const prepareBrokerRecovery = (
   sources: ScenarioSources,
 ) => {
   // `disks` tracks the replicas on the brokers' disks, to keep starts safe and to measure a loss of records.
-  const disks = createReplicaDisks(() => [failed.value()])
+  const disks = createReplicaDisks(() => [failed.value()], sources)
   // The inputs that the following tasks share. They read the failed broker from the field `from`.
   const brokerInputs = { from: failed, disks }
   // The criteria by which the recovery is verified. `through` lists the brokers that kdr's test records must pass

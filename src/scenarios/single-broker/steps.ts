@@ -27,6 +27,6 @@ export const SINGLE_BROKER_STEPS = [
     t.verify,
     t.electPreferredLeaders,
     t.checkStability,
-    t.checkGroups,
+    t.checkConsumers,
   ]),
 ]

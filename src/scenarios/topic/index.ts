@@ -1,9 +1,9 @@
-// Defines the scenario in which one topic of a healthy cluster was deleted, was deleted and recreated by a client, was
-// purged, or was filled with bad records.
+// Defines the scenario in which topics of a healthy cluster were deleted, were deleted and recreated by clients, were
+// purged, or were filled with bad records.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
-import { projectTopicDeleted } from '../../survey/projection-disasters.ts'
-import { minutes } from '../../units.ts'
+import { projectTopicsDeleted } from '../../survey/projection-disasters.ts'
+import { hours, minutes } from '../../units.ts'
 import type { Scenario } from '../shared/scenario.ts'
 import { TOPIC_STEPS } from './steps.ts'
 
@@ -18,11 +18,14 @@ export const topicScenario: Scenario = {
     'A purge or a wrong retention has deleted records',
     'An application has written bad records since a known time',
   ],
-  objectives: { rto: minutes(60), rpoRecords: 0 },
+  objectives: { rto: minutes(60), rpoRecords: 0, rpoWindow: hours(1) },
   flags: {
     backup: 'the backup of the old topic (default: its last one); kdr saves the present topic in the same store',
     toTime: 'remove the records after this time, as 2026-11-23T03:15:00Z',
-    retainedOnly: 'leave out the records that retention or DeleteRecords had already removed from Kafka',
+    deletedSince: 'recover all backed-up topics that were deleted since this time, as 2026-11-23T03:15:00Z',
+    retainedOnly: 'accept that records which Kafka had already deleted stay out, even if a group had not read them',
+    restoreRetention: 'restore the retention without a question, even if Kafka then deletes restored records',
+    noFence: 'create no DENY ACLs that keep clients away from the topics during the recovery',
     restorePurged:
       'restore the records that a purge or a wrong retention has deleted, and keep the newer ones; with --backup, use no older chain than that one',
   },
@@ -30,12 +33,14 @@ export const topicScenario: Scenario = {
   usages: [
     'orders --cluster prod --dry-run',
     'orders --bootstrap kafka1:9092 --store /var/kafka-backups',
-    'orders --cluster prod --retained-only',
+    'orders payments --cluster prod',
+    '--deleted-since 2026-11-23T03:15:00Z --cluster prod',
+    'orders --cluster prod --retained-only --restore-retention --no-fence',
     'orders --cluster prod --restore-purged',
     'orders --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
   diagnosis: null,
-  example: (now, _, name) => projectTopicDeleted(now, name),
+  example: (now, _, names) => projectTopicsDeleted(now, names?.split(' ')),
   // kdr needs only read permissions on the platform, because it makes its changes through Kafka.
   need: () => 'look',
   aspects: ['contents', 'rights', 'clients', 'declarations'],

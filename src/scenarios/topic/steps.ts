@@ -17,11 +17,12 @@ export const TOPIC_STEPS = [
     t.checkTarget,
     t.findClients,
   ]),
-  step('create-topic', 'Recreate the topic', DATA, (t) => [t.deleteTopic, t.createTopic]),
+  step('create-topic', 'Recreate the topic', DATA, (t) => [t.keepClientsOut, t.deleteTopic, t.createTopic]),
   step('restore-records', 'Restore the records', DATA, (t) => [t.loadRecords, t.compareRecords]),
   step('restore-groups', 'Restore its settings and consumer groups', FINISH, (t) => [
     t.restoreSettings,
     t.restoreGroupOffsets,
+    t.restoreLastAcls,
     t.handBackToOperator,
   ]),
   step('verify', 'Verify the topic', VERIFY, (t) => [t.verify, t.openTopic, t.report]),

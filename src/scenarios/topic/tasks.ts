@@ -1,18 +1,28 @@
-// Builds the tasks that recover one topic, which steps.ts arranges into numbered steps. Most are the tasks of a
-// restore. Their "backup" is made in memory, from the topic's old records and those that it has now.
+// Builds the tasks that recover topics, which steps.ts arranges into numbered steps. Most are the tasks of a restore.
+// Their "backup" is made in memory, from the old records of each topic and those that it has now.
 
 import { describeRecoveryOrigin } from '../../backup/recover/recipe.ts'
 import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
-import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
-import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
+import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
+import { createReceipt } from '../../engine/step.ts'
+import { cacheTopicCombiner, combineTopicRecords, type RecoveredTopic } from '../../steps/data/combine-records.ts'
 import {
-  cacheTopicCombiner,
-  combineTopicRecords,
-  findTopicIncident,
-  reportTopicRecovery,
-} from '../../steps/data/find-topic.ts'
+  type DataRecoveryOptions,
+  listNamedTopics,
+  NO_DATA_OPTIONS,
+  type TopicObstacle,
+} from '../../steps/data/context.ts'
+import { omitObstructed } from '../../steps/data/each-topic.ts'
+import { findTopicIncidents } from '../../steps/data/find-topic.ts'
 import { findJumpedGroups } from '../../steps/data/jumped-groups.ts'
-import { planTopicRestore, replaceLiveTopic, saveLiveTopic } from '../../steps/data/replace-topic.ts'
+import {
+  listEmptyTopicWarnings,
+  planTopicRestore,
+  replaceLiveTopics,
+  saveLiveTopics,
+} from '../../steps/data/replace-live-topics.ts'
+import { listReplaceObstacles, type ReplaceResult, type SaveResult } from '../../steps/data/replace-topic.ts'
+import { reportTopicRecovery } from '../../steps/data/report-topics.ts'
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
 import { createRestoreComparison } from '../../steps/restore/comparison.ts'
 import { commitGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
@@ -20,14 +30,16 @@ import type { RestoreContext } from '../../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { noteTopicIds } from '../../steps/restore/earlier-restores.ts'
-import { liftLeftoverFence } from '../../steps/restore/fence.ts'
+import { createClientFence } from '../../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { noteLoadedRecords, noteTopicRestore } from '../../steps/restore/note-topic-restore.ts'
-import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
+import { checkRestorePermissions, restoreAcls, restoreAclsAfterLoad } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
+import { deriveDecision, listPlannedTopics, narrowPlan } from '../../steps/restore/plan-views.ts'
 import { planSchemaIdSkip } from '../../steps/restore/schema-ids.ts'
 import { checkSchemasOfRestore } from '../../steps/restore/schemas.ts'
-import { enterLoadMode, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
+import { decideTopicAcls } from '../../steps/restore/topic-acls.ts'
+import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics } from '../../steps/restore/topics.ts'
 import { tryTarget } from '../../steps/restore/trial.ts'
 import { restoreUnknownConfigs } from '../../steps/restore/unknown-configs.ts'
@@ -36,51 +48,118 @@ import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 
 export type TopicTasks = ReturnType<ReturnType<typeof wireTopic>>
 
+type Combiner = ReturnType<typeof cacheTopicCombiner>
+
+/**
+ * Builds the steps that decide what each topic gets. Each of them may leave out topics, and so may the replacement.
+ * `restore` has the topics that are still part of the run, and `planned` those that were before the replacement.
+ */
+const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['openStore'], combiner: Combiner) => {
+  const incidents = findTopicIncidents(data, openStore)
+  const [saveResult, replaceResult] = [createReceipt<SaveResult>(), createReceipt<ReplaceResult>()]
+  const records = combineTopicRecords(data, { incidents, saveResult, combiner })
+  const combined = deriveDecision(
+    records,
+    () => [incidents.value(), records.value()],
+    ({ topics }, counted): readonly RecoveredTopic[] =>
+      counted.topics.map(
+        (each) => ({ ...topics.find(({ topic }) => topic === each.topic), ...each }) as RecoveredTopic,
+      ),
+  )
+
+  const options: RestoreOptions = {
+    ...DEFAULT_RESTORE_OPTIONS,
+    store: data.store,
+    name: data.backup ?? 'latest',
+    isTopicRecovery: true,
+    ...(data.restoreRetention && { restoreRetention: true }),
+    ...(data.fence === false && { fence: false }),
+    get topics() {
+      const all = combined.valueOrNull()
+      return all === null ? listNamedTopics(data) : omitObstructed(all, listObstacles()).map(({ topic }) => topic)
+    },
+  }
+  // The restore's tasks read their archives through `open`, which here gives them the backup that is made in memory.
+  const open: RestoreContext['open'] = (world, signal) =>
+    combiner.openChain(world, combined.value(), data.toTime, signal)
+  const chosen = chooseBackupChain(options, open)
+  const trial = tryTarget({ options, open, chosen })
+  const plan = planTopicRestore(combined.value, { options, open }, trial)
+
+  const listObstacles = (): readonly TopicObstacle[] => [
+    ...(incidents.valueOrNull()?.obstacles ?? []),
+    ...(records.valueOrNull()?.obstacles ?? []),
+    ...(plan.valueOrNull()?.obstacles ?? []),
+    ...listReplaceObstacles(replaceResult),
+  ]
+  const unreplaced = deriveDecision(
+    plan,
+    () => [replaceResult.value],
+    (value) => listReplaceObstacles({ value }).map(({ topic }) => topic),
+  )
+  const restore = { options, open, chosen, plan: narrowPlan(plan, unreplaced.value, 'except') }
+  return {
+    incidents,
+    records,
+    trial,
+    saveResult,
+    replaceResult,
+    planned: { options, open, chosen, plan },
+    restore: { ...restore, acls: decideTopicAcls(restore) },
+    listPlanned: () => omitObstructed(combined.value(), plan.value().obstacles),
+    listTopics: () => omitObstructed(combined.value(), listObstacles()),
+    listObstacles,
+    listIntact: () => incidents.value().intact,
+  }
+}
+
 /** Returns the function that builds the tasks for the options of a run. */
 export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
-  const combine = cacheTopicCombiner(openStore)
+  const combiner = cacheTopicCombiner(openStore)
   return ({ data = NO_DATA_OPTIONS }: RecoveryOptions) => {
-    // The first decision finds out what has happened to the topic, and which backup has its old records.
-    const incident = findTopicIncident(data, openStore)
-    const records = combineTopicRecords(data, incident, { openStore, combine })
-    const options = {
-      ...DEFAULT_RESTORE_OPTIONS,
-      store: data.store,
-      name: data.backup ?? 'latest',
-      topics: [data.name],
-      isTopicRecovery: true,
-    }
-
-    // The restore's tasks read their archives through `open`, which here gives them the backup that is made in memory.
-    const open: RestoreContext['open'] = async (world, signal) => {
-      const request = { ...data, saved: records.value().saved?.name ?? null }
-      const { archive, borrowing } = await combine(world, incident.value(), request, signal)
-      return { ...borrowing, archives: [archive], lossy: null }
-    }
-
-    const chosenBackup = chooseBackupChain(options, open)
-    const trial = tryTarget({ options, open, chosen: chosenBackup })
-    // The inputs that the following tasks share.
-    const restore = { options, open, chosen: chosenBackup, plan: planTopicRestore(incident, { options, open }, trial) }
+    const recovery = planRecovery(data, openStore, combiner)
+    const { incidents, records, trial, planned, restore, listTopics } = recovery
     const clients = findRunningClients(restore)
-    // The tasks that get `guarded` refuse while clients use the topic.
-    const guarded = { ...restore, protection: { guards: [refuseRunningClients(restore, clients)] } }
+    // The tasks that get `guarded` refuse while clients use the topics.
+    const protection = { guards: [refuseRunningClients(restore, clients)] }
+    const guarded = { ...restore, protection }
+    // Groups are not fenced, because they may also read other topics.
+    const listFenced = () => ({ topics: listPlannedTopics(planned), groups: [] })
+    const fence = createClientFence({ ...guarded, names: async () => listFenced() })
     const groups = translateGroupOffsets(restore, clients)
     const schemaIds = planSchemaIdSkip(restore)
     const comparison = createRestoreComparison(restore, groups)
-    const describeOrigin = () =>
-      describeRecoveryOrigin({ ...incident.value(), ...data }, records.value().saved?.name ?? null)
-    const noteLoad = noteLosses && ((loaded: TopicLoad) => noteLosses({ ...loaded, ...describeOrigin() }))
+    const describeOrigin = (each: RecoveredTopic) =>
+      [each.topic, describeRecoveryOrigin({ ...each, toTime: data.toTime }, each.saved?.name ?? null)] as const
+    const noteLoad =
+      noteLosses &&
+      ((loaded: TopicLoad) => noteLosses({ ...loaded, origins: new Map(listTopics().map(describeOrigin)) }))
+    const replace = replaceLiveTopics(
+      { ...planned, protection },
+      {
+        listTopics: recovery.listPlanned,
+        receipt: recovery.replaceResult,
+        isKeptOut: (now, topic) => fence.describe(now, topic).isFenced,
+        toTime: data.toTime,
+        openStore,
+      },
+    )
 
     return {
-      findIncident: incident.step,
-      saveLiveTopic: saveLiveTopic(incident, openStore),
-      combineRecords: [records.step, chosenBackup.step],
-      checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore), schemaIds.note],
+      findIncident: incidents.step,
+      saveLiveTopic: saveLiveTopics(incidents, recovery.saveResult, openStore),
+      combineRecords: [records.step, restore.chosen.step],
+      checkTarget: [trial.step, restore.plan.step, restore.acls.step, checkRestorePermissions(restore), schemaIds.note],
       findClients: clients.step,
 
-      deleteTopic: [unmanageTopics(guarded), replaceLiveTopic(guarded, incident, records, data.toTime, openStore)],
-      createTopic: [createRestoredTopics(guarded), enterLoadMode(guarded), noteTopicIds(restore)],
+      keepClientsOut: fence.steps,
+      deleteTopic: [unmanageTopics(guarded), replace],
+      createTopic: [
+        createRestoredTopics(guarded, { listWarnings: () => listEmptyTopicWarnings(listTopics()) }),
+        enterLoadMode(guarded),
+        noteTopicIds(restore),
+        restoreAcls(guarded),
+      ],
       loadRecords: [
         preserveOffsets(guarded),
         loadRecords(guarded),
@@ -92,8 +171,9 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       restoreGroupOffsets: [
         groups.step,
         commitGroupOffsets(groups),
-        findJumpedGroups(restore, { incident, records, groups, openStore }),
+        findJumpedGroups(restore, { listTopics, groups, openStore }),
       ],
+      restoreLastAcls: restoreAclsAfterLoad(restore.acls),
       handBackToOperator: manageTopics(restore),
 
       verify: [
@@ -102,11 +182,11 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
         checkSchemasOfRestore(restore),
         comparison.step,
       ],
-      // The groups stay fenced, because they may also read topics that are not restored.
-      openTopic: liftLeftoverFence('lift-fence', () => ({ topics: [data.name], groups: [] })),
+      openTopic: fence.lift('lift-fence', listFenced),
       report: [
-        reportRestore(restore, groups, comparison),
-        reportTopicRecovery(incident, records),
+        expireOldRecords(restore),
+        reportRestore({ ...restore, asksForRetention: true }, groups, comparison),
+        reportTopicRecovery(data, recovery),
         ...noteTopicRestore(restore, comparison, noteLoad, data.toTime),
       ],
     }

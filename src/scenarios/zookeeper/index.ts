@@ -389,6 +389,8 @@ export const zookeeperScenario: Scenario = {
   title: 'ZooKeeper ensemble or KRaft controller quorum failure',
   kraftTitle: KRAFT_QUORUM_TITLE,
   verdict: 'zookeeper',
+  // A quorum that has come back empty has another id, until the recovery brings back the old one.
+  replacesClusterIdUntil: 'check-cluster-id',
   symptoms: ['ZooKeeper servers, or KRaft controllers, are down or do not serve', ...BROKER_SYMPTOMS],
   kraftSymptoms: ['The controllers are down or do not serve', ...BROKER_SYMPTOMS],
   objectives: { rto: minutes(30), rpoRecords: 0 },

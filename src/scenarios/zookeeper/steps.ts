@@ -43,5 +43,5 @@ export const QUORUM_STEPS = [
     t.giveOperatorBack,
     t.relieveFullDisks,
   ]),
-  step('verify', 'Verify the recovery', VERIFY, (t) => [t.sendCanary, t.verify, t.checkStability, t.checkGroups]),
+  step('verify', 'Verify the recovery', VERIFY, (t) => [t.sendCanary, t.verify, t.checkStability, t.checkConsumers]),
 ]

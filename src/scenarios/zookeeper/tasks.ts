@@ -8,7 +8,6 @@ import { checkQuorumHealth, QUORUM_CASES, type QuorumRecoveryCase } from '../../
 import { buildLossFinding } from '../../model/loss.ts'
 import { holdBrokersForCopy, inspectSilentBrokers } from '../../steps/brokers/hold-for-copy.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
-import { checkAffectedGroups } from '../../steps/checks/affected-groups.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createLossMeter, describeStaleLeaderRisk } from '../../steps/checks/loss-meter.ts'
 import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
@@ -42,7 +41,7 @@ import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
 import { warnOfOldDisks } from '../../steps/rebuild/old-disks.ts'
 import { skipSchemaIdsAfterLoss } from '../../steps/registry/cut-topic.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
-import { watchNodes } from '../shared/tasks.ts'
+import { checkConsumers, watchNodes } from '../shared/tasks.ts'
 import { repairQuorumByCase } from './cases.ts'
 
 export type QuorumTasks = ReturnType<typeof wireQuorum>
@@ -98,7 +97,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
         checkOldRecords(disks, proof.through),
         checkStability({ ...proof, interval: options.stability, roles: ['zookeeper', 'controller'] }),
       ],
-      checkGroups: checkAffectedGroups(proof),
+      checkConsumers: checkConsumers(proof),
     }),
   }
 }
@@ -112,7 +111,7 @@ const declareQuorumDecisions = (
   const { quorum } = confirmed
   const outage = identifyDeadBrokers()
   // `disks` tracks the replicas on the brokers' disks, to keep starts safe and to measure a loss of records.
-  const disks = createReplicaDisks(() => outage.valueOrNull()?.dead ?? [])
+  const disks = createReplicaDisks(() => outage.valueOrNull()?.dead ?? [], sources)
   const replicasBefore = disks.record('record-replicas')
   const inputs = { failedQuorum: quorum, disks }
   const isCase = (which: QuorumRecoveryCase) => quorum.valueOrNull()?.case === which

@@ -19,7 +19,7 @@ import { PROJECTED_SOURCE, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import {
   countUnsaved,
-  deleteTopicById,
+  deleteTopicsById,
   projectDeletion,
   readExtentsBeforeDeletion,
   saveCopy,
@@ -151,7 +151,7 @@ const deleteIfSaved = async (world: WriteWorld, target: DeletableTopic, signal: 
   const live = await readExtentsBeforeDeletion(world, target.topic, signal)
   if (live === null || live.id !== target.id) return true
   if (countUnsaved(live, target.ends) > 0) return false
-  await deleteTopicById(world, target, signal)
+  await deleteTopicsById(world, [target], signal)
   return true
 }
 

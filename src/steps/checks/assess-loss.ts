@@ -1,6 +1,7 @@
 // Gathers the facts for `kdr assess`, which reports what a cluster has lost compared with a "baseline": a saved survey,
 // a backup or another cluster. This file asks the brokers where their logs diverge from the baseline, and finds earlier
 // restores in the journals of past runs. `assessLoss` then computes the result.
+import type { RolledBackOffsets } from '../../backup/resets/rolled-back-logs.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoredPartition, type RestoreReport } from '../../backup/restore/options.ts'
 import type { RunEvent } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
@@ -17,6 +18,8 @@ export interface LossAssessmentInputs {
   readonly now: SavedSurvey
   /** The partitions that were restored since the baseline, oldest restore first. */
   readonly restored: readonly RestoredPartitionReport[]
+  /** The logs that have other records than a backup, by the name of the partition. */
+  readonly rolledBack?: ReadonlyMap<string, RolledBackOffsets>
   /** The topics that the brokers' metrics reporters are set to write. Their records count as no loss. */
   readonly reporterTopics?: readonly string[]
 }

@@ -4,6 +4,7 @@ import { compact, groupBy, joinTruncated, sumBy, unique } from '../../collection
 import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
 import { listLostIsr } from '../../judgement/loss/disk-loss.ts'
 import { isElectedSince } from '../../judgement/loss/measure.ts'
+import type { LeaderByLogs } from '../../judgement/plans/leader-by-logs.ts'
 import type { UncleanElection } from '../../judgement/plans/unclean-election.ts'
 import type { LostRecords } from '../../model/loss.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -14,6 +15,8 @@ import { minutes } from '../../units.ts'
 
 export const ELECT_UNCLEAN_STEP = 'elect-unclean'
 export const START_EMPTY_STEP = 'start-empty'
+/** The other steps that elect with a loss. Their targets have only its lower limit, `lost`. */
+const LOSSY_ELECTION_STEPS = ['elect-furthest', 'elect-by-logs-with-loss']
 
 export type JournalledElection = Pick<UncleanElection, 'name' | 'leaderEpoch' | 'acknowledged'> &
   Omit<JournalledChange, 'target'> & {
@@ -28,13 +31,19 @@ export const listJournalledElections = ({ incident }: ReadWorld): readonly Journ
     const stored = target as UncleanElection | { readonly elections: readonly UncleanElection[] }
     return ('elections' in stored ? stored.elections : [stored]).map((election) => ({ ...election, ...state }))
   })
+  const compared = LOSSY_ELECTION_STEPS.flatMap(incident.listChanges).flatMap(({ target, ...state }) => {
+    const { elections } = target as { readonly elections: readonly LeaderByLogs[] }
+    return elections.map((each) => ({ ...each, acknowledged: { atLeast: each.lost ?? 0, atMost: null }, ...state }))
+  })
   const emptied = incident.listChanges(START_EMPTY_STEP).flatMap(({ target, ...state }) => {
     const { starts } = target as {
       readonly starts: readonly Pick<UncleanElection, 'name' | 'leaderEpoch' | 'acknowledged'>[]
     }
     return starts.map((start) => ({ ...start, ...state, isEmptied: true as const }))
   })
-  return [...new Map([...all, ...emptied].map((each) => [`${each.name} ${each.leaderEpoch}`, each])).values()]
+  return [
+    ...new Map([...all, ...compared, ...emptied].map((each) => [`${each.name} ${each.leaderEpoch}`, each])).values(),
+  ]
 }
 
 const nameElections = (elections: readonly JournalledElection[]): string =>

@@ -15,6 +15,7 @@ import {
   listLackingRecords,
 } from '../../judgement/loss/backup-comparison.ts'
 import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
+import { getLongestEnd, hasSeenNoDisk } from '../../judgement/loss/disk-loss.ts'
 import { listAllBaselines } from '../../judgement/loss/measure.ts'
 import { spellCommands } from '../../model/advice.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
@@ -44,11 +45,18 @@ export const readNewestBackup = (
     (error: unknown) => unknown(errorMessage(error), 'backup'),
   )
 
+type LogCuts = ReadonlyMap<string, number | null>
+
 /**
  * Returns where the partition's log ended on the disks before it got a leader again. The ends come from `baselines`,
- * which the run has journalled before it started brokers. The list is empty if a disk could not be read.
+ * which the run has journalled before it started brokers. The list is empty if a disk could not be read. If
+ * a baseline saw no disk, `cuts` says where the new records begin.
  */
-const listRecordedLogs = (baselines: readonly RecordLossBaseline[], row: PartitionRow): readonly ComparedLog[] => {
+const listRecordedLogs = (
+  baselines: readonly RecordLossBaseline[],
+  cuts: LogCuts,
+  row: PartitionRow,
+): readonly ComparedLog[] => {
   // `damaged` is null in a baseline that does not cover the disks of all replicas.
   const recorded = baselines
     .flatMap(({ ends }) => ends[formatPartition(row)] ?? [])
@@ -57,10 +65,11 @@ const listRecordedLogs = (baselines: readonly RecordLossBaseline[], row: Partiti
   const lastEpoch = Math.max(recorded[0]?.leaderEpoch ?? -1, recorded[0]?.diskEpoch ?? -1)
   return recorded
     .filter(({ diskEpoch }) => diskEpoch <= lastEpoch)
-    .map((each) => {
-      // A "mark" says how far one log reached, and in which leader epoch. Older journals lack `longestEnd`.
+    .flatMap((each) => {
+      // A "mark" says how far one log reached, and in which leader epoch.
       const last = each.marks.toSorted((a, b) => a.epoch - b.epoch || a.end - b.end).at(-1)
-      const end = 'longestEnd' in each ? each.longestEnd : (last?.end ?? 0)
+      const end = hasSeenNoDisk(each) ? cuts.get(formatPartition(row)) : getLongestEnd(each)
+      if (end == null) return []
       return {
         topic: row.topic,
         partition: row.partition,
@@ -84,8 +93,13 @@ const restsOnDisks = (baselines: readonly RecordLossBaseline[]): boolean =>
  * Returns the records that the backup has and the disks lack. It compares the partitions that the baselines cover, and
  * those that the cluster no longer has. In the result, `isAbsent` means that no disk has the partition at all.
  */
-const findLackingRecords = (backup: BackedUpLogs, table: PartitionTable, baselines: readonly RecordLossBaseline[]) => {
-  const logs = [...table.rows()].flatMap((row) => listRecordedLogs(baselines, row))
+const findLackingRecords = (
+  backup: BackedUpLogs,
+  table: PartitionTable,
+  baselines: readonly RecordLossBaseline[],
+  cuts: LogCuts,
+) => {
+  const logs = [...table.rows()].flatMap((row) => listRecordedLogs(baselines, cuts, row))
   const recorded = new Set(logs.map(formatPartition))
   const compared = compareWithBackup(
     backup,
@@ -138,10 +152,11 @@ export const withStoredWitnesses = (
     if (!now.partitions.known) return addDoubt(loss, `the partitions could not be read: ${now.partitions.why}`)
 
     const table = now.partitions.value
+    const cuts = new Map(meter.listInterruptedLogs?.().map(({ name, end }) => [name, end]))
     // An unread witness is already a doubt.
     const [backupLogs, surveyLogs] = [valueOrSafeChoice(backup, null), valueOrSafeChoice(savedSurvey, null)]
     if (backupLogs !== null) {
-      const lacking = findLackingRecords(backupLogs, table, baselines).filter(
+      const lacking = findLackingRecords(backupLogs, table, baselines, cuts).filter(
         ({ topic, isAbsent }) => !(isAbsent && restoring.has(topic)),
       )
       loss = addLackingRecords(
@@ -153,7 +168,7 @@ export const withStoredWitnesses = (
     }
     if (surveyLogs === null) return loss
 
-    const lacking = findLackingRecords(surveyLogs, table, baselines).filter(({ isAbsent }) => !isAbsent)
+    const lacking = findLackingRecords(surveyLogs, table, baselines, cuts).filter(({ isAbsent }) => !isAbsent)
     return addLackingRecords(loss, lacking, () => describeLackingRecords(surveyLogs.name, lacking))
   }
 

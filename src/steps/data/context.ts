@@ -10,17 +10,26 @@ import type { Instant } from '../../units.ts'
 export interface DataRecoveryOptions {
   /** The store as the operator names it; a resumed run opens it again. */
   readonly store: string
-  /** The name of the topic or of the group. */
+  /** The name of the group, or of the first topic. */
   readonly name: string
+  /** The names of all topics, if there are several. */
+  readonly topics?: readonly string[]
+  /** If set, kdr finds the topics that were deleted since then before the run begins, and fills in their names. */
+  readonly deletedSince?: Instant
   /** The backup that the operator has named, or null if kdr chooses one. */
   readonly backup: string | null
   readonly toTime: Instant | null
   /**
-   * If set, the records that Kafka had already deleted from the old topic, for example by retention, are not restored.
+   * The records that Kafka had already deleted from the old topic, for example by retention, are not restored. If this
+   * is set, the operator accepts that also for records that a group had not read.
    */
   readonly retainedOnly?: true
   /** If set, the topic keeps its records, and gets back those that Kafka has deleted at the start of its logs. */
   readonly restorePurged?: true
+  /** If set, the topics get their retention back although it deletes restored records. */
+  readonly restoreRetention?: true
+  /** If false, kdr creates no ACLs that keep clients away from the topics. */
+  readonly fence?: false
   /** The run that has left the offsets of the group to the operator. */
   readonly fromRun?: string
   /**
@@ -29,6 +38,13 @@ export interface DataRecoveryOptions {
    */
   readonly afterLoss?: { readonly baselines: readonly string[] }
 }
+
+export const toTopicNames = (topics: readonly string[]): Pick<DataRecoveryOptions, 'name' | 'topics'> => ({
+  name: topics[0] ?? '',
+  ...(topics.length > 1 && { topics }),
+})
+
+export const listNamedTopics = ({ name, topics }: DataRecoveryOptions): readonly string[] => topics ?? [name]
 
 /** Placeholder options, with which kdr can print the steps of a recovery although no topic or group is named. */
 export const NO_DATA_OPTIONS: DataRecoveryOptions = { store: '', name: 'NAME', backup: null, toTime: null }
@@ -57,15 +73,15 @@ export interface UnsavedPeriod {
   /** The topic was deleted before this time. */
   readonly to: string
   /**
-   * The minimum number of offsets that were written in this period, according to a saved survey. It is null if no
-   * survey was saved in the period.
+   * The minimum number of offsets that were written in this period, according to a saved survey or to the offsets of
+   * groups. It is null if there is neither.
    */
   readonly atLeast: number | null
   /** Whether the store has a damaged backup that may contain these records. */
   readonly damaged: boolean
 }
 
-/** The field `recovery` of `kdr recover topic --output json`; see docs/reference/json.md. */
+/** What has come back of one topic. */
 export interface TopicReport extends CommonReport {
   readonly topic: string
   /** The backups that the records come from, in order. */
@@ -79,11 +95,30 @@ export interface TopicReport extends CommonReport {
   readonly restored: number
   readonly appended: number
   readonly removed: number
+  /** The records of the backup that stay out, because Kafka had deleted them before the topic. */
+  readonly leftOut: number
   /** Null without --restore-purged. `restored` counts both the purged records and those that the topic still had. */
   readonly purged: PurgeSummary | null
   readonly unsaved: readonly UnsavedPeriod[]
   /** `repeats` counts the appended records that the group will read a second time. */
   readonly groups: readonly { readonly group: string; readonly repeats: number }[]
+}
+
+/** A topic that a run leaves out, and the reason. */
+export interface TopicObstacle {
+  readonly topic: string
+  readonly why: string
+}
+
+/**
+ * The field `recovery` of `kdr recover topic --output json`; see docs/reference/json.md. A run for one topic also has
+ * the fields of its `TopicReport`.
+ */
+export interface TopicsReport extends CommonReport {
+  readonly topics: readonly TopicReport[]
+  readonly notRecovered: readonly TopicObstacle[]
+  /** The named topics that needed no recovery. */
+  readonly intact: readonly string[]
 }
 
 /** The field `recovery` of `kdr recover offsets --output json`. */

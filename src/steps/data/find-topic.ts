@@ -1,27 +1,11 @@
-// The read-only steps of `kdr recover topic`, which brings back a deleted topic or purged records, or takes a topic
-// back to an earlier time. The "live topic" is the topic of that name which the cluster has now. kdr backs it up before
-// replacing it; that backup is the "saved copy".
-//
-// 1. `findTopicIncident` chooses the backups to restore, and finds the periods that no backup covers.
-// 2. `combineTopicRecords` reads those backups and the saved copy, and counts the records to restore, append and
-//    remove.
-// 3. `reportTopicRecovery` reports the result.
-//
-// The steps that change the topic are in replace-topic.ts.
-import { getBackupStatus, listGroupsWithOffsets, type TopicBackup } from '../../backup/format/manifest.ts'
-import { isSavedCopy } from '../../backup/read/chain-ids.ts'
-import { loadManifestPair, openArchive } from '../../backup/read/read-archive.ts'
-import { listSavedEnds } from '../../backup/recover/client-writes.ts'
-import {
-  type CombinedTopic,
-  type CombineRequest,
-  type CombineSummary,
-  combineTopic,
-  listUnreadGroupReasons,
-} from '../../backup/recover/combined-archive.ts'
+// The first step of `kdr recover topic`, which brings back deleted topics or purged records, or takes topics back to an
+// earlier time. For each topic, it chooses the backups to restore, and finds the periods that no backup covers. The
+// "live topic" is the topic of that name which the cluster has now. kdr backs it up before replacing it; that backup is
+// the "saved copy".
+import type { TopicBackup } from '../../backup/format/manifest.ts'
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
-import { listUsableBackups, type OpenedStore } from '../../backup/recover/incarnations.ts'
-import { readLaterSurvey } from '../../backup/recover/later-survey.ts'
+import { type OpenedStore, withSharedReads } from '../../backup/recover/incarnations.ts'
+import { countOffsetsAfterBackup, readLaterSurvey } from '../../backup/recover/later-survey.ts'
 import { listSourceBackups, migrateTopicSources, type TopicSources } from '../../backup/recover/recipe.ts'
 import { withTopicLoads } from '../../backup/recover/topic-loads.ts'
 import { adviseOnRemainder, chooseTopicSources } from '../../backup/recover/topic-sources.ts'
@@ -35,26 +19,23 @@ import {
 } from '../../backup/restore/earlier-loads.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import type { PastRestore } from '../../backup/restore/past-restores.ts'
-import { toRecordChoices } from '../../backup/restore/restore-run.ts'
-import { describeDeletedRecords } from '../../backup/restore/retained.ts'
-import { describeRetention } from '../../backup/restore/topic-configs.ts'
-import { compact, joinTruncatedBy, sumBy } from '../../collections.ts'
-import { encodeJournalValue } from '../../engine/journal-values.ts'
-import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
-import { KdrError, onKdrError } from '../../errors.ts'
+import { getTopicChoices, toRecordChoices } from '../../backup/restore/restore-run.ts'
+import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
 import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
 import { findBrokerDefaults, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
-import { listKnownValues } from '../../model/known.ts'
-import { formatPartition } from '../../model/partitions.ts'
+import { known, listKnownValues, valueForDisplay } from '../../model/known.ts'
 import { KAFKA_STATE_TOPICS, type SavedGroup } from '../../model/saved-survey.ts'
 import type { Survey } from '../../model/survey.ts'
-import { type Shortfall, shortfall } from '../../model/verdict.ts'
+import type { Deletion } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import {
   formatExactUtcTime,
   formatInstant,
+  formatUtcTime,
   hours,
   type Instant,
   MIB,
@@ -62,16 +43,11 @@ import {
   plural,
   seconds,
 } from '../../units.ts'
-import { surveyWithDefaults, TOPICS_UNREADABLE } from '../restore/context.ts'
+import { getAccessPart, surveyWithDefaults, TOPICS_UNREADABLE } from '../restore/context.ts'
 import { listPastRestores, toFoundTopic } from '../restore/earlier-restores.ts'
 import { refuseRegistryTopic } from '../restore/schemas.ts'
-import {
-  DATA_REPORT_STEP_ID,
-  type DataRecoveryOptions,
-  type RecoveryStoreOpener,
-  type TopicReport,
-  type UnsavedPeriod,
-} from './context.ts'
+import { type DataRecoveryOptions, listNamedTopics, type RecoveryStoreOpener, type UnsavedPeriod } from './context.ts'
+import { describeTopicObstacle, type ResolvedTopics, resolveEachTopic, type TopicResolution } from './each-topic.ts'
 
 /** A topic as it is in the cluster now: its definition, and the offset range of each partition. */
 export interface LiveTopic {
@@ -129,12 +105,19 @@ export interface TopicIncident {
    * after it. A `backup` of null in one of these stands for the live topic.
    */
   readonly sources: TopicSources
+  /** Whether the records below the log start offsets of the last backup stay out. */
+  readonly retainedOnly: boolean
   /** The last backup with the topic in a broken chain. Only a restore with --allow-gaps can use it. */
   readonly remainder: string | null
   /** The ids of the later topics that may have records of a restore with other choices. kdr appends none of theirs. */
   readonly withheld: readonly string[]
   /** The periods whose records are in no backup. */
   readonly unsaved: readonly UnsavedPeriod[]
+  /**
+   * The timestamp of the first record of the recreated topic, or null. Producers can set it, so it only dates the
+   * incident, and does not shorten the lost period.
+   */
+  readonly rewrittenAt: string | null
   /** The group offsets from a survey that was saved between the last backup and the deletion. */
   readonly laterOffsets: readonly SavedGroup[]
   /** Whether the name is that of an internal topic of a Kafka Streams application. */
@@ -207,31 +190,77 @@ const findUnfinishedRecovery = ({ history }: ReadWorld, loader: PastRestore | un
 const adviseOnUnfinishedRun = ({ run }: PastRestore): Message =>
   advise`to finish the last recovery of the topic: ${kdrNext('runs', 'resume', run)}`
 
+/** What the search for each topic begins with. */
+interface SharedFacts {
+  readonly opened: OpenedStore
+  readonly survey: Survey
+  readonly listed: Awaited<ReturnType<ReadWorld['backup']['topics']>>
+  readonly restores: readonly PastRestore[]
+  readonly foundAt: Instant
+}
+
+/**
+ * Returns the highest offset of a group in each partition, if it is beyond the end of the live topic. A consumer that
+ * has run through the deletion has committed it, so the deleted topic had come that far.
+ */
+const findOffsetsBeyondEnd = (survey: Survey, topic: string, live: LiveTopic | null): ReadonlyMap<number, bigint> => {
+  const reached = new Map<number, bigint>()
+  for (const { offsets } of valueForDisplay(getAccessPart(survey, 'groups'), null)?.values() ?? [])
+    for (const [at, { offset }] of offsets)
+      if (at.topic === topic && offset > (reached.get(at.partition) ?? live?.extents[at.partition]?.end ?? 0n))
+        reached.set(at.partition, offset)
+  return reached
+}
+
+/** Finds the period between the last backup of each incarnation and its deletion. */
+const findUnsavedPeriods = async (
+  opened: OpenedStore,
+  { topic, clusterId, sources }: Pick<TopicIncident, 'topic' | 'clusterId' | 'sources'>,
+  committed: ReadonlyMap<number, bigint>,
+  signal: AbortSignal,
+): Promise<Pick<TopicIncident, 'unsaved' | 'laterOffsets'>> => {
+  const unsaved: UnsavedPeriod[] = []
+  let laterOffsets: readonly SavedGroup[] = []
+  const parts = [sources.original, ...sources.appended]
+  for (const part of parts) {
+    if (part.backup === null || part.deletedBy === null) continue
+    const survey = await readLaterSurvey(opened, { topic, clusterId }, part, signal)
+    if (part === sources.original) laterOffsets = survey?.groups ?? []
+    // After several deletions, the offset of a group may come from any of the topics.
+    const isOnlyDeletion = parts.every((other) => other === part || other.backup === null)
+    const witnesses = compact([survey?.reached, isOnlyDeletion && committed])
+    unsaved.push({
+      from: formatInstant(part.backup.at),
+      to: formatInstant(survey?.goneAt ?? part.deletedBy),
+      atLeast: await countOffsetsAfterBackup(opened, { topic, backup: part.backup.name }, witnesses, signal),
+      damaged: sources.damage.length > 0,
+    })
+  }
+  return { unsaved, laterOffsets }
+}
+
 const resolveIncident = async (
   world: ReadWorld,
-  { name: topic, toTime, backup, store, retainedOnly, restorePurged }: DataRecoveryOptions,
-  openStore: RecoveryStoreOpener,
-): Promise<StepResolution<TopicIncident>> => {
-  const signal = world.clock.deadline(hours(1))
-  const openedStore = await withTopicLoads(await openStore(), topic, signal)
+  topic: string,
+  { toTime, backup, store, retainedOnly: isRetainedAsked, restorePurged }: DataRecoveryOptions,
+  { opened, survey, listed: { clusterId, missing }, restores, foundAt }: SharedFacts,
+  signal: AbortSignal,
+): Promise<TopicResolution<TopicIncident>> => {
+  const openedStore = await withTopicLoads(opened, topic, signal)
   if (KAFKA_STATE_TOPICS.has(topic))
     return {
       blocked: `${topic} is an internal topic of Kafka, which no backup has`,
       hint: kdr('recover', 'offsets', '--group', 'NAME'),
     }
 
-  const survey = await (restorePurged ? surveyWithDefaults(world) : world.survey())
   const found = refuseRegistryTopic(survey, topic, backup ?? 'latest') ?? findLiveTopic(survey, topic)
   if (!('target' in found)) return found
 
   const live = found.target
-  const { clusterId, missing } = await world.backup.topics([topic], signal)
-  const unreadable = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
+  const unreadable = missing.find((each) => each.topic === topic && each.error !== 'UNKNOWN_TOPIC_OR_PARTITION')
   if (unreadable !== undefined)
     return { unknown: `kdr cannot tell whether ${topic} exists: ${unreadable.error}`, hint: kdr('doctor') }
 
-  const foundAt = world.clock.now()
-  const restores = listPastRestores(world, survey)
   const present = live && survey.contents.known ? toFoundTopic(survey, survey.contents.value, topic) : null
   const owner = present === null ? undefined : findTopicOwner(restores, present)
   const liveFacts = live && {
@@ -250,7 +279,7 @@ const resolveIncident = async (
       clusterId,
       toTime,
       backup,
-      retainedOnly,
+      retainedOnly: isRetainedAsked,
       restorePurged: restorePurged && { defaults: findBrokerDefaults(survey.contents) },
       live: liveFacts,
       now: foundAt,
@@ -268,11 +297,21 @@ const resolveIncident = async (
   if ('blocked' in search)
     return unfinished === undefined
       ? search
-      : { ...search, hint: advise`${asNext(adviseOnUnfinishedRun(unfinished))}; ${search.hint}` }
+      : { blocked: search.blocked, hint: advise`${asNext(adviseOnUnfinishedRun(unfinished))}; ${search.hint}` }
 
   const sources = search.target
   const base = sources.base?.backup?.name ?? null
-  const options = { ...DEFAULT_RESTORE_OPTIONS, store, name: base ?? 'latest', topics: [topic], toTime, retainedOnly }
+  // A topic that an unfinished restore has begun to load keeps the choice of that run.
+  const begun = owner !== undefined && isUnfinishedLoad(owner) ? getTopicChoices(owner.restore, topic) : null
+  const retainedOnly = isRetainedAsked ?? (!restorePurged && (begun === null || begun.retainedOnly === true))
+  const options = {
+    ...DEFAULT_RESTORE_OPTIONS,
+    store,
+    name: base ?? 'latest',
+    topics: [topic],
+    toTime,
+    retainedOnly: retainedOnly || undefined,
+  }
   const choices = toRecordChoices(options, { backup: base })
   // Taking the live topic itself back in time adds no record of another restore to it.
   const isKeptTopic = sources.original.backup === null && owner?.restore.abandoned != null
@@ -284,7 +323,7 @@ const resolveIncident = async (
     const isExplained =
       copy === null
         ? (owner !== undefined || present?.hasLoadMarker !== true) && !isOfUnknownOrigin(restores, { id })
-        : hasOnlyClientExtras(restores, choices, id) || !(interrupted || hasUnfinishedLoad(restores, id))
+        : hasOnlyClientExtras(restores, choices, { topic, id }) || !(interrupted || hasUnfinishedLoad(restores, id))
     return isExplained ? [] : [id]
   })
   const afterTime = live === null || toTime === null ? null : await countOffsetsAfter(world, live, toTime, signal)
@@ -294,25 +333,12 @@ const resolveIncident = async (
     return {
       blocked: `${topic} has no record after ${formatExactUtcTime(toTime ?? 0)}: there is nothing to undo`,
       hint: unfinished === undefined ? 'name an earlier time' : adviseOnUnfinishedRun(unfinished),
+      isIntact: unfinished === undefined,
     }
 
-  const unsaved: UnsavedPeriod[] = []
-  let laterOffsets: readonly SavedGroup[] = []
-  for (const part of [sources.original, ...sources.appended]) {
-    if (part.backup === null || part.deletedBy === null) continue
-    const survey = await readLaterSurvey(openedStore, { topic, clusterId }, part, signal).catch(
-      onKdrError(signal, () => null),
-    )
-    if (part === sources.original) laterOffsets = survey?.groups ?? []
-    unsaved.push({
-      from: formatInstant(part.backup.at),
-      to: formatInstant(part.deletedBy),
-      atLeast: survey?.atLeast ?? null,
-      damaged: sources.damage.length > 0,
-    })
-  }
-
-  const streams = STREAMS_TOPIC_PATTERN.test(topic)
+  const committed = findOffsetsBeyondEnd(survey, topic, live)
+  const firstWrite = Math.min(...(liveFacts?.firsts ?? []).map(({ record }) => Number(record.timestamp)))
+  const isRewritten = firstWrite > (sources.original.backup?.at ?? foundAt) && firstWrite < foundAt
   return {
     target: {
       topic,
@@ -322,290 +348,129 @@ const resolveIncident = async (
       live,
       afterTime,
       sources,
+      retainedOnly,
       remainder: search.remainder ?? null,
       withheld,
-      unsaved,
-      laterOffsets,
-      streams,
+      rewrittenAt: isRewritten ? formatInstant(firstWrite) : null,
+      ...(await findUnsavedPeriods(openedStore, { topic, clusterId, sources }, committed, signal)),
+      streams: STREAMS_TOPIC_PATTERN.test(topic),
     },
   }
 }
 
-export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPeriod): string => {
-  const count =
-    atLeast === null || atLeast === 0
-      ? 'kdr cannot tell how many there were'
-      : `a saved state of the cluster shows at least ${plural(atLeast, 'offset')}`
-  const where = damaged ? 'no backup that kdr can use' : 'no backup'
-  return `records written from ${from} until the deletion (before ${to}) are in ${where}: ${count}`
-}
+export type TopicIncidents = ResolvedTopics<TopicIncident>
 
-const describeIncident = ({ topic, live, afterTime, sources }: TopicIncident, toTime: Instant | null): string => {
-  if (live === null) return `${topic} does not exist`
-  if (sources.purged !== null && sources.original.backup === null)
-    return `${topic} has about ${plural(countOffsets(live.extents), 'record')} left`
-  const laterRecords = afterTime === null ? 'an unknown number of records' : `about ${plural(afterTime, 'record')}`
-  // Without a backup of the original topic, the live topic itself is the one to take back in time.
-  if (sources.original.backup === null && toTime !== null)
-    return `${topic} has ${laterRecords} after ${formatExactUtcTime(toTime)}`
-  const { shape, extents } = live
-  const records = plural(countOffsets(extents), 'record')
-  return `${topic} was created again, with ${plural(shape.partitions, 'partition')} and about ${records}`
-}
-
-/** Builds the step that chooses the backups from which the topic is recovered. */
-export const findTopicIncident = (
+const resolveIncidents = async (
+  world: ReadWorld,
   options: DataRecoveryOptions,
   openStore: RecoveryStoreOpener,
-): Decision<TopicIncident> =>
-  decide<TopicIncident>({
+): Promise<StepResolution<TopicIncidents>> => {
+  const signal = world.clock.deadline(hours(1))
+  const names = listNamedTopics(options)
+  const opened = withSharedReads(await openStore())
+  let survey = await (options.restorePurged ? surveyWithDefaults(world) : world.survey())
+  // A topic that stays unread is left out, so ask again first.
+  const listFacts = ({ contents }: Survey) =>
+    names.flatMap((name) => {
+      const topic = contents.known ? contents.value.topics.get(name) : undefined
+      return topic === undefined ? [] : [topic.overrides, ...topic.partitions]
+    })
+  if (names.length > 1 && listFacts(survey).some((fact) => !fact.known))
+    survey = await world.survey(undefined, listFacts)
+
+  const listed = await world.backup.topics(names, signal)
+  const facts = { opened, survey, listed, restores: listPastRestores(world, survey), foundAt: world.clock.now() }
+  const items = names.map((topic) => ({ topic }))
+  return resolveEachTopic(world, items, ({ topic }) => resolveIncident(world, topic, options, facts, signal), signal)
+}
+
+/** Reads the result of the step in a journal. Up to kdr 0.10.0, it was a single incident, which lacks some fields. */
+export const migrateTopicIncidents = (
+  journalled: object,
+  { retainedOnly }: Pick<DataRecoveryOptions, 'retainedOnly'> = {},
+): TopicIncidents => {
+  if (!('sources' in journalled)) return journalled as TopicIncidents
+  const added = {
+    withheld: [],
+    chosenAt: null,
+    remainder: null,
+    rewrittenAt: null,
+    retainedOnly: retainedOnly === true,
+  }
+  const incident = { ...added, ...journalled, sources: migrateTopicSources(journalled.sources) }
+  return { topics: [incident as unknown as TopicIncident], obstacles: [], intact: [] }
+}
+
+/** Says in one sentence each what the backups have of the topic, and what the cluster has. */
+const describeIncident = ({ topic, live, afterTime, sources }: TopicIncident, toTime: Instant | null): string => {
+  const { backup } = sources.original
+  const records = plural(countOffsets(live?.extents ?? []), 'record')
+  if (backup !== null) {
+    const old = `Old ${topic}: backed up until ${formatUtcTime(formatInstant(backup.at))}.`
+    if (live === null) return `${old} It does not exist now.`
+    return `${old} New ${topic}: about ${records}${toTime === null ? ', which kdr keeps' : ''}.`
+  }
+  // Without a backup of the original topic, the live topic itself gets its purged records, or goes back in time.
+  if (toTime === null) return `${topic} has about ${records} left.`
+  const laterRecords = afterTime === null ? 'an unknown number of records' : `about ${plural(afterTime, 'record')}`
+  return `${topic} has ${laterRecords} after ${formatExactUtcTime(toTime)}.`
+}
+
+const countIncidents = (topics: readonly TopicIncident[]): string => {
+  const missing = topics.filter(({ live }) => live === null).length
+  return `${plural(topics.length, 'topic')} to recover, of which the cluster lacks ${missing}.`
+}
+
+/** Returns the longest time for which one topic lacks its records. */
+const measureLostPeriod = (topics: readonly TopicIncident[]): number =>
+  Math.max(...topics.map(({ unsaved }) => sumBy(unsaved, ({ from, to }) => parseInstant(to) - parseInstant(from))))
+
+/** Returns undefined if no topic has gone with records that may be in no backup. */
+const findTopicDeletion = (topics: readonly TopicIncident[]): Deletion | undefined => {
+  const periods = topics.flatMap(({ unsaved }) => unsaved)
+  const [backedUpAt] = periods.map(({ from }) => from).sort()
+  const [before] = [...periods.map(({ to }) => to), ...compact(topics.map(({ rewrittenAt }) => rewrittenAt))].sort()
+  return backedUpAt && before ? { backedUpAt, before } : undefined
+}
+
+/** Builds the step that chooses the backups from which the topics are recovered. */
+export const findTopicIncidents = (
+  options: DataRecoveryOptions,
+  openStore: RecoveryStoreOpener,
+): Decision<TopicIncidents> =>
+  decide<TopicIncidents>({
     id: 'find-topic',
     title: 'Find the last backup of the old topic',
     brief: true,
     why: 'The newest backup may have only the topic that a client has created since. The topic id tells them apart.',
     budget: { expected: seconds(10), deadline: hours(1) },
-    resolve: (world) => resolveIncident(world, options, openStore),
-    migrate: ({ sources, ...journalled }) => ({
-      withheld: [],
-      chosenAt: null,
-      remainder: null,
-      ...journalled,
-      sources: migrateTopicSources(sources),
-    }),
-    followUps: ({ topic, remainder }) =>
-      remainder === null ? [] : [adviseOnRemainder(remainder, topic, options.store)],
-    preview: ({ topic, sources }, commands) => ({
-      sentence: `recover ${topic} from ${listSourceBackups(sources).join(', then ') || 'its saved copy'}`,
-      commands: [commands.kafka('kafka-topics', ['--describe', '--topic', topic])],
-    }),
-    summary: (incident) =>
-      compact([
-        describeIncident(incident, options.toTime),
-        ...listSourceBackups(incident.sources).map(
-          (name, at) =>
-            `${at === 0 ? `its ${incident.sources.purged ? 'purged ' : ''}records are in` : 'and in'} ${name}`,
-        ),
-        ...incident.unsaved.map(describeUnsavedPeriod),
-        ...incident.sources.damage.map((warning) => `WARNING: ${warning}`),
-        ...incident.sources.notes,
-      ]).join('; '),
-  })
-
-/** The copy of the live topic that this run has saved. */
-export interface SavedCopy {
-  readonly name: string
-  /** For each partition, the offset up to which the copy has every record. */
-  readonly ends: readonly bigint[]
-  /**
-   * The consumer groups whose offsets are in the copy, if kdr could not read all groups. It is null if the copy has
-   * every group.
-   */
-  readonly onlyGroups: readonly string[] | null
-}
-
-/** Returns the newest copy of the live topic that was saved since the run began, or null if there is none. */
-export const findSavedCopy = async (
-  { store, keyring }: OpenedStore,
-  { topic, clusterId, foundAt, live }: TopicIncident,
-  signal: AbortSignal,
-): Promise<SavedCopy | null> => {
-  const { backups } = await listUsableBackups(store, clusterId, signal)
-  for (const { name } of backups.filter((each) => isSavedCopy(each) && parseInstant(each.date) >= foundAt).reverse()) {
-    const { manifest } = await loadManifestPair(store, name, signal)
-    const rows = manifest.partitions.filter((row) => row.topic === topic && row.topicId === live?.shape.id)
-    const ends = listSavedEnds(manifest, rows)
-    if (rows.length === 0) continue
-
-    // If the backup could not read every consumer group, list those that it has.
-    if (listUnreadGroupReasons(manifest).length === 0) return { name, ends, onlyGroups: null }
-    const metadata = await (await openArchive(store, name, keyring, signal)).metadata(signal)
-    const groups = listGroupsWithOffsets(metadata).filter(({ offsets }) => offsets.length > 0)
-    return { name, ends, onlyGroups: groups.map(({ group }) => group) }
-  }
-  return null
-}
-
-export interface CombinedRecords extends CombineSummary {
-  /** The saved copy of the live topic, or null if the topic needs none or this is a dry run. */
-  readonly saved: SavedCopy | null
-}
-
-/**
- * Returns a function that combines a topic's backups with its saved copy. The function caches its last result, because
- * a run is preceded by a dry run that needs the same work.
- */
-export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
-  let cached: { readonly key: string; readonly combined: CombinedTopic } | null = null
-  return async (
-    world: Pick<ReadWorld, 'reportProgress'>,
-    { topic, sources, chosenAt, withheld, live, laterOffsets }: TopicIncident,
-    { toTime, retainedOnly, saved }: Pick<CombineRequest, 'toTime' | 'retainedOnly' | 'saved'>,
-    signal: AbortSignal,
-  ): Promise<CombinedTopic> => {
-    const request = {
-      topic,
-      toTime,
-      retainedOnly,
-      sources,
-      chosenAt,
-      withheld,
-      saved,
-      live: live?.shape ?? null,
-      laterOffsets,
-    }
-    const key = JSON.stringify(encodeJournalValue(request))
-    const progress = (done: number, total: number) =>
-      world.reportProgress({
-        detail: 'reading',
-        measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
-      })
-    if (cached?.key !== key) {
-      const opened =
-        sources.loads.length > 0 ? await withTopicLoads(await openStore(), topic, signal) : await openStore()
-      cached = { key, combined: await combineTopic(opened, request, progress, signal) }
-    }
-    return cached.combined
-  }
-}
-
-type TopicCombiner = ReturnType<typeof cacheTopicCombiner>
-
-const listApplicationWarnings = (
-  { topic, streams }: TopicIncident,
-  { transactional, purged }: CombineSummary,
-): readonly string[] =>
-  compact([
-    streams &&
-      `${topic} belongs to a Kafka Streams application, whose other topics and local state stay as they are: ` +
-        'delete its state folders, and check its results or reset it (kafka-streams-application-reset)',
-    transactional &&
-      // With all its purged records back, the topic has every record of every transaction.
-      purged?.missing.length !== 0 &&
-      `transactions write to ${topic}, and their other topics stay as they are: ` +
-        'a transaction whose records here are lost or removed is now incomplete',
-  ])
-
-/** Returns the purged records that no backup has, as one shortfall or none. */
-const listPurgeShortfalls = (topic: string, { purged, transactional }: CombineSummary): readonly Shortfall[] => {
-  if (purged === null || purged.missing.length === 0) return []
-  const count = sumBy(purged.missing, ({ from, to }) => Number(BigInt(to) - BigInt(from)))
-  const ranges = joinTruncatedBy(
-    purged.missing,
-    ({ partition, from, to }) => `${from} to ${BigInt(to) - 1n} of ${formatPartition({ topic, partition })}`,
-  )
-  // Transaction markers have offsets too, so the count is then no lower limit for the records.
-  const records = transactional ? null : count
-  return [shortfall('records-lost', `no backup has ${plural(count, 'purged offset')}: ${ranges}`, { records })]
-}
-
-/** Explains that the retention would undo the whole recovery. Returns null if it would keep a purged record. */
-const explainRepeatedPurge = ({ topic, sources }: TopicIncident, { purged }: CombineSummary): string | null =>
-  sources.purged === null || purged === null || purged.expiring < purged.records
-    ? null
-    : `the retention of ${topic} (${describeRetention(sources.purged.retention, null)}) would delete the ` +
-      `${plural(purged.records, 'purged record')} again`
-
-const describeCombinedRecords = (
-  { topic, live }: TopicIncident,
-  records: CombinedRecords,
-  retainedOnly: DataRecoveryOptions['retainedOnly'],
-): string => {
-  const { restored, purged, appended, removed, deleted, saved, notes } = records
-  const warnings = [...listPurgeShortfalls(topic, records).map(({ what }) => what), ...records.warnings]
-  return compact([
-    `${purged === null ? plural(restored, 'record') : plural(purged.records, 'purged record')} to restore`,
-    purged !== null && restored > purged.records && `${restored - purged.records} to keep`,
-    appended > 0 && `${appended} to append`,
-    removed > 0 && `${removed} to remove`,
-    deleted && describeDeletedRecords(deleted, { retainedOnly }),
-    saved === null && countOffsets(live?.extents ?? []) > 0 && 'the saved copy is not counted yet',
-    ...notes,
-    ...warnings.map((warning) => `WARNING: ${warning}`),
-  ]).join('; ')
-}
-
-/** Builds the step that reads and checks every record of the recovered topic before anything is deleted. */
-export const combineTopicRecords = (
-  { toTime, retainedOnly }: DataRecoveryOptions,
-  incident: Decision<TopicIncident>,
-  { openStore, combine }: { readonly openStore: RecoveryStoreOpener; readonly combine: TopicCombiner },
-): Decision<CombinedRecords> =>
-  decide<CombinedRecords>({
-    id: 'combine-records',
-    title: 'Read the backup and the saved copy',
-    brief: true,
-    why: 'kdr checks every record before it deletes anything, and finds the partition of each record that it appends.',
-    budget: { expected: seconds(30), deadline: hours(24) },
-    resolve: async (world) => {
-      const topicIncident = incident.value()
-      const signal = world.clock.deadline(hours(24))
-      const saved = topicIncident.live === null ? null : await findSavedCopy(await openStore(), topicIncident, signal)
-      const { summary } = await combine(
-        world,
-        topicIncident,
-        { toTime, retainedOnly, saved: saved?.name ?? null },
-        signal,
-      )
-      // The operator can correct the retention only while the topic exists.
-      const repeated = explainRepeatedPurge(topicIncident, summary)
-      if (repeated !== null && topicIncident.sources.original.backup === null)
-        return {
-          blocked: repeated,
-          hint: advise`raise its retention.ms or retention.bytes, then run
-            ${kdr('recover', 'topic', topicIncident.topic)} again`,
-        }
+    resolve: (world) => resolveIncidents(world, options, openStore),
+    migrate: (journalled) => migrateTopicIncidents(journalled, options),
+    deletion: ({ topics }) => findTopicDeletion(topics),
+    lossWindow: (_, { topics }) => findTopicDeletion(topics) && known(measureLostPeriod(topics), 'the backups'),
+    isLossUpperBound: ({ topics }) => findTopicDeletion(topics) !== undefined,
+    followUps: ({ topics }) =>
+      topics.flatMap(({ topic, remainder }) =>
+        remainder === null ? [] : [adviseOnRemainder(remainder, topic, options.store)],
+      ),
+    preview: ({ topics }, commands) => {
+      const names = joinTruncated(topics.map(({ topic }) => topic))
+      const backups = unique(topics.flatMap(({ sources }) => listSourceBackups(sources)))
       return {
-        target: {
-          ...summary,
-          warnings: compact([...summary.warnings, repeated, ...listApplicationWarnings(topicIncident, summary)]),
-          saved,
-        },
+        sentence: `recover ${names} from ${backups.join(', then ') || 'the saved copy'}`,
+        commands: topics
+          .slice(0, 5)
+          .map(({ topic }) => commands.kafka('kafka-topics', ['--describe', '--topic', topic])),
       }
     },
-    migrate: (journalled) => ({ notes: [], purged: null, ...journalled }),
-    summary: (records) => describeCombinedRecords(incident.value(), records, retainedOnly),
-  })
-
-const listTopicShortfalls = ({ topic, sources, unsaved }: TopicIncident, records: CombinedRecords) => [
-  ...listPurgeShortfalls(topic, records),
-  ...sources.damage.map((what) => shortfall('backup-gap', what)),
-  ...records.warnings.map((what) => shortfall('doubt', what)),
-  ...unsaved.flatMap((period) =>
-    period.atLeast ? shortfall('records-lost', describeUnsavedPeriod(period), { records: period.atLeast }) : [],
-  ),
-]
-
-export const reportTopicRecovery = (incident: Decision<TopicIncident>, records: Decision<CombinedRecords>): Step =>
-  decide<TopicReport>({
-    id: DATA_REPORT_STEP_ID,
-    title: 'Say what came back, and what no backup has',
-    brief: true,
-    why: 'Records between the last backup and the deletion are lost. Their producers may be able to send them again.',
-    budget: { expected: seconds(1) },
-    resolve: async () => {
-      const { topic, sources, unsaved } = incident.value()
-      const { restored, purged, appended, removed, saved, groups } = records.value()
-      const warnings = listTopicShortfalls(incident.value(), records.value()).map(({ what }) => what)
-      const status = getBackupStatus({ status: warnings.length === 0 ? 'complete' : 'incomplete', topics: 1 })
-      const backups = listSourceBackups(sources)
-
-      return {
-        target: {
-          topic,
-          status,
-          backups,
-          saved: saved?.name ?? null,
-          restored,
-          appended,
-          removed,
-          purged,
-          unsaved,
-          groups,
-          warnings,
-        },
-      }
+    summary: ({ topics, obstacles, intact }) => {
+      const [first] = topics
+      const remarks = compact([
+        intact.length > 0 && `nothing to recover: ${joinTruncated(intact)}`,
+        ...obstacles.map((obstacle) => `WARNING: ${describeTopicObstacle(obstacle)}`),
+        ...topics.flatMap(({ sources }) => [...sources.damage.map((damage) => `WARNING: ${damage}`), ...sources.notes]),
+      ])
+      const found = first && topics.length === 1 ? describeIncident(first, options.toTime) : countIncidents(topics)
+      return `${found} ${remarks.join('; ')}`.trim()
     },
-    migrate: (journalled) => ({ purged: null, ...journalled }),
-    shortfalls: () => listTopicShortfalls(incident.value(), records.value()),
-    summary: ({ topic, restored, appended }) => `${plural(restored + appended, 'record')} for ${topic}`,
-  }).step
+  })

@@ -19,8 +19,8 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { formatExactUtcTime, hours, plural, seconds } from '../../units.ts'
 import type { GroupRestorePlan } from '../restore/consumer-groups.ts'
 import { getStoredPartition, openChosenChain, openStoredPartitions, type RestoreContext } from '../restore/context.ts'
+import type { RecoveredTopic } from './combine-records.ts'
 import type { RecoveryStoreOpener } from './context.ts'
-import type { CombinedRecords, TopicIncident } from './find-topic.ts'
 
 /** A jump in the offsets of the recovered topic. The group has skipped `offset` up to `to`, and is at `present`. */
 interface JumpedOffset extends GroupOffset, Pick<PurgeJump, 'to' | 'seenAt' | 'isCertain'> {
@@ -38,26 +38,27 @@ interface JumpedGroups extends LeftOffsets {
 }
 
 interface JumpSources {
-  readonly incident: Decision<TopicIncident>
-  readonly records: Decision<CombinedRecords>
+  readonly listTopics: () => readonly RecoveredTopic[]
   readonly groups: Decision<GroupRestorePlan>
   readonly openStore: RecoveryStoreOpener
 }
 
 const listJumpedGroups = async (
   restore: RestoreContext,
-  { incident, records, groups, openStore }: JumpSources,
+  { topic, clusterId, sources, saved }: RecoveredTopic,
+  { groups, openStore }: JumpSources,
   world: ReadWorld,
   signal: AbortSignal,
 ): Promise<readonly JumpedGroup[]> => {
-  const { topic, clusterId, sources } = incident.value()
-  const lastCopy = sources.original.backup?.name ?? records.value().saved?.name
+  const lastCopy = sources.original.backup?.name ?? saved?.name
   const topicId = sources.original.id
   if (lastCopy === undefined || topicId === null) return []
 
   const combined = (await openChosenChain(restore, world, signal)).archives.at(-1) as RestoreArchive
   const stored = await openStoredPartitions(restore, world, signal)
-  const plans = new Map(restore.plan.value().partitions.map((plan) => [plan.partition, plan]))
+  const plans = new Map(
+    restore.plan.value().partitions.flatMap((plan) => (plan.topic === topic ? [[plan.partition, plan]] : [])),
+  )
   const translate = async (partition: number, offset: bigint): Promise<bigint> => {
     const plan = plans.get(partition)
     if (plan === undefined) return 0n
@@ -79,7 +80,7 @@ const listJumpedGroups = async (
   for (const [group, own] of groupBy(jumps, (jump) => jump.group)) {
     const offsets: JumpedOffset[] = []
     for (const { partition, seenAt, isCertain, ...jump } of own.toSorted((a, b) => a.partition - b.partition)) {
-      const present = planned.get(group)?.find((row) => row.partition === partition)
+      const present = planned.get(group)?.find((row) => row.topic === topic && row.partition === partition)
       const offset = await translate(partition, jump.offset)
       if (present === undefined || present.offset <= offset) continue
       const to = minOffset(await translate(partition, jump.to), present.offset)
@@ -88,6 +89,22 @@ const listJumpedGroups = async (
     if (offsets.length > 0) jumped.push({ group, isShareGroup: shareGroups.includes(group), offsets })
   }
   return jumped
+}
+
+/** A group may have jumped in several topics, and one command sets it back in all. */
+const listAllJumpedGroups = async (
+  restore: RestoreContext,
+  sources: JumpSources,
+  world: ReadWorld,
+  signal: AbortSignal,
+): Promise<readonly JumpedGroup[]> => {
+  const jumped: JumpedGroup[] = []
+  for (const topic of sources.listTopics())
+    if (topic.sources.purged !== null) jumped.push(...(await listJumpedGroups(restore, topic, sources, world, signal)))
+  return Array.from(groupBy(jumped, ({ group }) => group).values(), (same) => ({
+    ...(same[0] as JumpedGroup),
+    offsets: same.flatMap(({ offsets }) => offsets),
+  }))
 }
 
 const describeJump = ({ group, offsets }: JumpedGroup): string => {
@@ -124,9 +141,8 @@ export const findJumpedGroups = (restore: RestoreContext, sources: JumpSources):
     budget: { expected: seconds(5), deadline: hours(1) },
     resolve: async (world) => {
       const none = { run: world.history?.own ?? null, left: [], unread: null }
-      if (sources.incident.value().sources.purged === null) return { target: none }
       const signal = world.clock.deadline(hours(1))
-      const target = await listJumpedGroups(restore, sources, world, signal).then(
+      const target = await listAllJumpedGroups(restore, sources, world, signal).then(
         (left) => ({ ...none, left }),
         onKdrError(signal, (error) => ({ ...none, unread: errorMessage(error) })),
       )

@@ -1,7 +1,7 @@
 // The steps of `kdr recover offsets`, which sets the offsets of a consumer group back to those of a backup or a saved
 // survey. The steps choose the old offsets, commit them, read them back and report. They change no topic.
 import { getBackupStatus } from '../../backup/format/manifest.ts'
-import { compareByPartition, maxOffset } from '../../backup/offsets.ts'
+import { compareByPartition, minOffset } from '../../backup/offsets.ts'
 import type { OpenedStore } from '../../backup/recover/incarnations.ts'
 import {
   chooseOffsetSnapshot,
@@ -11,6 +11,7 @@ import {
   type PastOffset,
 } from '../../backup/recover/offset-history.ts'
 import { createOffsetCarrier } from '../../backup/recover/offset-lineage.ts'
+import { comparePastLogs } from '../../backup/recover/past-logs.ts'
 import { readLeftOffsets } from '../../backup/recover/run-offsets.ts'
 import { compact, sumBy, unique } from '../../collections.ts'
 import {
@@ -36,6 +37,7 @@ import {
 } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { known } from '../../model/known.ts'
+import { placeOldOffset } from '../../model/old-offsets.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import { nameBaselineKind } from '../../model/saved-survey.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -97,7 +99,7 @@ const createPastOffsetCarrier = (world: ReadWorld, opened: OpenedStore, signal: 
       const carried = isOtherTopic ? await carryOffset({ ...past, topicId }, presentId) : null
       if (carried === null) result.push(past)
       else if ('why' in carried) result.push({ ...past, untranslated: carried.why })
-      else result.push({ ...past, ...carried, topicId: presentId })
+      else result.push({ ...past, ...carried, topicId: presentId, log: undefined })
     }
     return result
   }
@@ -114,12 +116,14 @@ const explainOtherTopic = (past: PastOffset, snapshot: string, exists: boolean):
   return advise`${topic} ${problem}: kdr sets no offset there; see ${kdr('recover', 'topic', topic)}`
 }
 
-/** Returns the old offsets that still point to the same records, and a warning for each of the others. */
+/** Returns where the group skips no record, and a warning for each old offset that no longer means the same record. */
 const checkPastOffsets = async (
   world: ReadWorld,
-  { offsets: past, name }: OffsetSnapshot,
+  { store }: OpenedStore,
+  snapshot: OffsetSnapshot,
   signal: AbortSignal,
 ): Promise<StepResolution<{ readonly valid: readonly PastOffset[]; readonly warnings: readonly Message[] }>> => {
+  const { offsets: past, name } = snapshot
   const { topics, hidden } = await readTopicIds(world, past, signal)
   if (hidden !== undefined)
     return { unknown: `kdr could not describe ${hidden.topic}: ${hidden.error}`, hint: kdr('doctor') }
@@ -138,32 +142,35 @@ const checkPastOffsets = async (
     return isSame
   })
 
-  const [starts, ends] = await Promise.all([
+  const [starts, ends, logs] = await Promise.all([
     world.kafka.offsets({ kind: 'log-start' }, inSameTopics, signal),
     world.kafka.offsets({ kind: 'high-watermark' }, inSameTopics, signal),
+    comparePastLogs({ ...world, store }, { ...snapshot, offsets: inSameTopics }, signal),
   ])
   const valid: PastOffset[] = []
   for (const [index, pastOffset] of inSameTopics.entries()) {
-    const [start, end] = [starts[index]?.offset, ends[index]?.offset]
-    const partition = formatPartition(pastOffset)
-    if (start?.known !== true || end?.known !== true)
+    const [start, end, log] = [starts[index]?.offset, ends[index]?.offset, logs.get(pastOffset)]
+    const [partition, old] = [formatPartition(pastOffset), pastOffset.offset]
+    if (start?.known !== true || end?.known !== true || log === undefined || 'unread' in log)
       return { unknown: `the offsets of ${partition} could not be read`, hint: kdr('diagnose') }
 
-    if (pastOffset.offset > end.value)
+    const { offset, meaning } = placeOldOffset(old, { start: start.value, sameUntil: log.sameUntil })
+    valid.push({ ...pastOffset, offset })
+    if (meaning === 'unproven')
       warnings.add(
-        `${partition} ends at ${end.value}, before the old offset ${pastOffset.offset}: kdr sets no offset there`,
+        `${partition} has lost records before the old offset ${old}: the group continues at ${offset}, ` +
+          `and may read ${plural(Number(minOffset(old, end.value) - offset), 'record')} twice`,
       )
-    else valid.push({ ...pastOffset, offset: maxOffset(pastOffset.offset, start.value) })
-    if (pastOffset.offset < start.value)
+    else if (meaning === 'expired')
       warnings.add(
-        `the records ${pastOffset.offset} to ${start.value - 1n} of ${partition} have expired: ` +
-          `the group continues at ${start.value}`,
+        `the records ${old} to ${offset - 1n} of ${partition} have expired: the group continues at ${offset}`,
       )
     else if (pastOffset.lacksRecords)
       warnings.add(
-        `the recovered ${partition} lacks the first records that the group had not read: ` +
-          `it continues at ${pastOffset.offset}`,
+        `the recovered ${partition} lacks the first records that the group had not read: it continues at ${offset}`,
       )
+    else if (log.isUnchecked && offset > start.value)
+      warnings.add(`without leader epochs, kdr cannot tell whether ${pastOffset.topic} has lost records since ${name}`)
   }
   return { target: { valid, warnings: uniqueMessages([...warnings]) } }
 }
@@ -206,7 +213,7 @@ const resolveOffsetPlan = async (
   if ('blocked' in chosen) return chosen
 
   const { snapshot, because } = chosen
-  const checked = await checkPastOffsets(world, snapshot, signal)
+  const checked = await checkPastOffsets(world, openedStore, snapshot, signal)
   if (!('target' in checked)) return checked
 
   const { valid, warnings } = checked.target

@@ -1,64 +1,43 @@
-// The steps of `kdr recover topic` that replace the "live topic", which is the topic as the cluster has it now:
-// 1. `saveLiveTopic` backs up the live topic. That backup is called the "saved copy".
-// 2. `planTopicRestore` plans the restore as if the topic were already deleted.
-// 3. `replaceLiveTopic` deletes and recreates the topic, but only if the saved copy still has every record.
+// Replaces "live topics", which are topics as the cluster has them now, without losing one of their records. Both
+// `kdr recover topic` (replace-live-topics.ts) and a rebuild (restore/replace-written.ts) are built from these steps:
+// 1. `saveTopicsInOneCopy` backs up the live topics. That backup is called the "saved copy".
+// 2. `replaceSavedTopics` deletes and recreates each topic, but only if the saved copy still has all its records.
+//
+// A topic that cannot be saved or replaced is left as it is, and the others go on.
 import { createBackup } from '../../backup/create/create-backup.ts'
 import type { BackupEventListener, CreateBackupOptions } from '../../backup/create/options.ts'
 import { maxOffset } from '../../backup/offsets.ts'
 import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/chain-ids.ts'
-import type { RestorePlan } from '../../backup/restore/plan.ts'
-import { compact, sumBy } from '../../collections.ts'
-import {
-  act,
-  type Decision,
-  decide,
-  type GuardRefusal,
-  perform,
-  type Step,
-  type StepProgress,
-} from '../../engine/step.ts'
+import { compact, groupBy, inChunks, joinTruncated, sumBy } from '../../collections.ts'
+import { act, type Guard, perform, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
-import { runningClientsGuard } from '../../judgement/guards/clients.ts'
-import { defineGuard } from '../../judgement/guards/define.ts'
-import { advise, joinAdvice, kdr } from '../../model/advice.ts'
+import { advise, kdr } from '../../model/advice.ts'
 import type { GroupContents } from '../../model/contents.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import { listKnownValues, mapKnown } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { phraseTopicDeletion } from '../../model/typed-answers.ts'
 import { isStillBeingDeleted } from '../../ports/kafka-backup.ts'
 import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
-import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
-import { formatExactUtcTime, hours, type Instant, minutes, plural, seconds } from '../../units.ts'
-import { getAccessPart, protectStep, type RestoreContext, requireReadableChain } from '../restore/context.ts'
+import { asProjected, projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
+import { hours, minutes, plural, seconds } from '../../units.ts'
+import { protectStep, type RestoreContext, requireReadableChain } from '../restore/context.ts'
 import {
   describeLateCommits,
   getLateCommits,
   type LateCommit,
   listLateCommitFollowUps,
 } from '../restore/late-commits.ts'
-import { migrateRestorePlan, resolveRestorePlan } from '../restore/plan.ts'
-import { getTopicPlans, toNewTopics } from '../restore/topics.ts'
-import type { TargetTrial } from '../restore/trial.ts'
-import { listCommitsSinceCopy } from './commits-since-copy.ts'
-import type { RecoveryStoreOpener } from './context.ts'
-import {
-  type CombinedRecords,
-  countOffsets,
-  findLiveTopic,
-  findSavedCopy,
-  isInLoadMode,
-  type LiveTopic,
-  type SavedCopy,
-  type TopicIncident,
-} from './find-topic.ts'
+import { getTopicPlans, toNewTopics, withTopicOverrides } from '../restore/topics.ts'
+import type { RecoveryStoreOpener, TopicObstacle } from './context.ts'
+import { countOffsets, findLiveTopic, isInLoadMode, type LiveTopic } from './find-topic.ts'
 
 export const LIVE_TOPIC_ASPECTS = ['partitions', 'contents'] as const
 
 /** Counts the offsets that the topic has gained since its copy was saved. With empty `ends`, every offset counts. */
-export const countUnsaved = ({ extents }: Pick<LiveTopic, 'extents'>, ends: SavedCopy['ends']): number =>
+export const countUnsaved = ({ extents }: Pick<LiveTopic, 'extents'>, ends: readonly bigint[]): number =>
   sumBy(extents.entries(), ([partition, { start, end }]) =>
     Math.max(0, Number(end - maxOffset(start, ends[partition] ?? 0n))),
   )
@@ -108,44 +87,56 @@ export const saveCopy = async (
   )
 }
 
-/** Builds the step that saves the live topic, unless this run already has a complete copy of it. */
-export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: RecoveryStoreOpener): Step =>
-  perform<{ readonly topic: string }, { readonly name: string; readonly records: number }>({
-    id: 'save-topic',
-    title: 'Save the topic as it is now',
+export interface TopicList {
+  readonly topics: readonly string[]
+}
+
+export interface SaveResult {
+  readonly detail: string
+  /** The topics that could not be saved. */
+  readonly obstacles: readonly TopicObstacle[]
+}
+
+interface SaveSpec extends Pick<Step, 'id' | 'title'> {
+  readonly receipt: Receipt<SaveResult>
+  readonly openStore: RecoveryStoreOpener
+  readonly guards: readonly Guard<TopicList>[]
+  readonly closes?: 'itself'
+  /** Finds the topics that need a copy. */
+  readonly resolve: (world: ReadWorld) => Promise<StepResolution<TopicList>>
+  /** Returns the beginning of the copy's chain id, by which a later step finds the copy. */
+  readonly findChainPrefix?: (world: WriteWorld, signal: AbortSignal) => Promise<string>
+  /** Whether the run has other work if these topics cannot be saved, as in a read-only store. */
+  readonly hasOtherWork: (topics: readonly string[]) => boolean
+}
+
+/** Builds the step that backs up live topics, all in one copy. */
+export const saveTopicsInOneCopy = ({ openStore, findChainPrefix, hasOtherWork, ...spec }: SaveSpec): Step =>
+  perform<TopicList, SaveResult>({
+    ...spec,
     brief: true,
-    why: 'Its records and the offsets of its groups are in no backup yet. kdr deletes nothing that the store lacks.',
+    why: 'They and the offsets of their groups are in no backup yet. kdr deletes nothing that the store lacks.',
     effect: 'probe',
-    guards: [runningClientsGuard((_, { topic }) => ({ topics: [topic], groups: [] }))],
     budget: { expected: minutes(1), deadline: hours(24) },
-    resolve: async (world) => {
-      const topicIncident = incident.value()
-      const found = findLiveTopic(await world.survey(LIVE_TOPIC_ASPECTS), topicIncident.topic)
-      if (!('target' in found)) return found
-
-      const live = found.target
-      if (live === null || live.shape.id !== topicIncident.live?.shape.id)
-        return { nothing: 'there is no topic to save' }
-      // `sources.original` is the topic to bring back. If its `backup` is null, that is the live topic itself, and kdr
-      // needs the copy even if it is empty.
-      if (countOffsets(live.extents) === 0 && topicIncident.sources.original.backup !== null)
-        return { nothing: 'the topic is empty' }
-
-      const copy = await findSavedCopy(await openStore(), topicIncident, world.clock.deadline(minutes(10)))
-      // `onlyGroups` is null if the copy has the offsets of every group.
-      if (copy?.onlyGroups === null && countUnsaved(live, copy.ends) === 0)
-        return { nothing: `it is saved as ${copy.name}` }
-      return { target: { topic: topicIncident.topic } }
-    },
-    preview: ({ topic }) => ({
-      sentence: `back up ${topic} into the store`,
-      commands: [kdr('backup', 'create', '--topic', topic)],
+    preview: ({ topics }) => ({
+      sentence: `back up ${joinTruncated(topics, 10)} into the store`,
+      commands: [kdr('backup', 'create', ...topics.flatMap((topic) => ['--topic', topic]))],
     }),
-    act: async (world, { topic }, signal) => {
-      const { name, records } = await saveCopy(world, openStore, { topics: [topic] }, signal)
-      return { name, records }
+    act: async (world, { topics }, signal) => {
+      const prefix = (await findChainPrefix?.(world, signal)) ?? SAVED_COPY_CHAIN_PREFIX
+      try {
+        const chainId = `${prefix}${world.clock.randomHex(8)}`
+        const { name, records } = await saveCopy(world, openStore, { topics, chainId }, signal)
+        return { detail: `${plural(records, 'record')} saved as ${name}`, obstacles: [] }
+      } catch (error) {
+        const isStopped = signal.aborted || world.interruptSignal.aborted
+        if (!(error instanceof KdrError) || isStopped || !hasOtherWork(topics)) throw error
+        const why = `repair the store first, because kdr could not save it: ${error.message}`
+        return { detail: `NOT SAVED: ${error.message}`, obstacles: topics.map((topic) => ({ topic, why })) }
+      }
     },
-    summary: ({ name, records }) => `${plural(records, 'record')} saved as ${name}`,
+    warning: ({ obstacles }) => obstacles.length > 0 && 'followed-up',
+    summary: ({ detail }) => detail,
   })
 
 /** Returns the survey as it would look without these topics. */
@@ -170,118 +161,51 @@ export const projectDeletion = (now: Survey, names: readonly string[]): Survey =
   }))
 }
 
-export const planTopicRestore = (
-  incident: Decision<TopicIncident>,
-  { options, open }: Pick<RestoreContext, 'options' | 'open'>,
-  trial: TargetTrial,
-): Decision<RestorePlan> =>
-  decide<RestorePlan>({
-    id: 'plan-topic',
-    title: 'Check whether the cluster can take the topic',
-    brief: ({ notes }) => joinAdvice(notes, '; ') || undefined,
-    why: 'kdr looks for full disks, limits and missing brokers before it deletes anything.',
-    budget: { expected: seconds(5), deadline: hours(1) },
-    resolve: async (world) => {
-      const { topic, live } = incident.value()
-      const survey: ReadWorld['survey'] = async (_, selectWanted) =>
-        withoutTopics(await world.survey(['brokers', 'log-dirs', ...LIVE_TOPIC_ASPECTS], selectWanted), [topic])
-      const planned = await resolveRestorePlan({ ...world, survey }, options, open, trial)
-      if (!('target' in planned) || live === null) return planned
-
-      const topics = planned.target.topics.map((each) => ({
-        ...each,
-        was: 'replace' as const,
-        replaces: live.shape.id,
-      }))
-      return { target: { ...planned.target, topics } }
-    },
-    migrate: migrateRestorePlan,
-    summary: ({ partitions, records, notes }) =>
-      joinAdvice([`${plural(partitions.length, 'partition')}, ${plural(records, 'record')}`, ...notes], '; '),
-  })
-
 export interface ReplacedTopic {
   readonly topic: string
   readonly id: string | null
   /** The offset up to which each partition is saved. The list is empty for a topic that appeared during the run. */
-  readonly ends: SavedCopy['ends']
+  readonly ends: readonly bigint[]
 }
 
-const runAgainHint = (topic: string): string =>
+export const runAgainHint = (topic: string): string =>
   `stop the producers of ${topic} and end their transactions, ` +
   `then run the same ${nameCommand('recover')} topic again: it saves these records too`
 
-const describeRecordsNotInCopy = (topic: string, count: number): string =>
+export const describeRecordsNotInCopy = (topic: string, count: number): string =>
   `${topic} has ${plural(count, 'record')} that the saved copy lacks`
-
-/**
- * Refuses the deletion if the topic has a record that the saved copy lacks. The copy has none of a topic with another
- * id.
- */
-const checkRecordsSaved = (now: Survey, { topic, id, ends }: ReplacedTopic): GuardRefusal | null => {
-  const found = findLiveTopic(now, topic)
-  if (!('target' in found)) return buildUnknownRefusal('SAVED', `the offsets of ${topic} could not be read`, [topic])
-  const unsaved = found.target === null ? 0 : countUnsaved(found.target, found.target.shape.id === id ? ends : [])
-  if (unsaved === 0) return null
-  return buildRefusal('SAVED', describeRecordsNotInCopy(topic, unsaved), [topic], runAgainHint(topic))
-}
-
-/**
- * Refuses the deletion if the saved copy may lack offsets of consumer groups, because Kafka deletes those with the
- * topic. A group that is missing from the copy matters only if it has offsets in this topic, or still cannot be read.
- */
-const checkOffsetsSaved = (now: Survey, topic: string, saved: SavedCopy | null): GuardRefusal | null => {
-  const savedGroups = saved?.onlyGroups ?? null
-  if (savedGroups === null) return null
-  const hint = advise`when ${kdr('doctor')} can read the groups, run the same ${nameCommand('recover')} topic again: it saves their offsets`
-  const groups = getAccessPart(now, 'groups')
-  if (!groups.known)
-    return buildUnknownRefusal('SAVED', `the saved copy may lack offsets of groups: ${groups.why}`, [topic], hint)
-
-  const mayHaveOffsets = ({ offsets, unreadable }: GroupContents) =>
-    unreadable !== undefined || [...offsets].some(([at]) => at.topic === topic)
-  const unsavedGroups = [...groups.value].filter(
-    ([name, group]) => !savedGroups.includes(name) && mayHaveOffsets(group),
-  )
-  if (unsavedGroups.length === 0) return null
-
-  const names = joinTruncated(unsavedGroups.map(([name]) => name))
-  return buildRefusal('SAVED', `the saved copy of ${topic} lacks the offsets of ${names}`, [topic], hint)
-}
 
 /**
  * Whether this is the new topic that kdr has created to load the records into. `replaced` is the id of the old topic.
  * On a Kafka without topic ids, kdr can only check that the topic is empty and has the settings for loading.
  */
-export const isRecreatedByKdr = (live: LiveTopic, replaced: string | null): boolean =>
+const isRecreatedByKdr = (live: LiveTopic, replaced: string | null): boolean =>
   isInLoadMode(live) && (live.shape.id === null ? countOffsets(live.extents) === 0 : live.shape.id !== replaced)
 
-const checkReplaced = (now: Survey, { topic, id }: ReplacedTopic): StepProgress => {
+/** Whether kdr has recreated the topic. Returns null if the topic could not be read. */
+export const isReplaced = (now: Survey, { topic, id }: Pick<ReplacedTopic, 'topic' | 'id'>): boolean | null => {
   const found = findLiveTopic(now, topic)
-  if (!('target' in found)) return { state: 'unknown', detail: `${topic} could not be read` }
-  if (found.target === null) return { state: 'done', detail: `${topic} is deleted` }
-  if (isRecreatedByKdr(found.target, id))
-    return { state: 'done', detail: `${topic} is empty and ready for its records` }
-  return { state: 'not-started', detail: `${topic} is not replaced yet` }
+  return 'target' in found ? found.target !== null && isRecreatedByKdr(found.target, id) : null
 }
 
 /**
- * Deletes the topic, and waits until its id is gone. Waiting for its name to disappear would not work, because a client
- * can recreate the topic at once.
+ * Deletes topics, and waits until their ids are gone. Waiting for their names to disappear would not work, because a
+ * client can recreate a topic at once.
  */
-export const deleteTopicById = async (
+export const deleteTopicsById = async (
   world: WriteWorld,
-  { topic, id }: ReplacedTopic,
+  topics: readonly Pick<ReplacedTopic, 'topic' | 'id'>[],
   signal: AbortSignal,
 ): Promise<void> => {
   const finished = new AbortController()
   const waiting = AbortSignal.any([signal, finished.signal])
-  const readId = async () => (await world.backup.topics([topic], waiting)).topics[0]?.id
+  const ids = new Map(topics.map(({ topic, id }) => [topic, id]))
+  const readLive = async () => (await world.backup.topics([...ids.keys()], waiting)).topics
   try {
     await Promise.race([
-      world.change.restore.deleteTopics([topic], waiting),
-      poll(world.clock, readId, {
-        until: (liveId) => liveId !== undefined && liveId !== id,
+      world.change.restore.deleteTopics([...ids.keys()], waiting),
+      poll(world.clock, readLive, {
+        until: (live) => live.length > 0 && live.every(({ name, id }) => id !== ids.get(name)),
         every: 100,
         signal: waiting,
       }),
@@ -291,172 +215,243 @@ export const deleteTopicById = async (
   }
 }
 
-/**
- * Reads the id and the offset ranges of a topic directly from the brokers, or returns null if it does not exist. kdr
- * calls this immediately before a deletion, because the end offsets in a survey of many topics may already be outdated.
- * Throws an error with the code `records-unsaved` if the offsets cannot be read.
- */
-const readTopicExtents = async ({ backup, kafka }: WriteWorld, topic: string, signal: AbortSignal) => {
-  const [found] = (await backup.topics([topic], signal)).topics
-  if (found === undefined) return null
-  const partitions = found.partitions.map((_, partition) => ({ topic, partition }))
-  const read = async (kind: 'log-start' | 'high-watermark') => {
-    const offsets = listKnownValues((await kafka.offsets({ kind }, partitions, signal)).map(({ offset }) => offset))
-    if (offsets.length > 0 && offsets.length === partitions.length) return offsets
-    throw new KdrError(`the offsets of ${topic} could not be read`, { code: 'records-unsaved', hint: kdr('diagnose') })
-  }
-  const [starts, ends] = [await read('log-start'), await read('high-watermark')]
-  return { id: found.id, extents: ends.map((end, partition) => ({ start: starts[partition] ?? 0n, end })) }
+/** Reads the id and the offset ranges of those topics that exist. A topic has null if its offsets cannot be read. */
+const readTopicExtents = async ({ backup, kafka }: WriteWorld, names: readonly string[], signal: AbortSignal) => {
+  const { topics } = await backup.topics(names, signal)
+  const partitions = topics.flatMap(({ name, partitions: own }) =>
+    own.map((_, partition) => ({ topic: name, partition })),
+  )
+  const read = async (kind: 'log-start' | 'high-watermark') =>
+    groupBy(partitions.length === 0 ? [] : await kafka.offsets({ kind }, partitions, signal), ({ topic }) => topic)
+  const answers = [await read('log-start'), await read('high-watermark')]
+  return new Map(
+    topics.map(({ name, id, partitions: { length } }) => {
+      const [starts = [], ends = []] = answers.map((all) =>
+        listKnownValues(all.get(name)?.map(({ offset }) => offset) ?? []),
+      )
+      const extents = ends.map((end, partition) => ({ start: starts[partition] ?? 0n, end }))
+      return [name, length > 0 && starts.length === length && ends.length === length ? { id, extents } : null] as const
+    }),
+  )
 }
 
-export const readExtentsBeforeDeletion = (world: WriteWorld, topic: string, signal: AbortSignal) =>
-  retry(world.clock, () => readTopicExtents(world, topic, signal), {
-    when: (error) => error instanceof KdrError,
-    every: seconds(1),
-    timeout: seconds(20),
+const EXTENTS_RETRY = { every: seconds(1), timeout: seconds(20) }
+
+/** Reads directly from the brokers, because the end offsets in a survey of many topics may already be outdated. */
+const pollTopicExtents = (world: WriteWorld, names: readonly string[], signal: AbortSignal) => {
+  const when = (error: unknown) => error instanceof KdrError
+  const read = () =>
+    retry(world.clock, () => readTopicExtents(world, names, signal), { ...EXTENTS_RETRY, when, signal })
+  return poll(world.clock, read, { ...EXTENTS_RETRY, until: (all) => ![...all.values()].includes(null), signal })
+}
+
+const unreadOffsetsError = (topic: string): KdrError =>
+  new KdrError(`the offsets of ${topic} could not be read`, { code: 'records-unsaved', hint: kdr('diagnose') })
+
+/** Returns null if the topic does not exist. Throws `records-unsaved` if its offsets cannot be read. */
+export const readExtentsBeforeDeletion = async (world: WriteWorld, topic: string, signal: AbortSignal) => {
+  const live = (await pollTopicExtents(world, [topic], signal)).get(topic)
+  if (live === null) throw unreadOffsetsError(topic)
+  return live ?? null
+}
+
+/** The errors of the topics that are left out, by name. */
+type TopicErrors = Map<string, KdrError>
+
+/** Deletes those of the topics whose records are all saved. */
+const deleteSavedTopics = async (
+  world: WriteWorld,
+  topics: readonly ReplacedTopic[],
+  errors: TopicErrors,
+  signal: AbortSignal,
+): Promise<void> => {
+  // Read the offsets again. The safety checks have watched for producers for over a second, so their offsets are old.
+  const found = await pollTopicExtents(
+    world,
+    topics.map(({ topic }) => topic),
     signal,
+  )
+  const deletable = topics.flatMap(({ topic, id, ends }) => {
+    const live = found.get(topic)
+    if (live === null) errors.set(topic, unreadOffsetsError(topic))
+    if (!live) return []
+    // A topic with another id was created since, so none of its records is saved.
+    const unsaved = countUnsaved(live, live.id === id ? ends : [])
+    if (unsaved === 0) return [{ topic, id: live.id }]
+    const why = describeRecordsNotInCopy(topic, unsaved)
+    errors.set(topic, new KdrError(why, { code: 'records-unsaved', hint: runAgainHint(topic) }))
+    return []
   })
+  if (deletable.length > 0) await deleteTopicsById(world, deletable, signal)
+}
 
-/** How often kdr tries again when a client recreates the topic first, through auto.create.topics.enable. */
-const MAX_REPLACE_ATTEMPTS = 5
-
-/**
- * Deletes the topic and creates it again, ready for its records to be loaded. Starts over if a client recreates it
- * first. Throws `records-unsaved` if the topic has a record that the saved copy lacks, and `topic-not-created` if the
- * creation fails.
- */
-export const replaceTopic = async (
+/** Creates the topics, ready for their records. Returns those that a client has created first. */
+const createDeletedTopics = async (
   world: WriteWorld,
   restore: RestoreContext,
-  target: ReplacedTopic,
+  names: readonly string[],
+  errors: TopicErrors,
   signal: AbortSignal,
-) => {
-  const { topic } = target
-  let replaced = target
-  for (let attempt = 1; attempt <= MAX_REPLACE_ATTEMPTS; attempt += 1) {
-    // Read the offsets again. The safety checks have watched for producers for over a second, so their offsets are old.
-    const live = await readExtentsBeforeDeletion(world, topic, signal)
-    if (live !== null) {
-      // A topic with another id was created since, so none of its records is saved.
-      if (live.id !== replaced.id) replaced = { topic, id: live.id, ends: [] }
-      const unsaved = countUnsaved(live, replaced.ends)
-      if (unsaved > 0)
-        throw new KdrError(describeRecordsNotInCopy(topic, unsaved), {
-          code: 'records-unsaved',
-          hint: runAgainHint(topic),
-        })
-      await deleteTopicById(world, replaced, signal)
-    }
+): Promise<readonly string[]> => {
+  const refusals = new Map<string, string>()
+  const create = async () => {
+    const topics = refusals.size === 0 ? names : names.filter((name) => isStillBeingDeleted(refusals.get(name)))
+    const planned = toNewTopics(restore, getTopicPlans(restore, { topics }))
+    const refused = topics.length === 0 ? [] : await world.change.restore.createTopics(planned, signal)
+    for (const name of topics) refusals.delete(name)
+    for (const [name, why] of refused) refusals.set(name, why)
+    return [...refusals.values()].some(isStillBeingDeleted)
+  }
+  await poll(world.clock, create, { until: (mustWait) => !mustWait, every: 200, timeout: minutes(2), signal })
 
-    const planned = toNewTopics(restore, getTopicPlans(restore, { topics: [topic] }))
-    const create = async () => (await world.change.restore.createTopics(planned, signal)).get(topic)
-    const refusal = await poll(world.clock, create, {
-      until: (why) => !isStillBeingDeleted(why),
-      every: 200,
-      timeout: minutes(2),
-      signal,
-    })
-    if (refusal === undefined) return
-    if (!refusal.includes('TOPIC_ALREADY_EXISTS') || isStillBeingDeleted(refusal))
-      throw new KdrError(`topic ${topic} was not created: ${refusal}`, { code: 'topic-not-created' })
+  return [...refusals].flatMap(([topic, why]) => {
+    if (why.includes('TOPIC_ALREADY_EXISTS') && !isStillBeingDeleted(why)) return [topic]
+    errors.set(topic, new KdrError(`topic ${topic} was not created: ${why}`, { code: 'topic-not-created' }))
+    return []
+  })
+}
 
-    // A client has recreated the topic first. The next attempt deletes that one too, if it is still empty.
-    replaced = { topic, id: null, ends: [] }
-    await world.clock.sleep(seconds(1), signal)
+/** How often kdr tries again when a client recreates a topic first, through auto.create.topics.enable. */
+const MAX_REPLACE_ATTEMPTS = 5
+
+/** Deletes the topics and creates them again. Starts over for those that a client recreates first. */
+const recreateTopics = async (
+  world: WriteWorld,
+  restore: RestoreContext,
+  topics: readonly ReplacedTopic[],
+  errors: TopicErrors,
+  signal: AbortSignal,
+): Promise<void> => {
+  let left = topics
+  for (let attempt = 1; attempt <= MAX_REPLACE_ATTEMPTS && left.length > 0; attempt += 1) {
+    if (attempt > 1) await world.clock.sleep(seconds(1), signal)
+    await deleteSavedTopics(world, left, errors, signal)
+    const deleted = left.flatMap(({ topic }) => (errors.has(topic) ? [] : [topic]))
+    // The next attempt deletes the topics of clients too, if they are still empty.
+    const taken = await createDeletedTopics(world, restore, deleted, errors, signal)
+    left = taken.map((topic) => ({ topic, id: null, ends: [] }))
   }
 
-  throw new KdrError(`a client creates ${topic} again each time that kdr deletes it (auto.create.topics.enable)`, {
-    code: 'topic-not-created',
-    hint: advise`stop every client that knows the topic, then run ${kdr('runs', 'resume')}`,
-  })
+  for (const { topic } of left) {
+    const why = `a client creates ${topic} again each time that kdr deletes it (auto.create.topics.enable)`
+    const hint = advise`stop every client that knows the topic, then run ${kdr('runs', 'resume')}`
+    errors.set(topic, new KdrError(why, { code: 'topic-not-created', hint }))
+  }
 }
 
-const describeReplacement = (
-  { live, afterTime, sources }: TopicIncident,
-  { saved, purged, appended, removed }: CombinedRecords,
-): readonly string[] => {
-  const undoesPurge = purged !== null && sources.original.backup === null
-  const order = undoesPurge && `kdr loads ${plural(purged.records, 'purged record')}, then all the saved ones`
-  if (saved !== null)
-    return compact([
-      `its records are saved as ${saved.name}`,
-      order,
-      appended > 0 && `kdr appends ${plural(appended, 'record')} to the restored ones`,
-      removed > 0 && `kdr removes ${plural(removed, 'record')}: only the saved copy keeps them`,
-    ])
+/** Larger requests would lengthen the time between the last check of a topic and its deletion. */
+const REPLACED_TOPICS_PER_REQUEST = 100
 
-  const offsets = countOffsets(live?.extents ?? [])
-  if (offsets === 0 && sources.original.backup !== null) return ['it has no records']
-  return compact([
-    `kdr saves its ${plural(offsets, 'record')} first`,
-    order,
-    afterTime === null
-      ? sources.original.backup !== null && 'it appends them to the restored ones'
-      : `it removes about ${plural(afterTime, 'record')}`,
-  ])
+/** The result of the replacement. kdr 0.4.0 journalled only the number of replaced topics. */
+export type ReplaceResult = number | { readonly replaced: number; readonly obstacles: readonly TopicObstacle[] }
+
+export const listReplaceObstacles = ({ value }: Receipt<ReplaceResult>): readonly TopicObstacle[] =>
+  typeof value === 'object' ? value.obstacles : []
+
+export interface Replacement extends TopicList {
+  /** The listed topics that do not exist, so that kdr only creates them. */
+  readonly missing: readonly string[]
+  /** The listed topics that a producer could still write to. */
+  readonly unfenced: readonly string[]
+  readonly late: readonly LateCommit[]
 }
 
-export const replaceLiveTopic = (
-  restore: RestoreContext,
-  incident: Decision<TopicIncident>,
-  records: Decision<CombinedRecords>,
-  toTime: Instant | null,
-  openStore: RecoveryStoreOpener,
-): Step =>
-  act<ReplacedTopic & { readonly late: readonly LateCommit[] }>({
-    id: 'replace-topic',
-    title: 'Delete the topic and create it again',
+const listDeleted = ({ topics, missing }: Replacement): TopicList => ({
+  topics: topics.length === missing.length ? topics : topics.filter((topic) => !missing.includes(topic)),
+})
+
+interface ReplaceSpec extends Pick<Step, 'id' | 'title'> {
+  readonly receipt: Receipt<ReplaceResult>
+  readonly restore: RestoreContext
+  readonly guards?: readonly Guard<Replacement>[]
+  readonly closes?: 'itself'
+  readonly needsConfirmation?: (target: Replacement) => boolean
+  /** Lists the topics, each with the id and the end offsets of its saved copy. */
+  readonly listSaved: () => readonly ReplacedTopic[]
+  /** Whether kdr knows that no producer can write to a topic. */
+  readonly isKeptOut: (now: Survey, topic: string) => boolean
+  /** Completes the target, or says why the step has none. */
+  readonly refine?: (world: ReadWorld, target: Replacement) => Promise<StepResolution<Replacement>>
+  /** Says for the question what the topics get. `suffix` ends its first sentence. */
+  readonly describe: (target: Replacement) => { readonly changes: readonly string[]; readonly suffix?: string }
+  /** Whether the run has other work if these topics cannot be replaced. */
+  readonly hasOtherWork: (topics: readonly string[]) => boolean
+}
+
+/** Builds the step that deletes topics, and creates them again with the settings for their load. */
+export const replaceSavedTopics = (spec: ReplaceSpec): Step => {
+  const { restore, guards = [], listSaved, isKeptOut, refine, describe, hasOtherWork, ...fields } = spec
+  const { receipt } = spec
+  const selectSaved = (topics: readonly string[]) => listSaved().filter(({ topic }) => topics.includes(topic))
+  return act<Replacement>({
+    ...fields,
     brief: true,
-    why: 'Records keep their order only in an empty topic. kdr creates it at once, before a client can.',
+    why: 'Records keep their order only in an empty topic. kdr deletes a topic only if the saved copy has all its records.',
     effect: 'delete',
     aspects: LIVE_TOPIC_ASPECTS,
-    ...protectStep<ReplacedTopic>(
-      restore,
-      defineGuard({
-        name: 'SAVED',
-        needs: [],
-        check: (now, target) =>
-          checkRecordsSaved(now, target) ?? checkOffsetsSaved(now, target.topic, records.value().saved),
-      }),
-    ),
+    ...protectStep(restore, ...guards),
     budget: { expected: seconds(10), deadline: minutes(15) },
-    challenge: ({ topic }) => topic,
+    challenge: (target) => {
+      const { topics } = listDeleted(target)
+      return topics.length === 1 ? (topics[0] ?? '') : String(topics.length)
+    },
+    phrase: (target) => phraseTopicDeletion(listDeleted(target)),
     resolve: async (world) => {
       await requireReadableChain(restore, world)
-      const { topic, live: atStart } = incident.value()
-      const found = findLiveTopic(await world.survey(LIVE_TOPIC_ASPECTS), topic)
-      if (!('target' in found)) return found
-
-      const live = found.target
-      if (live === null) return { nothing: 'the topic does not exist' }
-      const { id } = live.shape
-      if (isRecreatedByKdr(live, atStart?.shape.id ?? null)) return { nothing: 'kdr has already created the topic' }
-
-      // A dry run has no saved copy, so assume that the copy will end where the topic ended when the run began.
-      const ends = records.value().saved?.ends ?? atStart?.extents.map(({ end }) => end) ?? []
-      if (id !== atStart?.shape.id) return { target: { topic, id, ends: [], late: [] } }
-
-      const copy = {
-        topic,
-        saved: records.value().saved,
-        isCut: incident.value().sources.original.backup === null && toTime !== null,
-      }
-      const late = await listCommitsSinceCopy(restore, world, openStore, copy)
-      if (!('target' in late)) return late
-      return { target: { topic, id, ends, late: late.target } }
+      const now = await world.survey([...LIVE_TOPIC_ASPECTS, 'rights'])
+      const topics = listSaved().flatMap((saved) => (isReplaced(now, saved) ? [] : [saved.topic]))
+      if (topics.length === 0) return { nothing: 'kdr has already created the topics' }
+      const missing = topics.filter((topic) => now.contents.known && !now.contents.value.topics.has(topic))
+      const target = { topics, missing, unfenced: topics.filter((topic) => !isKeptOut(now, topic)), late: [] }
+      return refine?.(world, target) ?? { target }
     },
     followUps: (target) => listLateCommitFollowUps(getLateCommits(target)),
-    preview: ({ topic, ...rest }, commands) => ({
-      sentence: `delete ${topic} and create it again${toTime === null ? '' : `, as it was at ${formatExactUtcTime(toTime)}`}`,
-      changes: [
-        ...describeReplacement(incident.value(), records.value()),
-        ...describeLateCommits(getLateCommits(rest)),
-      ],
-      commands: [commands.kafka('kafka-topics', ['--delete', '--topic', topic])],
-    }),
-    // Records count as saved only if kdr has read the copy back from the store.
-    act: (world, target, signal) =>
-      replaceTopic(world, restore, records.value().saved === null ? { ...target, ends: [] } : target, signal),
-    expect: (now, { topic }) => projectDeletion(now, [topic]),
-    done: checkReplaced,
+    preview: (target, commands) => {
+      const [{ topics }, { changes, suffix = '' }] = [listDeleted(target), describe(target)]
+      const { unfenced, late } = target
+      return {
+        sentence: `delete ${joinTruncated(topics, 10)} and create ${topics.length === 1 ? 'it' : 'them'} again${suffix}`,
+        changes: compact([
+          ...changes,
+          ...describeLateCommits(late),
+          unfenced.length > 0 &&
+            `you confirm that the producers of ${joinTruncated(unfenced, 10)} are stopped: a record that arrives during the deletion is lost`,
+        ]),
+        commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
+      }
+    },
+    act: async (world, { topics }, signal) => {
+      receipt.value = undefined
+      const errors: TopicErrors = new Map()
+      let done = 0
+      for (const chunk of inChunks(selectSaved(topics), REPLACED_TOPICS_PER_REQUEST)) {
+        await recreateTopics(world, restore, chunk, errors, signal)
+        done += chunk.length
+        world.reportProgress({ detail: 'replacing', measure: { done, total: topics.length, unit: 'topics' } })
+      }
+      const [first] = errors.values()
+      if (first !== undefined && !hasOtherWork([...errors.keys()])) throw first
+      const obstacles = Array.from(errors, ([topic, error]) => ({ topic, why: errorMessage(error) }))
+      receipt.value = { replaced: done - errors.size, obstacles }
+    },
+    expect: (now, target) => {
+      const deleted = projectDeletion(now, target.topics)
+      return withTopicOverrides(restore, deleted, target, ({ load }) => asProjected(new Map(Object.entries(load))))
+    },
+    done: (now, { topics }) => {
+      const left = listReplaceObstacles(receipt).map(({ topic }) => topic)
+      const waiting = selectSaved(topics).filter((saved) => !left.includes(saved.topic) && !isReplaced(now, saved))
+      // Once the action has ended, a client may have replaced a topic again. The load finds that out.
+      if (waiting.length === 0 || receipt.value !== undefined)
+        return {
+          state: 'done',
+          detail: `${topics.length - left.length} of ${plural(topics.length, 'topic')} replaced`,
+          warning: left.length > 0 && 'followed-up',
+        }
+      const unread = waiting.find((saved) => isReplaced(now, saved) === null)
+      return unread === undefined
+        ? { state: 'not-started', detail: `${joinTruncated(waiting.map(({ topic }) => topic))} not replaced yet` }
+        : { state: 'unknown', detail: `${unread.topic} could not be read` }
+    },
   })
+}

@@ -124,7 +124,9 @@ export const suggestShorterRetention = async (
   const kept = describeRetentionPeriod(retention)
   const shorter = retention === null || retention < 0 ? hours(24) : Math.floor(retention / 2)
   return {
-    words: `shorter retention of ${topic} would free most: it has ${formatBytes(bytes)} here and keeps records ${kept}`,
+    words:
+      `shorter retention of ${topic} would free most: it has ${formatBytes(bytes)} here and keeps records ${kept}. ` +
+      `A retention of ${formatDuration(shorter)} deletes all its older records, on every replica`,
     command: formatCommand('retention.ms', shorter),
     keepsRecords: false,
   }

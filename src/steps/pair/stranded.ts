@@ -7,6 +7,7 @@
 // `now` is a survey of the primary. `getPairRecord(now)` is the state that the failover has stored on both clusters. A
 // step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { createHash } from 'node:crypto'
+import { requireKeyOfStore } from '../../backup/create/require-key.ts'
 import { maxOffset } from '../../backup/offsets.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { verifyArchiveFiles } from '../../backup/verify/verify-file.ts'
@@ -33,7 +34,7 @@ import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { createSharedSignal, mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import type { ReadWorld } from '../../ports/world.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { readSourceOffsets } from '../../survey/mirror/mirror-topics.ts'
 import { findStranded, type StrandedRecords } from '../../survey/mirror/stranded.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
@@ -287,6 +288,13 @@ interface ArchiveSpec {
   readonly isRecorded?: (now: Survey) => boolean
 }
 
+/** The archive's folder lies in the primary's store. So it must not be plain if the backups there are encrypted. */
+const requireKeyOfBackups = async ({ openBackups }: PairMove, { backup }: WriteWorld, signal: AbortSignal) => {
+  if (openBackups === null) return
+  const { store, saveOptions } = await openBackups()
+  await requireKeyOfStore(await saveOptions(), { store, backup }, signal)
+}
+
 /** Builds the step that saves the records in an archive, unless a verified archive already has them. */
 const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Step =>
   perform<{ readonly chain: string }>({
@@ -304,6 +312,7 @@ const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpe
     }),
     preview: () => `save ${plural(countStranded(found.value()), 'record')} of ${move.incoming.target.cluster}`,
     act: async (world, { chain }, signal) => {
+      await requireKeyOfBackups(move, world, signal).catch(onCode(null, 'no-such-store'))
       const rows = listStrandedPartitions(found.value())
       const starts = new PartitionMap(rows.map((row) => [row, row.ranges[0]?.from ?? 0n]))
       const topics = unique(rows.map(({ topic }) => topic))

@@ -49,7 +49,8 @@ export const listInexactApplications = (now: Survey, groups: readonly Pick<Rerea
     .map(([owner, topics]) => ({
       what: `the Kafka Streams application ${owner?.group ?? `of ${topics.join(', ')}`}`,
       why:
-        `it may count records twice or not at all. To rebuild it, stop it and run on ${to.cluster}: ` +
+        `it may count records twice or not at all. A reset deletes its internal topics, and with them all state from ` +
+        `input records that have expired. To rebuild it that way, stop it and run on ${to.cluster}: ` +
         `kafka-streams-application-reset --application-id ${shellQuote(owner?.group ?? 'ID')} ` +
         '--input-topics TOPICS --bootstrap-server BROKERS' +
         (owner === undefined ? ', with its application.id as ID' : ''),

@@ -23,6 +23,7 @@ import {
 } from '../../judgement/guards/pair.ts'
 import { describeRestartedApplications, stillStoppedGuard } from '../../judgement/guards/still-stopped.ts'
 import {
+  divideDenials,
   explainUnreadSettings,
   explainUnreadSide,
   explainUnseenWriteBlock,
@@ -84,8 +85,7 @@ const explainClosedTarget = (now: Survey): string | null => {
   const { record, settings, to } = getPair(now)
   if (!record.known) return record.why
   if (!hasSwitched(now)) return `the record does not name ${to.cluster} as the active side`
-  // The second argument is the cluster to examine, which here is the target itself.
-  const blockedTopics = listTopicsToOpen(now, now)
+  const blockedTopics = listTopicsToOpen(now, 'target')
   return (
     explainUnseenWriteBlock(now, settings.writeBlock) ??
     (settings.writeBlock.kind === 'size' ? explainUnreadSettings(now, listPairTopics(now)) : null) ??
@@ -294,7 +294,7 @@ export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decisio
     ...(move.kind !== 'failover' && {
       loss: (now) => {
         const { extent, what } = judgeComparison(now, cut.value(), plan.value())
-        return buildLossFinding('mirror', 'both logs', extent === 'all' ? {} : { unchecked: what })
+        return buildLossFinding('mirror', 'both logs', { doubts: extent === 'all' ? [] : [`not checked: ${what}`] })
       },
       coverage: (now) => judgeComparison(now, cut.value(), plan.value()),
       // Records can be missing here only if the operator has passed --force and --accept-loss.
@@ -326,7 +326,11 @@ export const finishMove = (move: PairMove): Step =>
     preview: () => 'write the record to each cluster that answers',
     act: (world, _, signal) => {
       const finished = { movingTo: null, isSourceClosed: false, ...(move.kind === 'failback' && { unfenced: false }) }
-      return updatePairRecord(world, move, () => finished, signal)
+      const withoutTargetBlock = (now: Survey) => {
+        const { [move.incoming.target.alias]: _lifted, ...userDenials } = getPairRecord(now).userDenials
+        return { ...finished, userDenials }
+      }
+      return updatePairRecord(world, move, withoutTargetBlock, signal)
     },
     expect: (now) => projectRecord(now, { movingTo: null }),
     done: (now) =>
@@ -394,6 +398,9 @@ const listOpenItems = async (
     settings.metadata?.acls ?? [],
     listMovedTopics(now),
   )
+  const denied = divideDenials(now, 'target').user.map(
+    ({ principal, resourceName }) => `${principal} to ${resourceName}`,
+  )
   const renamesTopics = incoming.route.policy === 'default'
   // If the mirrors rename topics (the default policy), both may run at once, so the outgoing one may already copy.
   const copiesBack =
@@ -422,6 +429,7 @@ const listOpenItems = async (
         `their ids to other schemas: compare those in ${stranded.archive} with both registries`,
     unblockedWriters.length > 0 &&
       `${joinTruncated(unblockedWriters)} can write to BOTH CLUSTERS: name every application in pairs.${move.settings.name}.fence`,
+    denied.length > 0 && `${to.cluster} keeps your DENY ACLs against writes of ${joinTruncated(denied)}`,
     move.kind === 'failover' &&
       judgeWriteAccess(now, 'source') === 'down' &&
       `${from.cluster} is not fenced when it starts: keep clients away until ${nameCommand('failback')} runs`,

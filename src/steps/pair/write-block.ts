@@ -17,6 +17,7 @@ import { KdrError, onCode } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
   BLOCKING_SIZE_LIMIT,
+  divideDenials,
   explainUnreadSettings,
   explainUnseenWriteBlock,
   getPair,
@@ -87,12 +88,17 @@ const blockWrites = async (
     )
 
   const addTopics = (now: Survey) => {
-    const before = getPairRecord(now).fencedTopics
+    const { fencedTopics: before, userDenials } = getPairRecord(now)
     const fencedTopics = unique([...before, ...topics])
-    return fencedTopics.length === before.length ? null : { fencedTopics }
+    const { alias } = move.incoming[which]
+    if (alias in userDenials) return fencedTopics.length === before.length ? null : { fencedTopics }
+    const unread = explainUnseenWriteBlock(which === 'source' ? getPair(now).source : now, writeBlock)
+    if (unread !== null) throw new KdrError(unread, { code: 'not-seen', exit: 'unknown' })
+    return { fencedTopics, userDenials: { ...userDenials, [alias]: divideDenials(now, which).user.map(toAclKey) } }
   }
 
-  // Record the topics first, so that kdr can later remove their ACLs even if a topic has been deleted by then.
+  // Record the topics and the user's equal ACLs first, so that kdr can later remove exactly its own, even if a topic
+  // has been deleted by then.
   await updatePairRecord(world, move, addTopics, signal)
   return writer.restore.createAcls(listWriteBlockAcls(writeBlock, topics), signal)
 }
@@ -106,11 +112,11 @@ export const liftWriteBlock = async (
 ) => {
   const now = await requirePairFacts(world)
   const { writeBlock } = move.settings
-  const topics = listTopicsToOpen(now, which === 'source' ? getPair(now).source : now)
+  const topics = listTopicsToOpen(now, which)
   if (topics.length === 0) return
 
   const writer = getWriter(world, move.incoming[which])
-  if (writeBlock.kind === 'acl') return writer.restore.deleteAcls(listWriteBlockAcls(writeBlock, topics), signal)
+  if (writeBlock.kind === 'acl') return writer.restore.deleteAcls(divideDenials(now, which).block, signal)
   const limits = new Map(Object.entries(getPairRecord(now).sizeLimits))
   return setSizeLimits(
     writer,
@@ -143,7 +149,7 @@ interface TopicsToBlock {
 const checkWriteBlock = (side: Survey, writeBlock: WriteBlock, { topics }: TopicsToBlock): StepProgress => {
   const whyUnknown = explainUnseenWriteBlock(side, writeBlock)
   if (whyUnknown !== null) return { state: 'unknown', detail: whyUnknown }
-  const unblockedCount = topics.length - listWriteBlockedTopics(side, writeBlock, topics, 'every').length
+  const unblockedCount = topics.length - listWriteBlockedTopics(side, writeBlock, topics).length
   return unblockedCount === 0
     ? { state: 'done', detail: `${plural(topics.length, 'topic')} fenced` }
     : { state: 'not-started', detail: `${plural(unblockedCount, 'topic')} not fenced` }
@@ -181,7 +187,7 @@ export const blockTargetWrites = (move: PairMove): Step => {
     budget: SHORT_BUDGET,
     resolve: resolveOnPair<TopicsToBlock>((now) => {
       if (writeBlock.kind !== 'acl') return { nothing: 'only a fence of ACLs lets the mirror write' }
-      const blocked = new Set(listWriteBlockedTopics(now, writeBlock, listPairTopics(now), 'every'))
+      const blocked = new Set(listWriteBlockedTopics(now, writeBlock, listPairTopics(now)))
       const topics = listPairTopics(now).filter((topic) => !blocked.has(topic))
       return topics.length === 0 ? { nothing: 'it is fenced' } : { target: { topics } }
     }),

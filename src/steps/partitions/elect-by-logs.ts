@@ -30,12 +30,15 @@ const compareLeaderlessLogs = async (world: ReadWorld, disks: ReplicaDisks, part
   let choices: readonly { readonly row: PartitionRow; readonly election: LeaderByLogs | null }[] = []
   const areLogsRead = async (now: Survey): Promise<boolean> => {
     await disks.refresh(world, now, [])
+    choices = []
+    if (!hasFacts(now, 'partitions')) return false
     choices = partitions
       .flatMap((at) => findPartitionRow(now, at) ?? [])
       .filter((row) => row.leader < 0 && areAllReplicasRunning(now, row))
       .map((row) => ({ row, election: chooseLeaderByLogs(now, disks.facts(), row) }))
-    return now.partitions.known && choices.every(({ election }) => election !== null)
+    return choices.every(({ election }) => election !== null)
   }
+  await disks.readSavedReplicas(world)
   const now = await surveyUntil(world, areLogsRead, { aspects: ASPECTS, timeout: minutes(1) })
   return {
     now,
@@ -85,7 +88,7 @@ export const electLeadersByLogs = (
 ): readonly Step[] => [
   // Cancelling deletes the replicas that a reassignment has added, so it must lose nothing.
   cancelMovesBeforeElection(async (world) =>
-    (await compareLeaderlessLogs(world, disks, partitions)).elections.filter(({ lost }) => lost !== null),
+    (await compareLeaderlessLogs(world, disks, partitions)).elections.filter(({ mayBeBehind }) => !mayBeBehind),
   ),
   buildElectionStep({
     id: 'elect-by-logs',

@@ -25,12 +25,13 @@ import { defineGuard } from '../../judgement/guards/define.ts'
 import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { compareReplicas, describeIncompleteReplica } from '../../judgement/loss/compare-replicas.ts'
-import { countUnacceptedRecords } from '../../judgement/loss/missing-records.ts'
+import { countElectionLoss } from '../../judgement/loss/elected-copy.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { listLiveReplicas } from '../../judgement/plans/unclean-election.ts'
 import { findUnread, findUnreadForComparison } from '../../judgement/unread-facts.ts'
 import { advise, asNext, kdr, type Message, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -265,11 +266,10 @@ interface ProtectiveElection extends ChosenLeader {
   readonly leaderEpoch: number
   /** Says which broker lacks which records, and so makes the election necessary. */
   readonly because: string
-  /**
-   * How many acknowledged records the new leader lacks. It is null if kdr cannot tell, because more records may be on a
-   * disk that it could not read, or in a folder that lacks the topic's id.
-   */
+  /** How many acknowledged records the new leader lacks at least, or null if kdr cannot tell. */
   readonly lost: number | null
+  /** More records may be on a disk that kdr could not read, or in a folder that lacks the topic's id. */
+  readonly mayBeBehind: boolean
   /** The log end offset of the new leader. */
   readonly logEnd: number
 }
@@ -288,12 +288,12 @@ type ElectionStepId = keyof typeof ELECTION_TITLES
 
 /**
  * Returns the id of the step that makes an election, or null if kdr makes none. `harmful` means that the election
- * protects records which were probably acknowledged. Without a sign of that, kdr offers the election as optional, and
- * only if it loses nothing.
+ * protects records which were probably acknowledged. Without a sign of that, kdr offers the election as optional if it
+ * provably loses nothing, and makes none if another replica may have more.
  */
-const chooseElectionStep = (harmful: boolean, lost: number | null): ElectionStepId | null => {
+const chooseElectionStep = (harmful: boolean, lost: number | null, mayBeBehind: boolean): ElectionStepId | null => {
   if (lost === 0) return harmful ? 'elect-whole' : 'elect-longer'
-  return harmful ? 'elect-furthest' : null
+  return harmful || !mayBeBehind ? 'elect-furthest' : null
 }
 
 /**
@@ -306,6 +306,7 @@ const planProtectiveElections = (
   broker: number,
   step: ElectionStepId,
 ): readonly ProtectiveElection[] => {
+  if (!hasFacts(now, 'partitions')) return []
   const [facts, starting] = [disks.facts(), listCoStartedBrokers(now, broker)]
   const rows = new Map(disks.endangered().map((at) => [formatPartition(at), findPartitionRow(now, at)]))
   return [...rows.values()].flatMap((row): ProtectiveElection[] => {
@@ -338,15 +339,15 @@ const planProtectiveElections = (
     // A folder without the right topic id may still belong to this topic. If it has more records (`foreignRecords`)
     // than the whole copies, kdr cannot tell how many are lost.
     const furthestEnd = Math.max(...whole.map(({ end }) => end))
-    const isLossUnknown =
+    const mayBeBehind =
       unread.length > 0 ||
       copies.some(({ broker: id, foreignRecords }) => foreignRecords > furthestEnd && eligible?.includes(id))
-    const lost = isLossUnknown ? null : countUnacceptedRecords(facts, compared)
-    if (chooseElectionStep(cause.harmful, lost) !== step) return []
+    const logEnd = whole.find((copy) => copy.broker === leader)?.end ?? furthestEnd
+    const lost = mayBeBehind ? null : countElectionLoss(now, facts, compared, { row, logs: copies, end: logEnd })
+    if (chooseElectionStep(cause.harmful, lost, mayBeBehind) !== step) return []
 
     const because = describeIncompleteReplica(name, cause)
-    const logEnd = whole.find((copy) => copy.broker === leader)?.end ?? furthestEnd
-    return [{ topic, partition, name, leader, leaderEpoch, reordered, because, lost, logEnd }]
+    return [{ topic, partition, name, leader, leaderEpoch, reordered, because, lost, mayBeBehind, logEnd }]
   })
 }
 
@@ -395,6 +396,7 @@ const resolveProtectiveElections = async (
     elections = planProtectiveElections(now, disks, broker, step)
     return now.partitions.known && elections.every((election) => findPartitionRow(now, election)?.leader === -1)
   }
+  await disks.readSavedReplicas(world)
   const now = await surveyUntil(world, areLeaderless, { timeout: minutes(1) })
   return elections.length === 0
     ? nothingUnless(
@@ -404,11 +406,15 @@ const resolveProtectiveElections = async (
     : { target: { elections } }
 }
 
-const describeProtectiveLoss = ({ name, lost }: ProtectiveElection): string =>
-  lost === null
-    ? `${name}: a disk that kdr could not read, or a folder without the id of the topic, may have more records`
-    : `${name}: the disks lack at least ${plural(lost, 'acknowledged record')}. ` +
-      'If a folder was only moved, answer no and put it back'
+const describeProtectiveLoss = ({ name, leader, lost, mayBeBehind }: ProtectiveElection): string => {
+  if (mayBeBehind)
+    return `${name}: a disk that kdr could not read, or a folder without the id of the topic, may have more records`
+  const loss =
+    lost === null
+      ? `broker ${leader} is outside the ISR, and nothing proves that it has every acknowledged record`
+      : `the disks lack at least ${plural(lost, 'acknowledged record')}`
+  return `${name}: ${loss}. If a folder was only moved, answer no and put it back`
+}
 
 interface ElectionStepSpec extends Pick<Step, 'id' | 'title' | 'why'> {
   readonly resolve: (world: ReadWorld) => Promise<StepResolution<ProtectiveElectionsTarget>>
@@ -517,9 +523,9 @@ export const buildElections = (
     const now = await world.survey()
     await disks.refresh(world, now, listCoStartedBrokers(now, broker))
     const steps = Object.keys(ELECTION_TITLES) as ElectionStepId[]
-    // Cancelling deletes the replicas that a reassignment has added. So skip elections with an unknown loss: an unread
-    // disk may have such a replica, with more records.
-    return steps.flatMap((id) => planProtectiveElections(now, disks, broker, id)).filter(({ lost }) => lost !== null)
+    // Cancelling deletes the replicas that a reassignment has added. So skip an election if such a replica may have
+    // more records than the new leader.
+    return steps.flatMap((id) => planProtectiveElections(now, disks, broker, id)).filter((each) => !each.mayBeBehind)
   }),
   electFullestReplicas(disks, broker, 'elect-whole'),
   electFullestReplicas(disks, broker, 'elect-furthest'),

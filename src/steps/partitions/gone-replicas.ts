@@ -53,7 +53,11 @@ const reviseMoves = async (
 }
 
 /** Builds the steps that throttle and move, which follow a revised plan if a broker has returned since it was made. */
-const throttleAndMove = (outage: Decision<BrokerOutage>, plan: Decision<ReplicaMovePlan>): readonly Step[] => {
+const throttleAndMove = (
+  outage: Decision<BrokerOutage>,
+  plan: Decision<ReplicaMovePlan>,
+  gone: readonly number[],
+): readonly Step[] => {
   const revise = (world: ReadWorld) => reviseMoves(world, outage.value(), plan.value())
   const throttle = setReplicationThrottle(plan)
   const guard = stillGoneGuard<ReplicaMovePlan>(outage.value, ({ moves }) => listEmptiedBrokers(moves))
@@ -65,7 +69,7 @@ const throttleAndMove = (outage: Decision<BrokerOutage>, plan: Decision<ReplicaM
         return 'target' in revised ? throttle.resolve(world) : revised
       },
     },
-    moveReplicas(plan, { revise, guards: [guard] }),
+    moveReplicas(plan, { revise, guards: [guard], gone }),
   ]
 }
 
@@ -100,7 +104,7 @@ export const moveReplicasOfGoneBrokers = (
           cancelStuckMoves(outage),
           liftCancelledThrottle(gone),
           moves.step,
-          ...throttleAndMove(outage, moves),
+          ...throttleAndMove(outage, moves, gone),
           // This comes after the moves, so that an operator who declines the loss still gets the other replicas back.
           startLostPartitionsEmpty(outage.value, sources),
           endCaughtUpMoves(outage.value),

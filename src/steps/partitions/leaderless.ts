@@ -3,16 +3,14 @@
 // 2. `electUncleanLeaders` in elect-unclean.ts handles the partitions that no broker can lead without losing records.
 // 3. `startLostPartitionsEmpty` in start-empty.ts handles those that have no replica left.
 // 4. `requirePartitionLeaders` stops the run if a partition is left without a leader.
-// 5. `checkHangingTransactions` looks for transactions that the loss has left open.
 //
 // The brokers in `gone` are those that the operator has given up.
 
 import { compact } from '../../collections.ts'
-import { type Decision, decide, doneWith, inspect, type Step, waitFor } from '../../engine/step.ts'
+import { type Decision, decide, doneWith, type Step, waitFor } from '../../engine/step.ts'
 import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getCure } from '../../judgement/brokers/failure-rules.ts'
 import { listStillGone } from '../../judgement/brokers/gone-brokers.ts'
-import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listIntactCopies } from '../../judgement/loss/baseline.ts'
 import { applyDiskEpochs, compareReplicas, isListedAsTrimmed } from '../../judgement/loss/compare-replicas.ts'
@@ -22,11 +20,10 @@ import {
   type LeaderlessVerdict,
   type UncleanElection,
 } from '../../judgement/plans/unclean-election.ts'
-import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, kdrNext, type Message } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
-import { valueForDisplay } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { OpenTransaction, Survey, SurveyAspect } from '../../model/survey.ts'
+import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -37,7 +34,6 @@ import { formatContinuation } from '../resume-advice.ts'
 import { adviseOnLostPartitions, describeLostPartitions } from './empty-start-question.ts'
 import { electPreferredLeaders } from './preferred-leaders.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
-import type { SavedReplicaReader } from './saved-replicas.ts'
 import { describeUncleanElection, namePartitions } from './unclean-question.ts'
 
 /** The partitions that have no leader, sorted by what kdr can do for them. */
@@ -53,7 +49,6 @@ export interface LeaderlessInputs {
   readonly snapshot: Decision<OutageSnapshot>
   readonly outage: Decision<BrokerOutage>
   readonly disks: ReplicaDisks
-  readonly savedReplicas: SavedReplicaReader
 }
 
 export const LEADERLESS_ASPECTS: readonly SurveyAspect[] = [
@@ -70,10 +65,7 @@ export const LOST_PARTITION_ASPECTS: readonly SurveyAspect[] = [...LEADERLESS_AS
  * Returns a verdict for each leaderless partition. Its field `can` says what is possible: to `wait` for a broker, an
  * `unclean` election, or no election for now (`nobody`).
  */
-const judgePartitions = (
-  now: Survey,
-  { snapshot, outage, disks, savedReplicas }: LeaderlessInputs,
-): readonly LeaderlessVerdict[] => {
+const judgePartitions = (now: Survey, { snapshot, outage, disks }: LeaderlessInputs): readonly LeaderlessVerdict[] => {
   const facts = disks.facts()
   const verdicts = assessLeaderless(
     applyDiskEpochs(now, facts),
@@ -81,7 +73,7 @@ const judgePartitions = (
     outage.value().gone,
     (name, broker) => isListedAsTrimmed(now, facts, name, broker),
     (row) => ({
-      saved: savedReplicas.list(formatPartition(row)),
+      saved: facts.savedReplicas?.get(formatPartition(row)) ?? [],
       folders: listIntactCopies(compareReplicas(now, facts, row)),
     }),
   )
@@ -106,7 +98,7 @@ export const readAndJudgePartitions = async (
   await inputs.disks.refresh(world, now, [])
   const verdicts = judgePartitions(now, inputs)
   if (verdicts.every(({ can }) => can !== 'unclean')) return verdicts
-  await inputs.savedReplicas.read(world)
+  await inputs.disks.readSavedReplicas(world)
   return judgePartitions(now, inputs)
 }
 
@@ -283,80 +275,3 @@ export const requirePartitionLeaders = (
       return { state: left === 0 ? 'done' : 'under-way', detail: `${plural(left, 'partition')} without a leader` }
     }),
   })
-
-// The rest of this file finds transactions that will never end, because an election has lost their markers. Consumers
-// with read_committed wait for them forever, without an error.
-
-interface HangingTransactionsTarget {
-  readonly hanging: readonly string[]
-  /** Why the transactions could not be checked, or null if they could. */
-  readonly blind: string | null
-}
-
-export const TRANSACTION_RECHECK_DELAY_MS = seconds(2)
-
-const surveyTransactions = (world: ReadWorld): Promise<Survey> => world.survey(['partitions', 'transactions'])
-
-const describeTransaction = ({ partition, producerId, openSince }: OpenTransaction): string =>
-  `${partition} since offset ${openSince} (producer ${producerId})`
-
-/** Describes the transactions that are proven to hang. */
-const listHanging = (open: readonly OpenTransaction[]): readonly string[] =>
-  listProvenHanging(open).map(describeTransaction)
-
-/**
- * Returns a warning about open transactions of which kdr cannot tell whether they hang, or null if there are none. They
- * are not reported as hanging, because aborting a transaction that is still running would discard its records.
- */
-const describeUnclearTransactions = (open: readonly OpenTransaction[]): string | null => {
-  const [first, ...more] = listHangingTransactions(open).filter(({ hangs }) => hangs === 'unclear')
-  if (first === undefined) return null
-  const subject = describeTransaction(first)
-  const predicate = more.length > 0 ? `and ${more.length} more hang` : 'hangs'
-  return `kdr cannot tell whether the transaction on ${subject} ${predicate}: no coordinator reports it`
-}
-
-export const checkHangingTransactions = (): Step => {
-  let brokers: readonly number[] = []
-  return inspect<HangingTransactionsTarget>({
-    id: 'look-for-hanging',
-    title: 'Look for hanging transactions',
-    why: 'If a transaction marker is lost, read_committed readers cannot read past that transaction (KAFKA-20716).',
-    budget: { expected: seconds(5) },
-    resolve: async (world) => {
-      const first = await surveyTransactions(world)
-      brokers = valueForDisplay(first.brokers, []).map(({ id }) => id)
-      if (isProjected(first)) return { nothing: 'kdr looks for hanging transactions once the brokers are back' }
-      if (!first.transactions.known) return { target: { hanging: [], blind: first.transactions.why } }
-
-      const suspects = listHanging(first.transactions.value)
-      if (suspects.length === 0)
-        return { target: { hanging: [], blind: describeUnclearTransactions(first.transactions.value) } }
-      // Check twice. Partitions and coordinators answer at slightly different moments, so a transaction that ends in
-      // between looks like a hanging one.
-      await world.clock.sleep(TRANSACTION_RECHECK_DELAY_MS)
-      const again = await surveyTransactions(world)
-      if (!again.transactions.known) return { target: { hanging: [], blind: again.transactions.why } }
-
-      const stillHanging = new Set(listHanging(again.transactions.value))
-      const hanging = suspects.filter((each) => stillHanging.has(each))
-      return {
-        target: { hanging, blind: hanging.length > 0 ? null : describeUnclearTransactions(again.transactions.value) },
-      }
-    },
-    preview: (_, commands) => ({
-      sentence: 'look for transactions that no coordinator will end',
-      commands: brokers
-        .slice(0, 5)
-        .map((id) => commands.kafka('kafka-transactions', ['find-hanging', '--broker-id', `${id}`])),
-    }),
-    isRoutine: ({ hanging, blind }) => hanging.length === 0 && blind === null,
-    warning: ({ hanging }) => hanging.length > 0 && { toDo: 'unblock the consumers that wait for a transaction' },
-    summary: ({ hanging, blind: unreadable }) => {
-      if (unreadable !== null) return `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
-      return hanging.length === 0
-        ? 'no transaction hangs'
-        : advise`${hanging.length} hanging: ${joinTruncated(hanging)}; end them with ${kdr('recover', 'partitions')}`
-    },
-  })
-}

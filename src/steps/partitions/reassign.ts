@@ -1,6 +1,6 @@
 // Moves the replicas of brokers that are gone for good to other brokers (KIP-455), with a throttle (throttle.ts). It
 // also handles reassignments that were already running: kdr waits for those that move replicas off a lost broker, and
-// cancels those that can never end.
+// cancels or replaces those that can never end.
 //
 // `gone` lists the brokers that the operator has given up, which the texts also call lost.
 
@@ -29,8 +29,9 @@ import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { createGrowingLagReporter } from '../../judgement/plans/growing-lag.ts'
 import {
-  beganOnGoneBrokers,
+  adviseOnRunningMoves,
   formatReplicaMove,
+  isSafeToCancel,
   listRunningMovesAway,
   planReassignment,
   type ReplicaMove,
@@ -139,6 +140,16 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
 const describeUnmovable = (lost: readonly string[]): readonly string[] =>
   lost.length === 0 ? [] : [`${joinTruncated(lost)} had no other replica to copy from`]
 
+/** Omits the running reassignments that these moves take the place of, because they wait for a broker in `gone`. */
+const omitReplacedMoves = (now: Survey, { moves }: ReplicaMovePlan, gone: readonly number[]): Survey => {
+  const planned = new Map(moves.map((move) => [formatPartition(move), move.after]))
+  const isReplaced = (running: OngoingReassignment) =>
+    getTargetReplicas(running).some(
+      (id) => gone.includes(id) && planned.get(formatPartition(running))?.includes(id) === false,
+    )
+  return { ...now, reassigning: mapKnown(now.reassigning, (all) => all.filter((each) => !isReplaced(each))) }
+}
+
 /** Counts the moves by state. One is done when exactly the planned replicas are in sync and no reassignment runs. */
 const computeMoveProgress = (now: Survey, { moves }: ReplicaMovePlan) => {
   if (!hasFacts(now, 'partitions', 'reassigning')) return null
@@ -165,12 +176,11 @@ export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonl
     protects: getPartitionNames,
     appliesTo: (target) => getPartitionNames(target).length > 0,
     check: (now, target) => {
-      const names = getPartitionNames(target)
-      const running = listMovingPartitions(now.reassigning.value)
-      const moving = names.filter((name) => running.has(name))
-      if (moving.length === 0) return null
-      const instead = 'wait until it has ended (kafka-reassign-partitions --list), or cancel it'
-      return buildRefusal('MOVING', 'a reassignment is already running for them', moving, instead)
+      const names = new Set(getPartitionNames(target))
+      const moves = now.reassigning.value.filter((move) => names.has(formatPartition(move)))
+      if (moves.length === 0) return null
+      const instead = adviseOnRunningMoves(now, moves)
+      return buildRefusal('MOVING', 'a reassignment is already running for them', moves.map(formatPartition), instead)
     },
   })
 
@@ -196,13 +206,18 @@ interface MoveOptions {
   /** Resolves to the plan as it applies now, if the reason for some of its moves may be gone. */
   readonly revise?: (world: ReadWorld) => Promise<StepResolution<ReplicaMovePlan>>
   readonly guards?: readonly Guard<ReplicaMovePlan>[]
+  readonly gone?: readonly number[]
 }
 
-export const moveReplicas = (plan: Decision<ReplicaMovePlan>, { revise, guards = [] }: MoveOptions = {}): Step => {
+export const moveReplicas = (
+  plan: Decision<ReplicaMovePlan>,
+  { revise, guards = [], gone = [] }: MoveOptions = {},
+): Step => {
   /** The partitions that the controller has refused to move in this process, with its errors. */
   let refused: ReadonlyMap<string, string> = new Map()
   const deadline = minutes(600)
   const addStalls = createMoveStallReporter(deadline)
+  const notMoving = noReassignmentGuard<ReplicaMovePlan>(({ moves }) => moves.map(formatPartition))
   return act<ReplicaMovePlan>({
     id: 'move-replicas',
     title: 'Move the replicas',
@@ -211,7 +226,11 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>, { revise, guards =
     effect: 'change',
     aspects: MOVE_WAIT_ASPECTS,
     budget: { expected: minutes(10), deadline },
-    guards: [hasQuorumGuard(), noReassignmentGuard(({ moves }) => moves.map(formatPartition)), ...guards],
+    guards: [
+      hasQuorumGuard(),
+      { ...notMoving, check: (now, target) => notMoving.check(omitReplacedMoves(now, target, gone), target) },
+      ...guards,
+    ],
     resolve: async (world) => {
       const now = await world.survey(MOVE_ASPECTS)
       const progress = computeMoveProgress(now, plan.value())
@@ -230,7 +249,7 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>, { revise, guards =
     },
     expect: (now, { moves }) => projectReassigned(now, moves),
     done: (now, target) => {
-      const progress = computeMoveProgress(now, target)
+      const progress = computeMoveProgress(omitReplacedMoves(now, target, gone), target)
       if (progress === null)
         return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
 
@@ -339,8 +358,8 @@ export const waitForRunningMoves = (gone: readonly number[]): Step => {
 
 /**
  * Returns the running reassignments that include a broker which is still gone, and so can never end. Those that only
- * move replicas off that broker are left out. So are those of a leaderless partition that had replicas only on the
- * brokers of `--gone`: KRaft cancels none without an ISR, and an election or the empty start ends them.
+ * move replicas off that broker are left out. So are those whose added replicas have the only complete log: the
+ * planned moves, an election or the empty start end them.
  */
 const listStuckReassignments = (
   now: SurveyWith<'partitions' | 'reassigning'>,
@@ -348,10 +367,11 @@ const listStuckReassignments = (
 ): readonly OngoingReassignment[] => {
   const gone = listStillGone(now, declared)
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
-  const isLost = (move: OngoingReassignment) =>
-    now.partitions.value.find(move)?.leader === -1 && beganOnGoneBrokers(move, declared)
   return now.reassigning.value.filter(
-    (each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)) && !isLost(each),
+    (each) =>
+      each.replicas.some((id) => gone.includes(id)) &&
+      !leaving.has(formatPartition(each)) &&
+      isSafeToCancel(now.partitions.value, each, gone),
   )
 }
 

@@ -77,6 +77,7 @@ import { isCanaryTopic } from '../checks/canary.ts'
 import { getNodeState } from '../nodes.ts'
 import { createDiskListings, explainUnreadListing } from './disk-listings.ts'
 import { createLeaderStarts, type LeaderStarts } from './log-starts.ts'
+import { readSavedReplicas, type SavedStateFinder } from './saved-replicas.ts'
 import { listUncleanElectionTopics } from './unclean-election.ts'
 
 const EPOCH_TIMEOUT_MS = seconds(30)
@@ -114,6 +115,8 @@ export interface ReplicaDisks {
   readonly record: (id: keyof typeof STEP_TITLES) => Decision<RecordedBaseline>
   /** Updates the listings and the leaders' epoch ends that kdr needs to decide whether these brokers may start. */
   readonly refresh: (world: ReadWorld, now: Survey, brokers: readonly number[]) => Promise<void>
+  /** Adds the saved states to the facts, once. Call it before an election is judged. */
+  readonly readSavedReplicas: (world: ReadWorld) => Promise<void>
   /** Notes that these brokers are starting, so that their disks are listed again if they stop again. */
   readonly expire: (brokers: readonly number[]) => void
   /** Returns all that the run has read of the replicas so far. */
@@ -415,15 +418,20 @@ const takeBaseline = async (
  * Creates the tracker for one run. `failed` returns the brokers that the run has decided to start or restart, with the
  * incarnations that failed. `gone` lists the brokers that the operator has given up.
  */
-export const createReplicaDisks = (failed: TrackerState['failed'], gone: readonly number[] = []): ReplicaDisks => {
+export const createReplicaDisks = (
+  failed: TrackerState['failed'],
+  { findStatesBeforeOutage }: { readonly findStatesBeforeOutage?: SavedStateFinder } = {},
+  gone: readonly number[] = [],
+): ReplicaDisks => {
   const listings = createDiskListings()
   const { listDisks, listUnreadBrokers } = listings
-  // The next five values are explained at the fields of the same name in `ReplicaFacts`.
+  // The next six values are explained at the fields of the same name in `ReplicaFacts`.
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
   const copyFailures = new Map<string, FailedReplicaCopy[]>()
   const accepted = new Map<string, number>()
   const olderDisks: number[] = []
   const unrepaired = new Map<number, UnrepairedReplicas>()
+  let savedReplicas: ReplicaFacts['savedReplicas']
   const leaderStarts = createLeaderStarts()
   const decisions: Decision<RecordedBaseline>[] = []
 
@@ -440,6 +448,7 @@ export const createReplicaDisks = (failed: TrackerState['failed'], gone: readonl
     growingDisks: listings.growingDisks,
     copyFailures,
     unrepaired,
+    ...(savedReplicas && { savedReplicas }),
     trimmedLeaders: leaderStarts.trimmed,
     accepted: new Map([
       ...accepted,
@@ -526,6 +535,9 @@ export const createReplicaDisks = (failed: TrackerState['failed'], gone: readonl
   return {
     facts,
     baselines: () => [...recorded(), ...laterBaselines],
+    readSavedReplicas: async (world) => {
+      savedReplicas ??= await readSavedReplicas(world, findStatesBeforeOutage)
+    },
     expire: listings.expire,
     endangered: () => recorded().flatMap(({ endangered }) => endangered),
     lateNodes: () => recorded()[0]?.lateNodes ?? [],

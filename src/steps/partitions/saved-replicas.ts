@@ -1,5 +1,5 @@
 // Reads from the saved states which replicas were in sync before an outage. Only an unclean election needs that, so kdr
-// asks the store only then, and only once.
+// asks the store only then.
 import { indexSavedReplicas, type SavedReplicas, type StateBeforeOutage } from '../../judgement/loss/election-loss.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -10,19 +10,9 @@ export type SavedStateFinder = (signal: AbortSignal) => Promise<readonly StateBe
 /** A store that does not answer must not delay the election for long. */
 const SAVED_REPLICAS_TIMEOUT_MS = seconds(20)
 
-export interface SavedReplicaReader {
-  readonly read: (world: ReadWorld) => Promise<void>
-  /** Returns the states of a partition, newest first. Call `read` first. */
-  readonly list: (name: string) => readonly SavedReplicas[]
-}
-
-export const createSavedReplicaReader = (find: SavedStateFinder = async () => []): SavedReplicaReader => {
-  let byPartition: ReadonlyMap<string, readonly SavedReplicas[]> | undefined
-  return {
-    read: async ({ clock }) => {
-      // Without the states, the loss of an election has no upper limit.
-      byPartition ??= indexSavedReplicas(await callWithin(clock, SAVED_REPLICAS_TIMEOUT_MS, find).catch(() => []))
-    },
-    list: (name) => byPartition?.get(name) ?? [],
-  }
-}
+/** Returns the states of each partition, newest first. Without them, the loss of an election has no upper limit. */
+export const readSavedReplicas = async (
+  { clock }: ReadWorld,
+  find: SavedStateFinder = async () => [],
+): Promise<ReadonlyMap<string, readonly SavedReplicas[]>> =>
+  indexSavedReplicas(await callWithin(clock, SAVED_REPLICAS_TIMEOUT_MS, find).catch(() => []))

@@ -171,6 +171,6 @@ export const reportRemainingOverrides = (switched: () => readonly string[]): Ste
         ),
     }),
     summary: ({ topics }) =>
-      `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}; to allow it again: ` +
+      `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}. Such an election loses records; to allow it again: ` +
       `kafka-configs --alter --topic <topic> --add-config ${UNCLEAN_ELECTION_KEY}=true`,
   })

@@ -151,6 +151,17 @@ const includeNewApplications = (
   return [...applications, ...created]
 }
 
+/** Whether the rebuild still has to start a user's application. It may have to if kdr cannot see them. */
+export const mayStartApplications = (now: Survey, found: Decision<FoundApplications>): boolean =>
+  !hasFacts(now, 'applications') ||
+  now.applications.value.some(
+    ({ name, role, replicas, savedReplicas, finished }) =>
+      role === 'application' &&
+      replicas === 0 &&
+      !finished &&
+      Boolean(savedReplicas ?? found.value().applications.find((each) => each.name === name)?.count),
+  )
+
 /** Whether the rebuild stops and starts a Schema Registry. It starts none that a person has stopped. */
 export const restartsRegistry = (found: Decision<FoundApplications>): boolean =>
   found.valueOrNull()?.applications.some(({ role, count }) => role === 'schema-registry' && count !== null) === true

@@ -20,6 +20,7 @@ import { known } from '../../model/known.ts'
 import {
   GLOBAL_SUBJECT,
   getSubjectContext,
+  isIdPlaceholder,
   type SchemaKey,
   type SchemaManifest,
   type SettingsBySubject,
@@ -59,6 +60,26 @@ const withMode = (now: Survey, mode: string): Survey =>
     instances: view.instances.map((instance) => ({ ...instance, mode: known(mode, 'projected') })),
   }))
 
+/**
+ * Sets the mode of a context, or with null that of the registry. Only an empty one enters mode IMPORT, so this first
+ * soft-deletes kdr's placeholders there. The import then writes higher ones.
+ */
+const setRegistryMode = async (
+  { registry, change }: WriteWorld,
+  url: string,
+  context: string | null,
+  mode: string,
+  signal: AbortSignal,
+): Promise<void> => {
+  const subjects = mode === 'IMPORT' ? await registry.subjects(url, { deleted: false }, signal) : []
+  for (const subject of subjects) {
+    if (!isIdPlaceholder({ subject }) || (context !== null && getSubjectContext(subject) !== context)) continue
+    for (const version of await registry.versions(url, subject, { deleted: false }, signal))
+      await change.registry.deleteVersion(url, subject, version, signal)
+  }
+  await change.registry.setMode(url, context, mode, signal)
+}
+
 type RegistryModeTarget = { readonly url: string; readonly mode: string }
 
 type RegistryModeStepSpec = Pick<WriteStep<RegistryModeTarget>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & {
@@ -78,7 +99,7 @@ const buildModeStep = ({ change, ...spec }: RegistryModeStepSpec): Step =>
         `curl -X PUT -H 'Content-Type: application/vnd.schemaregistry.v1+json' --data '{"mode":"${mode}"}' ${url}/mode`,
       ],
     }),
-    act: (world, { url, mode }, signal) => world.change.registry.setMode(url, null, mode, signal),
+    act: (world, { url, mode }, signal) => setRegistryMode(world, url, null, mode, signal),
     expect: (now, { mode }) => withMode(now, mode),
     done: (now, { mode }) => {
       const modes = listInstanceModes(now)
@@ -187,19 +208,6 @@ const computeFinalModes = ({ versions, modes }: SchemaManifest): SettingsBySubje
   ...omitImportModes(modes),
 })
 
-/** Importing and soft-deleting a placeholder raises the id counter of a context in mode IMPORT. */
-const importPlaceholder = async (
-  { change }: WriteWorld,
-  url: string,
-  context: string,
-  id: number,
-  signal: AbortSignal,
-) => {
-  const placeholder = buildIdPlaceholder(context, id)
-  await change.registry.importVersion(url, placeholder, signal)
-  await change.registry.deleteVersion(url, placeholder.subject, placeholder.version, signal)
-}
-
 /** Raises the id counters of contexts that have no schema to import. */
 const skipIdsOfContexts = async (
   world: WriteWorld,
@@ -209,8 +217,8 @@ const skipIdsOfContexts = async (
   signal: AbortSignal,
 ) => {
   for (const context of contexts) {
-    await world.change.registry.setMode(url, context, 'IMPORT', signal)
-    await importPlaceholder(world, url, context, id, signal)
+    await setRegistryMode(world, url, context, 'IMPORT', signal)
+    await world.change.registry.importVersion(url, buildIdPlaceholder(context, id), signal)
     await world.change.registry.setMode(url, context, READWRITE, signal)
   }
 }
@@ -237,7 +245,7 @@ const importMissing = async (
   // Switch only the contexts that lack schemas to mode IMPORT. One that has all its schemas refuses that mode (error
   // 42205).
   const contexts = listSchemaContexts(missing)
-  for (const context of contexts) await registry.setMode(url, context, 'IMPORT', signal)
+  for (const context of contexts) await setRegistryMode(world, url, context, 'IMPORT', signal)
 
   // Records and clients may use ids that the manifest lacks, and new schemas must never get those ids.
   const { uses } = await sampleSchemaUse(world, sortedVersions, null, signal)
@@ -260,7 +268,7 @@ const importMissing = async (
       signal,
     )
     // The empty string names the default context.
-    for (const context of ['', ...contexts]) await importPlaceholder(world, url, context, id, signal)
+    for (const context of ['', ...contexts]) await registry.importVersion(url, buildIdPlaceholder(context, id), signal)
   }
 
   for (const version of missing) await registry.importVersion(url, version, signal)

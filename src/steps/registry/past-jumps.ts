@@ -5,7 +5,7 @@
 import { isPlainObject } from '../../collections.ts'
 import { type JournalLine, readJournal } from '../../engine/journal.ts'
 import { toSharedIdentity } from '../../model/node.ts'
-import { isRunOfScenario, VERIFY_RUNBOOK_ID } from '../../model/run-id.ts'
+import { isRoutineRun } from '../../model/run-id.ts'
 import { type GivenSchemaIds, RESERVED_IDS, toGivenIds, uniteSchemaIds } from '../../model/schemas/given-ids.ts'
 import type { JournalSource, RunStore } from '../../ports/run-store.ts'
 
@@ -90,7 +90,7 @@ export const readPastJumps = ({
   const [found, unread]: [GivenSchemaIds[], string[]] = [[], []]
   // The list begins with the newest run. One that has reserved ids has allowed for the unreadable runs before it.
   let isCovered = false
-  for (const run of runs.list().filter((each) => each !== own && !isRunOfScenario(each, VERIFY_RUNBOOK_ID))) {
+  for (const run of runs.list().filter((each) => each !== own && !isRoutineRun(each))) {
     const { lines, started, isDamaged } = readPastRunJournal(runs, run)
     if (
       started &&

@@ -33,7 +33,7 @@ export const skipSchemaIds = (id: string, getIdsInUse: () => SchemaIdsInUse | nu
       return target === null ? { nothing: 'the topic of the Schema Registry has not gone back in time' } : { target }
     },
     preview: ({ topic }) => ({
-      sentence: `write the soft-deleted subject ${RESERVED_IDS_SUBJECT} into ${topic}`,
+      sentence: `write the subject ${RESERVED_IDS_SUBJECT} into ${topic}`,
       outcome: 'new schemas do not get the ids of lost ones',
     }),
     act: async (world, inUse, signal) => {

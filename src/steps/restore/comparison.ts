@@ -53,6 +53,7 @@ export interface RestoreComparison {
 }
 
 const PARTIAL_REASON = 'only part of the backup was restored, or the topics have new names'
+const WITHHELD_REASON = 'the access may have been revoked since the backup'
 const MISSING_REASON = 'missing in the cluster after the restore'
 
 /** Whether only a rebuild restores this kind. The login of another restore need not be able to read it. */
@@ -96,9 +97,27 @@ const toResult = (
 ): ComparisonResult => {
   const [missing, unread] = [items.get('missing') ?? [], uncompared.get('missing') ?? []]
   const wanted = [...missing, ...(items.get('to-do') ?? [])]
+  const withheld = items.get('withheld') ?? []
   const isLoaded = (topic: string) => loaded.has(topic)
+  const mend = (item: MissingItem) => mendFromBackup(facts.options, platform.commands, isLoaded, item)
   const short = selectMissing(missing, 'topic', 'partitions', 'records').map(({ topic }) => topic)
   const doubts = describeUncompared(unread.filter((part) => facts.isRebuild || !isRebuiltOnly(part)))
+  const mending = groupByKind(wanted).flatMap(([kind, same]) => {
+    const followUps = listMendingFollowUps(same, mend)
+    const obstacle = explainUnsupported(facts.now, kind)
+    if (obstacle === null) return followUps
+    if (facts.isRebuild)
+      return followUps.map((each) => ({ ...each, text: `${obstacle}: change that, then ${each.text}` }))
+    return {
+      text: `check whether clients need ${describeMissing(same).join()}: ${obstacle}`,
+      command: null,
+      missing: kind,
+    }
+  })
+  const granting = listMendingFollowUps(withheld, mend).map((each) => ({
+    ...each,
+    text: `unless the access was revoked on purpose, ${each.text}`,
+  }))
   return {
     shortfalls: [
       ...groupByKind(missing).map(([, same]) =>
@@ -108,23 +127,11 @@ const toResult = (
       ),
       ...doubts.map((what) => shortfall('doubt', `not compared with the backup: ${what}`)),
     ],
-    followUps: groupByKind(wanted).flatMap(([kind, same]) => {
-      const followUps = listMendingFollowUps(same, (item) =>
-        mendFromBackup(facts.options, platform.commands, isLoaded, item),
-      )
-      const obstacle = explainUnsupported(facts.now, kind)
-      if (obstacle === null) return followUps
-      if (facts.isRebuild)
-        return followUps.map((each) => ({ ...each, text: `${obstacle}: change that, then ${each.text}` }))
-      return {
-        text: `check whether clients need ${describeMissing(same).join()}: ${obstacle}`,
-        command: null,
-        missing: kind,
-      }
-    }),
+    followUps: [...mending, ...granting],
     uncompared: describeUncompared([...unread, ...(uncompared.get('to-do') ?? [])]),
     notRestored: [
       ...listReportItems(facts, wanted, MISSING_REASON),
+      ...describeMissing(withheld, Number.POSITIVE_INFINITY).map((what) => ({ what, why: WITHHELD_REASON })),
       ...listReportItems(facts, items.get('not-requested'), PARTIAL_REASON),
     ],
     // A missing archive may have had records of any topic, so such a restore releases nothing to the prune.
@@ -190,6 +197,7 @@ export const createRestoreComparison = (
       isVerified: world.hasSettled(VERIFY_STEP_ID),
       opened: new Set(world.listOpened().flatMap(({ topics }) => topics)),
       findOpener: createOpenerFinder(world, now),
+      withheldAcls: new Set(restore.acls?.value().withheld),
       undeclared: (await forecastRestoredAccess(restore, world))?.removed ?? [],
     }
   }

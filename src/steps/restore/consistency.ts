@@ -6,7 +6,7 @@ import { describeGapRecords } from '../../backup/read/chain-gaps.ts'
 import type { NotRestoredItem, RestoreChain, RewoundTopics } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { isChangelogTopic } from '../../backup/topic-selection.ts'
-import { compact, unique } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 
 interface RestoreConsistency {
@@ -74,7 +74,7 @@ export const listMissingRecords = ({ gaps = [] }: Pick<RestoreChain, 'gaps'>): r
 
 /** Judges whether the planned topics of this backup chain form a consistent state. */
 export const judgeRestoreConsistency = async (
-  { archives, lossy, moment, rewound, unrewound = [], undecided = [], gaps = [] }: RestoreChain,
+  { archives, lossy, moment, rewound, unrewound = [], gaps = [] }: RestoreChain,
   plan: RestorePlan,
   signal: AbortSignal,
 ): Promise<RestoreConsistency> => {
@@ -89,7 +89,7 @@ export const judgeRestoreConsistency = async (
       ? null
       : await findTransactionalTopics(archives, restored, signal)
   const uncheckedTopics = [...(searched?.producersByTopic.keys() ?? [])]
-  const sampledTopics = unique([...undecided, ...(searched?.undecided ?? [])]).filter((topic) => restored.has(topic))
+  const sampledTopics = searched?.undecided ?? []
 
   // `unrewound` lists the topics that need an archive from before --to-time, and have none.
   const inconsistencies = [

@@ -204,7 +204,8 @@ const resolveGroupPlan = async (
   if (running?.known === false && existing.known && !isProjected(now))
     return { unknown: `running groups could not be read: ${running.why}` }
   // Only a restore that leaves the groups alone goes on without them, and its report then says so.
-  const readers = running?.known ? running.value : []
+  // The groups that run now have not read from a cluster that is only projected.
+  const readers = running?.known && !isProjected(now) ? running.value : []
   const earlyReaders = findEarlyReaders(restore, clients, now, valueOrSafeChoice(existing, new Map()), readers)
   const notRestored: NotRestoredItem[] = earlyReaders.map(({ what, why }) => ({ what, why }))
   if (!existing.known && clients.loaded.length > 0)

@@ -74,6 +74,19 @@ export interface ClientWriteWatch {
   readonly markLoaded: () => void
 }
 
+/** The ACLs of a restore of some topics or of copies, by their keys (see topic-acls.ts). */
+export interface AclPlan {
+  readonly beforeLoad: readonly string[]
+  /** The DENY ACLs that would stop kdr's own load. None of them denies reading. */
+  readonly afterLoad: readonly string[]
+  /** The lost ALLOW ACLs that kdr only names. */
+  readonly withheld: readonly string[]
+  /** The topics that may be open to all clients until they get these ACLs. */
+  readonly closed: readonly string[]
+  /** The note to show if kdr could not read the cluster's ACLs, or null. */
+  readonly unread: string | null
+}
+
 /** Everything that a step of a restore needs to know. Each stage has its own context, with its part of the plan. */
 export interface RestoreContext {
   readonly options: RestoreOptions
@@ -81,6 +94,8 @@ export interface RestoreContext {
   readonly open: (world: ProgressWorld, signal: AbortSignal, chosen?: ChosenBackup['archives']) => Promise<RestoreChain>
   readonly chosen: Decision<ChosenBackup>
   readonly plan: Decision<RestorePlan>
+  /** Missing if the restore creates all ACLs of the backup. */
+  readonly acls?: Decision<AclPlan> | undefined
   /** The setup for loading with several processes. It is missing if the restore cannot be sharded. */
   readonly sharing?: ShardedLoadSetup | undefined
   /**
@@ -92,7 +107,7 @@ export interface RestoreContext {
    * users' configuration refer to them.
    */
   readonly idPrefix?: StageIdPrefix
-  /** Set in a rebuild, which ends with a question about the retention that it has suspended. */
+  /** Set if the run ends with a question about the retention that it has suspended. */
   readonly asksForRetention?: true
   /** The safety measures for every step that creates, deletes or loads something. */
   readonly protection?: WriteProtection | undefined
@@ -432,7 +447,7 @@ export const maxBigInt = (a: bigint, b: bigint): bigint => (a < b ? b : a)
  */
 export const startsBeforeBaseOffset = (now: Survey, plan: PartitionRestorePlan): boolean => {
   const extent = findTargetExtent(now, plan)
-  return extent !== null && plan.how === 'preserved' && extent.start < plan.base
+  return extent !== null && extent.start < plan.base
 }
 
 export const listPartitionsBeforeBaseOffset = (restore: RestoreContext, now: Survey): readonly PartitionRestorePlan[] =>

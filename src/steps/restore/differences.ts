@@ -43,6 +43,8 @@ export interface RestoreFacts extends RestoreOrder {
   readonly opened: ReadonlySet<string>
   /** Returns the last restore, this one included, whose journal says that it has opened the topic. */
   readonly findOpener: (topic: string) => RestoreRun | undefined
+  /** The keys of the ALLOW ACLs that kdr leaves out, because they may have been revoked. */
+  readonly withheldAcls: ReadonlySet<string>
   /** The access that a Kubernetes operator removes. The report of the restore says how to keep it. */
   readonly undeclared: readonly ClientAccess[]
 }
@@ -50,10 +52,11 @@ export interface RestoreFacts extends RestoreOrder {
 /**
  * - `missing`: the restore is incomplete without it.
  * - `to-do`: the operator has chosen a target that cannot have it, or has asked for ACLs and quotas alone.
+ * - `withheld`: it is an ALLOW ACL that may have been revoked.
  * - `not-requested`: it belongs to the whole cluster, and the operator has asked only for some topics.
  * - `explained`: it was chosen or changed on purpose, or another task of the run reports it.
  */
-type DifferenceClass = 'missing' | 'to-do' | 'not-requested' | 'explained'
+type DifferenceClass = 'missing' | 'to-do' | 'withheld' | 'not-requested' | 'explained'
 
 type PartitionPlans = PartitionMap<PartitionRestorePlan>
 
@@ -204,6 +207,7 @@ export const findRestoreDifferences = (facts: RestoreFacts) => {
   }
   const schemasClass = classifyKind(facts, expected, 'schema', false)
   const classify = (item: MissingItem): DifferenceClass => {
+    if (item.kind === 'acl' && facts.withheldAcls.has(toAclKey(item.acl))) return 'withheld'
     if (isExplained(item)) return 'explained'
     if (item.kind === 'schema') return schemasClass
     return classifyKind(facts, expected, item.kind, item.kind === 'acl' && expected.isAclOwed(item.acl))

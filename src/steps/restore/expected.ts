@@ -47,7 +47,7 @@ const selectOwedTopics = ({ options, metadata, reporterTopics }: RestoreOrder) =
 
 interface RecordTally {
   records: number
-  /** The records in segments that end before --to-time. */
+  /** The records in segments that lie between --from-time and --to-time. */
   certain: number
   /** The index of the archive that may have earlier records of this log, and the offset at which they end. */
   earlier: { readonly archive: number; readonly end: string } | null
@@ -57,6 +57,9 @@ interface RecordTally {
 /** Counts the records from an offset on. If the segment has offsets without a record, there may be more. */
 const countSegmentRecordsFrom = ({ baseOffset, records }: ArchiveSegment, from: bigint | null): number =>
   from === null ? records : Math.max(0, records - Math.max(0, Number(from - BigInt(baseOffset))))
+
+const isWithinTimes = (segment: ArchiveSegment, { fromTime, toTime }: RestoreOptions): boolean =>
+  (fromTime === undefined || segment.minTimestamp >= fromTime) && (toTime === null || segment.maxTimestamp <= toTime)
 
 /** Adds up each partition from the newest archive backwards, until one lacks it or has read it from its start. */
 const tallyRecords = ({ chain, options }: RestoreOrder, topics: ReadonlySet<string>): PartitionMap<RecordTally> => {
@@ -78,7 +81,7 @@ const tallyRecords = ({ chain, options }: RestoreOrder, topics: ReadonlySet<stri
         if (end !== undefined && BigInt(segment.baseOffset) >= BigInt(end)) continue
         const records = countSegmentRecordsFrom(segment, tally.logStart)
         tally.records += records
-        if (options.toTime === null || segment.maxTimestamp <= options.toTime) tally.certain += records
+        if (isWithinTimes(segment, options)) tally.certain += records
       }
       tally.earlier = restarted.has(row.topic) ? null : { archive: index - 1, end: row.start }
     }
@@ -97,7 +100,7 @@ const selectOwedSettings = ({ what }: RestoreOptions, { configs }: TopicBackup) 
 
 /**
  * Returns what the cluster should have, under the names that the topics get there. `countPlanned` matters only for the
- * segments that reach past --to-time, which only the planner has read.
+ * segments that --from-time or --to-time divides, which only the planner has read.
  */
 export const buildExpected = (order: RestoreOrder, countPlanned: (target: TopicPartition) => number) => {
   const { options, chain, metadata } = order

@@ -10,7 +10,6 @@
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import { act, createReceipt, type Decision, decide, perform, type Receipt, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import { type AclLookup, ANY_USER, indexAcls } from '../../judgement/acls.ts'
 import {
   couldDeniableClientWrite,
   doubtAuthorizer,
@@ -23,14 +22,8 @@ import {
   planReadableFence,
   sumEndOffsets,
 } from '../../judgement/client-fence.ts'
-import {
-  type AclBinding,
-  ALLOW_EVERYONE_KEY,
-  findBrokerDefaults,
-  hasLoadModeConfigs,
-  parseAclKey,
-  toAclKey,
-} from '../../model/contents.ts'
+import { type AclLookup, ANY_USER, indexAcls } from '../../model/acls.ts'
+import { type AclBinding, findBrokerDefaults, hasLoadModeConfigs, parseAclKey, toAclKey } from '../../model/contents.ts'
 import { explainUnread, hasFacts, type SurveyWith, type UnreadFact } from '../../model/facts.ts'
 import { isFenceMarker, listFenceMarkerNames, omitFenceAcls } from '../../model/fence-acls.ts'
 import { isUnknownBecause, type Known, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
@@ -40,8 +33,8 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { formatInstant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
-import { getAccessPart, type RestoreContext, restoresData, restoresMetadata } from './context.ts'
-import { explainNoAcls, forecastAccess, selectAclsOfTopics } from './permissions.ts'
+import { getAccessPart, protectStep, type RestoreContext, restoresData, restoresMetadata } from './context.ts'
+import { explainNoAcls, forecastAccess, mayAllowEveryone, selectAclsToRestore } from './permissions.ts'
 import {
   buildProbeDenial,
   changeFenceAcls,
@@ -52,7 +45,9 @@ import {
   refuseQueuedRecords,
 } from './raise-fence.ts'
 
-interface FenceSource extends Pick<RestoreContext, 'options' | 'open'>, Partial<Pick<RestoreContext, 'chosen'>> {
+interface FenceSource
+  extends Pick<RestoreContext, 'options' | 'open'>,
+    Partial<Pick<RestoreContext, 'chosen' | 'protection'>> {
   /** Returns the topics and groups to fence, by their names in the cluster. */
   readonly names: (world: ReadWorld) => Promise<FenceNames>
 }
@@ -130,12 +125,12 @@ const countNames = ({ topics, groups }: FenceNames): string =>
     groups.length > 0 && plural(groups.length, 'group'),
   ]).join(' and ')
 
-/** Returns the ACLs of the backup that this restore will create. */
-const readRestoredAcls = async (source: FenceSource, world: ReadWorld, topics: readonly string[]) => {
-  if (!restoresMetadata(source)) return []
+/** Returns the ACLs of the backup that a rebuild will create. A recovery of topics opens none to further clients. */
+const readRestoredAcls = async (source: FenceSource, world: ReadWorld) => {
+  if (!restoresMetadata(source) || source.options.isTopicRecovery) return []
   const signal = world.clock.deadline(BUDGET.deadline)
   const newest = (await source.open(world, signal, source.chosen?.value().archives)).archives.at(-1)
-  return selectAclsOfTopics(source.options, topics, (await newest?.metadata(signal))?.acls ?? [])
+  return selectAclsToRestore(source, (await newest?.metadata(signal))?.acls ?? [])
 }
 
 /** Whether kdr may create ACLs. If the brokers do not say, kdr assumes that it may. */
@@ -171,7 +166,7 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
   const names = { topics, groups }
   if (!hasNames(names)) return planNoFence('no topic is loaded')
 
-  const restoredAcls = await readRestoredAcls(source, world, topics)
+  const restoredAcls = await readRestoredAcls(source, world)
 
   // The brokers of a projected survey cannot be asked, and only ACLs show that the cluster has an authorizer.
   if (isProjected(now) && restoredAcls.length + liveAcls.value.length === 0)
@@ -203,8 +198,11 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
   }
 }
 
-const REFUSED_WITHOUT_ACLS =
-  'unless allow.everyone.if.no.acl.found is true, the new cluster refuses clients anyway until its ACLs are back'
+/** Adds what holds for a rebuilt cluster without a fence. */
+const addAclRemark = ({ options }: FenceSource, text: string): string =>
+  options.isTopicRecovery
+    ? text
+    : `${text}; unless allow.everyone.if.no.acl.found is true, the new cluster refuses clients anyway until its ACLs are back`
 
 const planFence = (source: FenceSource): Decision<FencePlan> =>
   decide<FencePlan>({
@@ -218,24 +216,23 @@ const planFence = (source: FenceSource): Decision<FencePlan> =>
     },
     migrate: (journalled) => ({ doubt: null, ...journalled }),
     isRoutine: ({ obstacle, hasAuthorizer }) => obstacle === null || !hasAuthorizer,
-    summary: (plan) =>
-      plan.obstacle === null
-        ? `${countNames(plan)} to fence`
-        : compact([`kdr cannot keep clients out: ${plan.obstacle}`, plan.hasAuthorizer && REFUSED_WITHOUT_ACLS]).join(
-            '; ',
-          ),
+    summary: (plan) => {
+      if (plan.obstacle === null) return `${countNames(plan)} to fence`
+      const obstacle = `kdr cannot keep clients out: ${plan.obstacle}`
+      return plan.hasAuthorizer ? addAclRemark(source, obstacle) : obstacle
+    },
   })
 
 const toRequest = (plan: FencePlan) => ({ ...plan, restored: plan.restored.map(parseAclKey) })
 
-const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>): Step =>
+const fenceClients = (source: FenceSource, plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>): Step =>
   perform<FenceNames, FenceReceipt>({
     id: 'fence-clients',
     receipt,
     title: 'Keep clients out until their topics and groups open',
     why: 'A producer would write before the restored records. A consumer would start without its offsets.',
     effect: 'change',
-    guards: [],
+    ...protectStep(source),
     budget: BUDGET,
     resolve: async () => {
       const { obstacle, topics, groups } = plan.value()
@@ -246,7 +243,7 @@ const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>)
       changes: compact([
         'clients get authorization errors until kdr opens their topic or group; super users do not',
         'such an error is final for many clients: they need a restart, and some producers drop the record',
-        `to restore without a fence, start the run with --no-fence; ${REFUSED_WITHOUT_ACLS}`,
+        addAclRemark(source, 'to restore without a fence, start the run with --no-fence'),
         plan.value().doubt,
         'if this run stops, the DENY ACLs stay until it is resumed or run again',
       ]),
@@ -273,8 +270,6 @@ export const sumTopicEnds = ({ contents }: Survey, topic: string): bigint | null
 const countTopicPartitions = ({ contents }: SurveyWith<'contents'>, topic: string): number =>
   contents.value.topics.get(topic)?.partitions.length ?? 0
 
-const mayAllowEveryone = (now: Survey): boolean => findBrokerDefaults(now.contents)?.has(ALLOW_EVERYONE_KEY) === true
-
 /**
  * Returns the times from which clients were refused. If an earlier run has raised the fence, the exact time is unknown,
  * so the brokers' start is used.
@@ -286,7 +281,7 @@ const findFenceTimes = (now: Survey, plan: FencePlan, raisedAt: string | null): 
   const startedAt = formatInstant(Math.min(now.takenAt, ...starts))
   return {
     startedAt,
-    mayAllowEveryone: mayAllowEveryone(now),
+    mayAllowEveryone: mayAllowEveryone(now) === true,
     fencedAt: plan.inherited.length > 0 ? startedAt : raisedAt,
   }
 }
@@ -301,7 +296,7 @@ const listWrittenFencedTopics = (
     live: indexAcls(omitFenceAcls(acls)),
     restored: indexAcls(plan.restored.map(parseAclKey)),
     ownPrincipals,
-    mayAllowEveryone: mayAllowEveryone(now),
+    mayAllowEveryone: mayAllowEveryone(now) === true,
   }))
 
   // An earlier run had already fenced these topics. Records in them may come from a client that the fence cannot stop.
@@ -381,7 +376,7 @@ const prepareRepartitionedTopics = async (
   const repartitioned = existedAtFence.flatMap(({ topic, partitions }) =>
     countTopicPartitions(now, topic) === partitions ? [] : [topic],
   )
-  if (repartitioned.length > 0) await refuseQueuedRecords(world, repartitioned, mayAllowEveryone(now), signal)
+  if (repartitioned.length > 0) await refuseQueuedRecords(world, repartitioned, mayAllowEveryone(now) === true, signal)
 }
 
 /** The result of a step that changes the fence, and cannot read the ACLs. `isRaised`: this run has raised one. */
@@ -540,7 +535,7 @@ export const createClientFence = (source: FenceSource) => {
   const raised = recordFence(plan, receipt)
   return {
     /** These steps must come before the restore creates ACLs or topics. */
-    steps: [plan.step, fenceClients(plan, receipt), raised.step],
+    steps: [plan.step, fenceClients(source, plan, receipt), raised.step],
     lift: (id: string, names: LiftSpec['names']): Step =>
       liftClientFence({
         id,

@@ -7,7 +7,12 @@ import {
 } from '../../backup/restore/checkpoint.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { PartitionRestoreFacts } from '../../backup/restore/plan.ts'
-import { computePreservedBaseOffset, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
+import {
+  computePreservedBaseOffset,
+  computeRaisedBaseOffset,
+  findSourceEnd,
+  type StoredPartition,
+} from '../../backup/restore/stored-partitions.ts'
 import type { TopicToRestore } from '../../backup/topic-selection.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
@@ -19,14 +24,15 @@ import { computeCompareConcurrency, getStoredPartition, type indexStoredPartitio
 
 /**
  * Counts the records of a partition whose timestamps are at most `toTime`. In the result, `tail` is true if all records
- * that are left out come after them, so that the restored offsets have no gaps.
+ * that are left out come after them, so that the restored offsets have no gaps. No kept record lies at `end` or later.
  */
 const computeTimeCut = async (
   stored: StoredPartition,
   toTime: number,
   signal: AbortSignal,
-): Promise<{ readonly records: number; readonly tail: boolean }> => {
+): Promise<{ readonly records: number; readonly tail: boolean; readonly end: bigint }> => {
   let records = 0
+  let end = 0n
   let hasLeftOut = false
   let tail = true
   for (const { archive, partition, segment } of stored.segments) {
@@ -44,9 +50,10 @@ const computeTimeCut = async (
     }
     if (hasLeftOut && kept > 0) tail = false
     if (kept < segment.records) hasLeftOut = true
+    if (kept > 0) end = BigInt(segment.lastOffset) + 1n
     records += kept
   }
-  return { records, tail }
+  return { records, tail, end }
 }
 
 /** Whether the `kept` records are the first ones of the segment, with no younger record between them. */
@@ -73,8 +80,8 @@ interface TargetInspection {
 }
 
 /**
- * Returns how many `records` a partition gets, the offset of its first one if they can keep their offsets (`preserve`),
- * and how far an earlier restore has loaded it (`checkpoint`). `stored` is the partition in the backup.
+ * Returns how many `records` a partition gets, the offset for its first one (`preserve` or `raise`), and how far an
+ * earlier restore has loaded it (`checkpoint`). `stored` is the partition in the backup.
  */
 const inspectTargetPartition = async (
   { world, options, contents, signal }: TargetInspection,
@@ -86,9 +93,13 @@ const inspectTargetPartition = async (
   const records = timeCut?.records ?? stored.records
   const preserve =
     options.offsets === 'auto' && timeCut?.tail !== false ? computePreservedBaseOffset(stored, records) : null
+  const raise =
+    options.offsets === 'auto' && preserve === null
+      ? computeRaisedBaseOffset(timeCut?.end ?? findSourceEnd(stored), records)
+      : null
   const existing = contents.topics.get(name)
   const extent = existing?.partitions[stored.partition]
-  const expected = { stored, records, preserve }
+  const expected = { stored, records, preserve, raise }
   if (!restoresData({ options }) || existing?.partitions.length !== source.partitions || extent?.known !== true)
     return { ...expected, checkpoint: null }
 
@@ -119,7 +130,7 @@ const classifyRestoredPartition = async (
   { world, options, signal }: TargetInspection,
   topic: string,
   { start, end }: OffsetExtent,
-  { stored, records, preserve, checkpoint }: PartitionRestoreFacts,
+  { stored, records, preserve, raise, checkpoint }: PartitionRestoreFacts,
 ) => {
   if (checkpoint?.state === 'whole') return 'whole'
   // `purged` means that the partition ends at the planned offset, and that Kafka has deleted all its records.
@@ -127,8 +138,8 @@ const classifyRestoredPartition = async (
   if (records === 0) return end > (preserve ?? 0n) ? 'past' : 'whole'
 
   const expected = await readBackupRecord(stored, records - 1, options.toTime, signal)
-  // The earlier restore may have kept the old offsets, or have begun at offset 0.
-  for (const base of new Set([preserve ?? 0n, 0n])) {
+  // The earlier restore may have written filler, or have begun at offset 0.
+  for (const base of new Set([preserve ?? raise ?? 0n, 0n])) {
     const last = base + BigInt(records) - 1n
     if (end <= last) continue
     if (last < start) return 'past'

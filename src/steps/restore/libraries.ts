@@ -25,6 +25,16 @@ const loadCodecsOfBackup = async (chain: RestoreChain, options: RestoreOptions, 
       })
 }
 
+export const canBuildFiller = (): boolean => {
+  try {
+    loadCodec(FILLER_CODEC)
+    return true
+  } catch (error) {
+    if (error instanceof MissingLibraryError) return false
+    throw error
+  }
+}
+
 /** The chains that this process has read, and found to need no missing library. */
 const checkedChains = new WeakSet<RestoreChain['archives']>()
 

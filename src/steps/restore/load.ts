@@ -2,7 +2,8 @@
 // loaded by this process, or shared among several processes.
 //
 // To preserve offsets, kdr fills each partition with filler records up to the offset that its first record had in the
-// backup (its "base offset"), and then deletes them. Kafka then gives the first restored record its old offset.
+// backup (its "base offset"), and then deletes them. Kafka then gives the first restored record its old offset. If the
+// old offsets have gaps, as from transactions, the base offset is so high that no record moves to a lower offset.
 
 import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
 import { estimateFillerBytes, estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
@@ -99,8 +100,7 @@ const withPlannedProducer = (world: WriteWorld, { plan }: RestoreContext): Write
     : { ...world, change: { ...world.change, restore: { ...restore, producer } } }
 }
 
-/** Whether the partition keeps its old offsets, and its first record had an offset above 0. */
-const needsFiller = ({ how, base }: PartitionRestorePlan): boolean => how === 'preserved' && base > 0n
+const needsFiller = ({ base }: PartitionRestorePlan): boolean => base > 0n
 
 /** Writes filler up to each partition's base offset, and deletes it again. */
 const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
@@ -201,12 +201,12 @@ const buildBaseOffsetStep = (restore: RestoreContext, spec: BaseOffsetSpec): Ste
     // There is no command to show: Kafka has no tool that fills a partition up to an offset.
     preview: ({ partitions, records }) => ({
       sentence: `fill ${plural(partitions, 'partition')} with up to ${records} empty records, then delete them`,
-      outcome: 'the first restored record gets its old offset',
+      outcome: 'no record gets a lower offset than it had',
     }),
     act: (world, _, signal) => advanceToBaseOffsets(withPlannedProducer(world, restore), restore, signal),
     expect: (now) =>
-      withPlannedExtents(restore, now, ({ how, base }, extent) =>
-        how === 'preserved' && extent.start < base ? { start: base, end: maxBigInt(extent.end, base) } : extent,
+      withPlannedExtents(restore, now, ({ base }, extent) =>
+        extent.start < base ? { start: base, end: maxBigInt(extent.end, base) } : extent,
       ),
     done: (now) => {
       const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
@@ -229,7 +229,7 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
   buildBaseOffsetStep(restore, {
     id: toStepId(restore, PRESERVE_OFFSETS_STEP_ID),
     title: 'Advance the partitions to the offsets of their first records',
-    why: 'Every record keeps its offset. Consumers, Flink and Connect continue without translated offsets.',
+    why: 'Otherwise a position that Flink or Connect has stored outside Kafka would skip records.',
     ...(restore.watch === undefined ? { recheckOnResume: 'even-if-closed' } : { keepsTarget: true }),
   })
 
@@ -271,8 +271,9 @@ const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal
   else await coordinateShards({ world, restore, sharing, source }, shards, signal)
 }
 
-const describeTimeLimit = ({ toTime }: RestoreContext['options']): string =>
-  toTime === null ? '' : `, up to ${formatExactUtcTime(toTime)}`
+const describeTimeLimit = ({ fromTime, toTime }: RestoreContext['options']): string =>
+  (fromTime === undefined ? '' : `, from ${formatExactUtcTime(fromTime)}`) +
+  (toTime === null ? '' : `, up to ${formatExactUtcTime(toTime)}`)
 
 const describeLoadRate = ({ bytesPerSecond, shards = 1, pods }: RestoreContext['options']): string => {
   const rate =

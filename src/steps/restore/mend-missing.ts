@@ -1,7 +1,9 @@
 // Gives the commands that mend what a closing comparison has found missing.
 import { formatRestoreOfTopics, type NotRestoredItem, type RestoreOptions } from '../../backup/restore/options.ts'
-import { groupBy } from '../../collections.ts'
+import { buildKafkaAclsArgs } from '../../backup/restore/permissions.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
 import { kdr, type Message, spellCommands } from '../../model/advice.ts'
+import type { AclBinding } from '../../model/contents.ts'
 import { type MissingItem, selectMissing } from '../../model/inventory/compare.ts'
 import { describeMissing } from '../../model/inventory/describe.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
@@ -12,6 +14,13 @@ import type { PlatformCommands } from '../../ports/platform.ts'
 export const formatAddPartitions = (commands: PlatformCommands, topic: string, partitions: number): string =>
   commands.kafka('kafka-topics', ['--alter', '--topic', topic, '--partitions', `${partitions}`])
 
+/** Returns the command that creates an ALLOW ACL of one topic. */
+const formatAllowAcl = (commands: PlatformCommands, { principal, host, operation, resourceName }: AclBinding): string =>
+  commands.kafka('kafka-acls', [
+    ...buildKafkaAclsArgs({ resource: 'TOPIC', names: [resourceName], operations: [operation] }, principal),
+    ...(host === '*' ? [] : ['--allow-host', host]),
+  ])
+
 const SECRET_PLACEHOLDER = '<secret>'
 
 /** Lets the shell insert the secret. A command that is pasted without it then fails, and sets no guessable password. */
@@ -20,8 +29,28 @@ const withSecretVariable = (command: string): string => command.replace(`=${SECR
 const needsSecret = (item: MissingItem): boolean =>
   item.kind === 'user' || (item.kind === 'broker-setting' && item.value === null)
 
-/** Returns the command of a Kafka tool, or null if the item needs a backup. */
+const formatMissingSetting = (item: MissingItem): string =>
+  item.kind === 'topic-setting' || item.kind === 'broker-setting' ? `${item.key}=${item.value}` : ''
+
+const NO_COMPACTION_PATTERN = /cleanup\.policy=(?!.*compact)/
+
+/** What a setting of a topic or broker may cost in a cluster that has worked without it. The first match counts. */
+const SETTING_COSTS: readonly (readonly [setting: RegExp, cost: string])[] = [
+  [NO_COMPACTION_PATTERN, 'Leave a compacted topic as it is, or the retention deletes its old records'],
+  [/cleanup\.policy=.*delete/, 'Kafka then compacts the records, and deletes those beyond the retention'],
+  [/cleanup\.policy=/, 'Kafka then deletes all but the last record of each key, and refuses records without a key'],
+  [/compaction\.lag\.ms=|delete\.retention\.ms=/, 'Kafka may then delete tombstones and replaced records sooner'],
+  [/retention\.(?:ms|bytes)=\d/, 'Kafka then deletes the oldest records, as far as they are beyond that limit'],
+  [/unclean\.leader\.election\.enable=true/, 'A stale replica may then lead, which deletes the records that it lacks'],
+  [/\bmax\b|min\.insync\.replicas|segment\.bytes/, 'That limit may refuse clients that work now'],
+]
+
+const describeCost = (item: MissingItem): string | undefined =>
+  SETTING_COSTS.find(([setting]) => setting.test(formatMissingSetting(item)))?.[1]
+
+/** Returns the command of a Kafka tool, or null if the item needs a backup or could end a compaction. */
 export const mendWithKafkaTool = (commands: PlatformCommands, item: MissingItem): string | null => {
+  if (NO_COMPACTION_PATTERN.test(formatMissingSetting(item))) return null
   switch (item.kind) {
     case 'partitions':
       return formatAddPartitions(commands, item.topic, item.partitions)
@@ -70,6 +99,8 @@ export const mendFromBackup = (
       return isLoaded(item.topic) ? restoreRecords(item.topic) : mendWithKafkaTool(commands, item)
     case 'acl':
     case 'quota':
+      // The topics of a recovery may come from different backups, and the latest one may have lost the ACL too.
+      if (isTopicRecovery && item.kind === 'acl') return formatAllowAcl(commands, item.acl)
       return formatRestoreOfTopics(
         options,
         'metadata',
@@ -98,13 +129,21 @@ export const listMendingFollowUps = <Item extends MissingItem>(
   [...groupBy(items, ({ kind }) => kind)].flatMap(([missing, ofKind]) => {
     const batches = [...groupBy(ofKind, (item) => spellCommands(mend(item), undefined)).values()]
     const verb = missing === 'user' ? 'create' : 'bring back'
+    const withCosts = (text: string, batch: readonly Item[]) =>
+      [text, ...unique(compact(batch.map(describeCost)))].join('. ')
     const shown = batches.slice(0, MAX_COMMANDS_PER_KIND).map((batch) => ({
-      text: `${verb} ${describeMissing(batch).join()}${batch.some(needsSecret) ? ', with its password in the variable PW' : ''}`,
+      text: withCosts(
+        `${verb} ${describeMissing(batch).join()}${batch.some(needsSecret) ? ', with its password in the variable PW' : ''}`,
+        batch,
+      ),
       command: mend(batch[0] as Item),
       missing,
     }))
-    const others = describeMissing(batches.slice(MAX_COMMANDS_PER_KIND).flat(), MAX_OTHER_NAMES)
-    return [...shown, ...others.map((what) => ({ text: `in the same way, ${verb} ${what}`, command: null, missing }))]
+    const rest = batches.slice(MAX_COMMANDS_PER_KIND).flat()
+    const others = describeMissing(rest, MAX_OTHER_NAMES).map((what) =>
+      withCosts(`in the same way, ${verb} ${what}`, rest),
+    )
+    return [...shown, ...others.map((text) => ({ text, command: null, missing }))]
   })
 
 /** Returns a report item for each missing user. */

@@ -133,7 +133,7 @@ export const resetEarlyGroups = ({ next, groups: plan, listEarlyGroups, resetGro
  * Builds a step that ends the run if `findReason` returns a reason. The operator must then stop the named clients and
  * resume the run.
  */
-const stopUntilResumed = (
+export const stopUntilResumed = (
   texts: Pick<Step, 'id' | 'title' | 'why'>,
   findReason: (world: ReadWorld) => Promise<{ readonly reason: string; readonly action: string } | null>,
 ): Step =>

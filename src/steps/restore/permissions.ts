@@ -19,6 +19,7 @@ import { compact, groupBy } from '../../collections.ts'
 import type { NoOptionalFields } from '../../engine/journal-values.ts'
 import {
   act,
+  type Decision,
   inspect,
   type Step,
   type StepProgress,
@@ -31,6 +32,7 @@ import {
   type AccessAndGroups,
   type AccessForecast,
   type AclBinding,
+  ALLOW_EVERYONE_KEY,
   type ClientAccess,
   type ClientQuota,
   describeAcl,
@@ -39,13 +41,16 @@ import {
   toAclKey,
   toQuotaKeys,
 } from '../../model/contents.ts'
-import { omitFenceAcls } from '../../model/fence-acls.ts'
-import { type Known, mapKnown } from '../../model/known.ts'
+import { isFenceMarker, omitFenceAcls, toFenceMarker } from '../../model/fence-acls.ts'
+import { isKnownAs, type Known, mapKnown, unknown } from '../../model/known.ts'
+import { findCommonSetting } from '../../model/node.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
+import type { AuthorizedOperations } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import {
+  type AclPlan,
   countUnloadedRecords,
   findTargetExtent,
   findTopicOverrides,
@@ -89,37 +94,23 @@ export const buildCreateMissingStep = <T extends MissingNamesTarget>(
     ...protectStep(spec),
     budget: { expected: minutes(1), deadline: minutes(15) },
     expect: (now, { names }) =>
-      projectAccessAndGroups(now, (all) => ({
-        ...all,
-        [part]: mapKnown(all[part], (old) => new Set([...old, ...names])),
-      })),
+      projectAccessAndGroups(now, (all) => {
+        const markers = new Set(part === 'acls' ? names.map(toMarkerKey) : [])
+        const add = (old: ReadonlySet<string>) => new Set([...old, ...names].filter((key) => !markers.has(key)))
+        return { ...all, [part]: mapKnown(all[part], add) }
+      }),
     done: (now, target) => spec.done(getAccessPart(now, part), target),
   })
 
-/**
- * Returns the ACLs to restore: all for a whole restore, and those that name the topics for selected topics. Returns
- * none if the topics get new names, because the ACLs have the old ones.
- */
-export const selectAclsOfTopics = (
-  options: RestoreContext['options'],
-  topics: readonly string[],
+/** Returns the ACLs that the restore creates where they are missing. */
+export const selectAclsToRestore = (
+  restore: Pick<RestoreContext, 'options' | 'acls'>,
   backupAcls: readonly AclBinding[],
 ): readonly AclBinding[] => {
-  if (options.topicPrefix !== null) return []
-  // Remove the DENY ACLs that kdr creates during a restore. An older release may have backed them up while one was
-  // running.
-  const acls = omitFenceAcls(backupAcls)
-  if (options.topics.length === 0) return acls
-  const chosen = new Set(topics)
-  return acls.filter(
-    ({ resourceType, patternType, resourceName }) =>
-      resourceType === 'TOPIC' && patternType === 'LITERAL' && chosen.has(resourceName),
-  )
-}
-
-export const selectAclsToRestore = ({ options, plan }: RestoreContext, acls: readonly AclBinding[]) => {
-  const topics = plan.value().topics.map(({ topic }) => topic)
-  return selectAclsOfTopics(options, topics, acls)
+  const planned = restore.acls?.value()
+  if (planned !== undefined) return [...planned.beforeLoad, ...planned.afterLoad].map(parseAclKey)
+  // An older release may have backed up the fence of a running restore.
+  return restoresMetadata(restore) ? omitFenceAcls(backupAcls) : []
 }
 
 export const selectQuotasToRestore = (
@@ -134,6 +125,15 @@ export const explainNoAcls = (now: Survey): string | null => {
   return defaults?.get('authorizer.class.name') === '' ? 'this cluster has no authorizer' : findLack(now, 'acls')
 }
 
+/**
+ * Whether the brokers may open a topic without any ACL to all clients. They show that the setting exists, but only
+ * their files show its value. Returns null if kdr sees neither.
+ */
+export const mayAllowEveryone = (now: Survey): boolean | null =>
+  isKnownAs(findCommonSetting(now.members, 'broker', ALLOW_EVERYONE_KEY, ''), 'false')
+    ? false
+    : (findBrokerDefaults(now.contents)?.has(ALLOW_EVERYONE_KEY) ?? null)
+
 const compareDenyFirst = (a: AclBinding, b: AclBinding): number =>
   Number(b.permission === 'DENY') - Number(a.permission === 'DENY')
 
@@ -142,6 +142,12 @@ export type DesiredStateReader<T> = (world: ReadWorld, signal?: AbortSignal) => 
 
 const listDesired = <T>(itemsOrReason: readonly T[] | string): readonly T[] =>
   typeof itemsOrReason === 'string' ? [] : itemsOrReason
+
+const toMarkerKey = (key: string): string => toAclKey(toFenceMarker(parseAclKey(key)))
+
+/** Returns the keys of the ACLs that will stay. A DENY with the marker of a fence goes when the fence is lifted. */
+const selectLastingAcls = (keys: ReadonlySet<string>): ReadonlySet<string> =>
+  new Set([...keys].filter((key) => !keys.has(toMarkerKey(key))))
 
 const MAX_LISTED_ACLS = 50
 
@@ -160,16 +166,29 @@ const warnOfBorrowedAcls = ({ chosen }: RestoreContext): readonly string[] =>
 export const restoreAcls = (restore: RestoreContext): Step =>
   createMissingAcls(
     async (world, signal) => {
-      if (!restoresMetadata(restore)) return 'only data is restored'
-      const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world, signal)).acls)
-      return selected.length === 0 ? 'the backup has no ACLs to restore' : selected
+      const selected =
+        restore.acls?.value().beforeLoad.map(parseAclKey) ??
+        selectAclsToRestore(restore, (await readChosenMetadata(restore, world, signal)).acls)
+      if (selected.length > 0) return selected
+      return restoresMetadata(restore) ? 'there are no ACLs to restore' : 'only data is restored'
     },
     {
       protection: restore.protection,
       warnings: (now, target) => [
         ...warnOfBorrowedAcls(restore),
-        ...(restoresData(restore) ? [] : listNewAcls(now, target)),
+        ...(restoresData(restore) && restore.acls === undefined ? [] : listNewAcls(now, target)),
       ],
+    },
+  )
+
+export const restoreAclsAfterLoad = (acls: Decision<AclPlan>): Step =>
+  createMissingAcls(
+    async () => (acls.value().afterLoad.length === 0 ? 'no ACL is left' : acls.value().afterLoad.map(parseAclKey)),
+    {
+      id: 'restore-last-acls',
+      title: 'Create the ACLs that also deny kdr',
+      why: 'They deny writes, deletions or changes of settings, so they would have stopped the load.',
+      warnings: listNewAcls,
     },
   )
 
@@ -193,14 +212,14 @@ export const listRemovedKeys = async (world: ReadWorld, access: Partial<ClientAc
 
 export const createMissingAcls = (
   read: DesiredStateReader<AclBinding>,
-  spec: Pick<CreateMissingSpec<MissingNamesTarget>, 'protection' | 'warnings'> = {},
+  spec: Partial<Pick<CreateMissingSpec<MissingNamesTarget>, 'id' | 'title' | 'why' | 'protection' | 'warnings'>> = {},
 ): Step => {
   let removedByOperator = new Set<string>()
   return buildCreateMissingStep<MissingNamesTarget>('acls', {
     id: 'restore-acls',
-    ...spec,
     title: 'Create the ACLs',
     why: 'kdr creates the ACLs that deny first. Otherwise clients could do for a moment what was forbidden before.',
+    ...spec,
     resolve: async (world) => {
       const now = await world.survey(['contents', 'rights'])
       const noAcls = explainNoAcls(now)
@@ -209,7 +228,8 @@ export const createMissingAcls = (
       if (typeof selected === 'string') return { nothing: selected }
       const existing = getAccessPart(now, 'acls')
       if (!existing.known) return { unknown: `ACLs could not be read: ${existing.why}` }
-      const missing = selected.map(toAclKey).filter((name) => !existing.value.has(name))
+      const lasting = selectLastingAcls(existing.value)
+      const missing = selected.map(toAclKey).filter((name) => !lasting.has(name))
       return missing.length === 0 ? { nothing: 'every ACL already exists' } : { target: { names: missing } }
     },
     preview: ({ names }, commands) => ({
@@ -221,13 +241,18 @@ export const createMissingAcls = (
       const selected = new Set(names)
       const acls = listDesired(await read(world, signal))
       const forecast = await listRemovedKeys(world, { acls })
-      await world.change.restore.createAcls(
-        acls.filter((acl) => selected.has(toAclKey(acl))).sort(compareDenyFirst),
-        signal,
-      )
+      const created = acls.filter((acl) => selected.has(toAclKey(acl))).sort(compareDenyFirst)
+      await world.change.restore.createAcls(created, signal)
+      // If a fence has the same DENY, that becomes the user's own by losing its marker.
+      const live = await world.backup.acls(signal)
+      const markers = live.known ? live.value.filter(isFenceMarker) : []
+      const markerKeys = new Set(names.map(toMarkerKey))
+      const ended = markers.filter((marker) => markerKeys.has(toAclKey(marker)))
+      if (ended.length > 0) await world.change.restore.deleteAcls(ended, signal)
       removedByOperator = forecast
     },
-    done: (existing, { names }) => checkAllExist(existing, names, 'ACL', removedByOperator),
+    done: (existing, { names }) =>
+      checkAllExist(mapKnown(existing, selectLastingAcls), names, 'ACL', removedByOperator),
   })
 }
 
@@ -325,9 +350,9 @@ const findTopicWork = (
     (plan) => plan.records > 0 && (startsEmpty(plan) || countUnloadedRecords(now, plan) > 0n),
   )
 
-  // To preserve offsets, kdr writes filler records up to the first offset, `base`, and deletes them again.
+  // kdr writes filler records up to the first offset, `base`, and deletes them again.
   const writesFiller = partitions.some(
-    (plan) => plan.how === 'preserved' && plan.base > 0n && (startsEmpty(plan) || startsBeforeBaseOffset(now, plan)),
+    (plan) => plan.base > 0n && (startsEmpty(plan) || startsBeforeBaseOffset(now, plan)),
   )
 
   const settings =
@@ -431,6 +456,22 @@ const explainIrreplaceableTopic = (topic: string, why: string): StepResolution<n
   hint: `let an administrator allow it. If the rule does not apply once ${topic} is gone, back it up and delete it yourself`,
 })
 
+/** Asks what kdr may do. A copy that is open to all now will allow kdr only what the ACLs of its original do. */
+const readPermissions = async (
+  { plan, acls }: RestoreContext,
+  { backup }: ReadWorld,
+  groups: readonly string[],
+  signal: AbortSignal,
+): Promise<AuthorizedOperations> => {
+  const closed = new Set(acls?.value().closed)
+  const asked = new Map(plan.value().topics.map(({ topic, target }) => [target, closed.has(target) ? topic : target]))
+  const authorized = await backup.authorizedOperations([...asked.values()], groups, signal)
+  const topics = [...asked].map(
+    ([target, name]) => [target, authorized.topics.get(name) ?? unknown<never>('no answer', 'Metadata')] as const,
+  )
+  return { ...authorized, topics: new Map(topics) }
+}
+
 /**
  * Compares the permissions that the restore needs with those that kdr has, and checks that the cluster would create
  * every topic.
@@ -445,17 +486,13 @@ const resolvePermissions = async (
   if (isProjected(now)) return { nothing: 'kdr checks the permissions once the brokers answer' }
 
   const metadata = await readChosenMetadata(restore, world, signal)
-  const acls =
-    restoresMetadata(restore) && explainNoAcls(now) === null
-      ? selectAclsToRestore(restore, metadata.acls).map(toAclKey)
-      : []
+  const acls = explainNoAcls(now) === null ? selectAclsToRestore(restore, metadata.acls).map(toAclKey) : []
   const quotas =
     restoresMetadata(restore) && findLack(now, 'quotas') === null
       ? selectQuotasToRestore(restore, metadata.quotas).flatMap(toQuotaKeys)
       : []
   const groups = listGroupsToRestore(restore, metadata)
-  const topics = restore.plan.value().topics.map(({ target }) => target)
-  const authorized = await world.backup.authorizedOperations(topics, groups, signal)
+  const authorized = await readPermissions(restore, world, groups, signal)
   const refused = await validateTopicCreation(restore, world, now, signal)
 
   const needs = listRestorePermissions({
@@ -495,11 +532,11 @@ const resolvePermissions = async (
       return { unknown: `${name} could not be read: ${existing.why}`, hint }
   }
 
-  const unknown = [
+  const unchecked = [
     ...Array.from(unproven.keys(), (topic) => `whether a policy would refuse to create ${topic} again`),
     ...groupIntoAclGrants(gaps.unknown).map(describeAclGrant),
   ]
-  return { target: { needs: topics.length + groups.length, unknown } }
+  return { target: { needs: restore.plan.value().topics.length + groups.length, unknown: unchecked } }
 }
 
 /** Returns the aspects to survey. `partitions` has the topic ids, which show whether a topic was already replaced. */

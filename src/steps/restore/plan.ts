@@ -8,6 +8,7 @@ import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { readBatchShapes } from '../../backup/restore/batch-shapes.ts'
 import { listReportedSpace, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
+import { planExpiry } from '../../backup/restore/expiry.ts'
 import { migrateForecast } from '../../backup/restore/forecast.ts'
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
@@ -17,7 +18,7 @@ import {
   planRestore,
   type RestorePlan,
 } from '../../backup/restore/plan.ts'
-import { describeDeletedRecords } from '../../backup/restore/retained.ts'
+import { createDeletedCounter, describeDeletedRecords } from '../../backup/restore/retained.ts'
 import { findRestartsInChain } from '../../backup/restore/stored-partitions.ts'
 import {
   getBackupScope,
@@ -32,7 +33,7 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { listTopicOperatorWarnings } from '../../judgement/kubernetes.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { advise, asNext, joinAdvice, kdr, type Message } from '../../model/advice.ts'
-import { type ClusterContents, hasLoadModeConfigs } from '../../model/contents.ts'
+import { type ClusterContents, getBrokerDefaults, hasLoadModeConfigs } from '../../model/contents.ts'
 import { hasFacts, listAllPartitions, listVisibleTopics } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -59,7 +60,7 @@ import {
 } from './earlier-restores.ts'
 import { describeTargetLimits, fitSizeLimits, fitToTarget } from './fit-target.ts'
 import { findTopicsWrittenSince, inspectChosenPartitions } from './inspect-target.ts'
-import { refuseMissingLibrary } from './libraries.ts'
+import { canBuildFiller, refuseMissingLibrary } from './libraries.ts'
 import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
 import { listExcludedRecords } from './topics-without-records.ts'
@@ -278,6 +279,41 @@ const planSchemasTopic = (
 }
 
 /**
+ * Returns the topics in which kdr can raise the offsets with filler. A restore works without that, so it is not
+ * refused for the permission to delete the filler. `backup` is null if the brokers cannot be asked yet.
+ */
+const listRaisableTopics = async (
+  backup: ReadWorld['backup'] | null,
+  selected: readonly TopicToRestore[],
+  partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>,
+  signal: AbortSignal,
+): Promise<ReadonlySet<string>> => {
+  const names = selected.flatMap(({ name, source }) =>
+    partitions.get(source.name)?.some(({ raise }) => raise) ? [name] : [],
+  )
+  if (names.length === 0 || !canBuildFiller()) return new Set()
+  const authorized = await backup?.authorizedOperations(names, [], signal)
+  return new Set(
+    names.filter((name) => {
+      const operations = authorized?.topics.get(name)
+      return operations?.known !== true || operations.value.has('DELETE')
+    }),
+  )
+}
+
+/** Plans the restore. If the disks have no room for the filler that raises offsets, it plans without that. */
+const planWithinDisks = (input: Parameters<typeof planRestore>[0]) => {
+  const planned = planRestore(input)
+  return 'refused' in planned && input.raisable?.size ? planRestore({ ...input, raisable: undefined }) : planned
+}
+
+/** A rebuild asks before any record expires. So does a restore whose settings are from another time. */
+const chooseExpiryQuestion = ({ restoreRetention }: RestoreOptions, isCautious: boolean) => {
+  if (restoreRetention) return 'none'
+  return isCautious ? 'any' : 'most'
+}
+
+/**
  * Makes the plan of a restore, or says why the cluster cannot take it:
  * 1. Open the backup and select its topics.
  * 2. Compare each partition with the cluster, to see what is already loaded.
@@ -285,7 +321,7 @@ const planSchemasTopic = (
  *    use, and a schemas topic that must be merged instead.
  * 4. Plan the rest with `planRestore`, and plan again if the cluster needs other settings (fit-target.ts). With
  *    `isForecast`, nothing is loaded by this plan, so kdr does not ask a rebuilt cluster what it accepts.
- * 5. Collect the notes for the operator.
+ * 5. Choose the topics whose retention stays suspended, and collect the notes for the operator.
  */
 export const resolveRestorePlan = async (
   world: ReadWorld,
@@ -380,8 +416,10 @@ export const resolveRestorePlan = async (
     signal,
     metadata,
   )
+  const canAsk = !isForecast && !isProjected(now)
   const input = {
     options,
+    raisable: await listRaisableTopics(canAsk ? world.backup : null, selected, partitions, signal),
     shapes,
     selected: inherited.topics,
     partitions,
@@ -394,34 +432,41 @@ export const resolveRestorePlan = async (
     // `chain.deleted` has the records of the backup that Kafka had already deleted, as by retention.
     expiredBytes: options.retainedOnly ? 0 : (chain.deleted?.bytes ?? 0),
     replicas: mapReplicasByPartition(now, selected),
-    now: now.takenAt,
     rto: world.rto,
     emptyTopics: emptySchemaTopics,
     keepsClientWrites: isRebuild,
     loadedOtherwise: loads.replaced,
     savedFirst: new Set(isRebuild ? [] : loads.earlier.unknownOrigin.map(({ topic }) => topic)),
-    // After a rebuild, retention stays suspended where restored records would otherwise expire at once.
-    keepOld: getRebuiltContents !== null && !options.restoreRetention,
-    unprovenSettings: options.restoreRetention ? undefined : chain.unprovenSettings,
     isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,
   }
 
   // A recovery plans as if the topic that it replaces were gone. Its size matters only if the space is too small.
   const unmeasured = planRestore(input)
   const sizes = 'refused' in unmeasured ? await world.backup.sizes?.(signal) : undefined
-  const usual = sizes === undefined ? unmeasured : planRestore({ ...input, sizes })
+  const usual = 'refused' in unmeasured ? planWithinDisks({ ...input, sizes }) : unmeasured
   if ('refused' in usual) return { blocked: usual.refused, hint: usual.hint }
 
   const request = { options, now, plan: usual.plan, partitions }
   const fit =
     typeof target === 'function'
-      ? { target: isForecast || isProjected(now) ? null : await fitSizeLimits(world, request, signal) }
+      ? { target: canAsk ? await fitSizeLimits(world, request, signal) : null }
       : await fitToTarget(world, request, target.result(), signal)
   if (!('target' in fit)) return fit
 
-  const planned = fit.target === null ? usual : planRestore({ ...input, sizes, fit: fit.target })
+  const planned = fit.target === null ? usual : planWithinDisks({ ...input, sizes, fit: fit.target })
   if ('refused' in planned) return { blocked: planned.refused, hint: planned.hint }
 
+  const expiry = await planExpiry(restoresData({ options }) ? planned.plan.topics : [], {
+    defaults: getBrokerDefaults(contents),
+    toTime: options.toTime,
+    now: now.takenAt,
+    loadedAt: now.takenAt + seconds(planned.plan.forecast?.seconds ?? 0),
+    signal,
+    listPartitions: (topic) => (partitions.get(topic) ?? []).map(({ stored }) => stored),
+    countPurged: createDeletedCounter(chain.archives, new Set(partitions.keys()), options.toTime),
+    asksFor: (topic) => chooseExpiryQuestion(options, isRebuild || chain.unprovenSettings?.has(topic) === true),
+    isDeclared: input.isDeclared,
+  })
   const backedUpTopics = metadata.topics.map(({ name }) => name)
   const consistency = await judgeRestoreConsistency(chain, planned.plan, signal)
   const { earlierTopics = [], otherBackups = [] } = options
@@ -440,6 +485,7 @@ export const resolveRestorePlan = async (
       `an earlier restore or a client may have written some records of ${joinTruncated(earlier.unknownOrigin.map(({ topic }) => topic))}: ` +
         'kdr saves them, and appends none',
     ...planned.plan.notes,
+    ...expiry.notes,
     ...describeTargetLimits(now, metadata, fit.target),
     typeof target !== 'function' &&
       target.isPending() &&
@@ -454,6 +500,7 @@ export const resolveRestorePlan = async (
     target: {
       ...planned.plan,
       earlier,
+      beyond: expiry.beyond,
       notRestored: [...notRestored, ...excluded, ...planned.plan.notRestored],
       reporterTopics,
       notes,

@@ -7,8 +7,8 @@
 
 import { compact, unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
-import { ANY_USER } from '../../judgement/acls.ts'
 import { type FenceNames, listAclsToLift, planFenceAcls, planVisibleFence } from '../../judgement/client-fence.ts'
+import { ANY_USER } from '../../model/acls.ts'
 import { type AclBinding, toAclKey } from '../../model/contents.ts'
 import { FENCE_PROBE_PREFIX, isFenceMarker, toFenceMarker } from '../../model/fence-acls.ts'
 import { mayStillCome } from '../../model/known.ts'

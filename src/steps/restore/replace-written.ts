@@ -1,5 +1,5 @@
 // Restores topics that clients have created or written to before kdr had loaded their old records. Each "attempt" at
-// that works like `kdr recover topic`:
+// that uses the steps of data/replace-topic.ts, as `kdr recover topic` does:
 // 1. Choose the topics that get no new records at the moment (`chooseSilentTopics`).
 // 2. Save the clients' records in the backup store (`saveWrittenTopics`).
 // 3. Combine the backup with the saved records, and check them all (`combineRecords`).
@@ -17,34 +17,29 @@ import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/resto
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
-import { createReceipt, type Decision, decide, perform, type Step } from '../../engine/step.ts'
-import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { createReceipt, type Decision, decide, type Step } from '../../engine/step.ts'
 import { advise, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import type { Survey } from '../../model/survey.ts'
-import { phraseTopicDeletion } from '../../model/typed-answers.ts'
 import { shortfall } from '../../model/verdict.ts'
-import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
+import { PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
+import type { TopicObstacle } from '../data/context.ts'
 import { countOffsets, findLiveTopic } from '../data/find-topic.ts'
 import {
-  isRecreatedByKdr,
+  isReplaced,
   LIVE_TOPIC_ASPECTS,
-  projectDeletion,
+  listReplaceObstacles,
   type ReplacedTopic,
-  replaceTopic,
-  saveCopy,
+  type ReplaceResult,
+  replaceSavedTopics,
+  type SaveResult,
+  saveTopicsInOneCopy,
+  type TopicList,
   withoutTopics,
 } from '../data/replace-topic.ts'
 import { watchClientWrites } from './client-writes.ts'
-import {
-  openChosenChain,
-  protectStep,
-  type RestoreContext,
-  requireReadableChain,
-  TOPICS_UNREADABLE,
-} from './context.ts'
+import { openChosenChain, type RestoreContext, TOPICS_UNREADABLE } from './context.ts'
 import { getChainChoices, listPastRestores, listTopicIds, type TopicIds } from './earlier-restores.ts'
 import { type LiveClients, readTopicCopies } from './order.ts'
 import { resolveRestorePlan } from './plan.ts'
@@ -52,7 +47,6 @@ import { deriveDecision, narrowPlan } from './plan-views.ts'
 import { createReadReporter } from './precheck.ts'
 import { createStage, listStageTransitions, type StageSources, type WatchedStage } from './stage.ts'
 import type { TopicTransition } from './topic-states.ts'
-import { withTopicOverrides } from './topics.ts'
 
 /**
  * How long a topic must get no new records to count as silent. That is long enough to notice a producer that writes
@@ -62,18 +56,9 @@ export const TOPIC_SILENCE_MS = seconds(3)
 const ASPECTS = [...LIVE_TOPIC_ASPECTS, 'rights'] as const
 const BUDGET = { expected: minutes(1), deadline: hours(24) }
 
-interface TopicList {
-  readonly topics: readonly string[]
-}
-
 /** The topics that go on to the next part of an attempt, and why each of the others cannot. */
 interface TopicSelection extends TopicList {
-  readonly obstacles: readonly Obstacle[]
-}
-
-interface Obstacle {
-  readonly topic: string
-  readonly why: string
+  readonly obstacles: readonly TopicObstacle[]
 }
 
 /** Adds the field `obstacles` to a decision that kdr 0.4.0 has journalled without it. */
@@ -127,23 +112,17 @@ const chooseSilentTopics = (isKeptOut: ProducerCheck, topics: readonly string[],
         : `no new record in ${joinTruncated(silent.topics, 10)}`,
   })
 
-interface SaveResult {
-  readonly detail: string
-  /** The topics that could not be saved. */
-  readonly obstacles: readonly Obstacle[]
-}
-
 /** Builds the step that backs up the topics which are `silent`, meaning that they get no new records. */
 export const saveWrittenTopics = ({ backup, live, silent, saveResult }: Attempt): Step =>
-  perform<TopicList, SaveResult>({
+  saveTopicsInOneCopy({
     id: 'written-save-topics',
-    receipt: saveResult,
     title: 'Save the records that clients have written',
-    why: 'They are in no backup yet. kdr deletes nothing that the store lacks.',
-    effect: 'probe',
+    receipt: saveResult,
+    openStore: live.openStore,
     closes: 'itself',
     guards: [],
-    budget: BUDGET,
+    hasOtherWork: () => true,
+    findChainPrefix: async (world, signal) => getCopyChainPrefix(await openChosenChain(backup, world, signal)),
     resolve: async (world) => {
       const { contents } = await world.survey(['contents'])
       if (!contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${contents.why}` }
@@ -156,22 +135,6 @@ export const saveWrittenTopics = ({ backup, live, silent, saveResult }: Attempt)
         )
       return topics.length === 0 ? { nothing: 'these topics have no records' } : { target: { topics } }
     },
-    preview: ({ topics }) => `back up ${joinTruncated(topics, 10)} into the store`,
-    act: async (world, { topics }, signal) => {
-      const chainId = `${getCopyChainPrefix(await openChosenChain(backup, world, signal))}${world.clock.randomHex(8)}`
-      try {
-        const { name, records } = await saveCopy(world, live.openStore, { topics, chainId }, signal)
-        return { detail: `${plural(records, 'record')} saved as ${name}`, obstacles: [] }
-      } catch (error) {
-        // If the copy cannot be saved, as in a read-only store, leave these topics out instead of failing, so that the
-        // other topics can be finished.
-        if (!(error instanceof KdrError) || signal.aborted || world.interruptSignal.aborted) throw error
-        const why = `repair the store first, because kdr could not save it: ${error.message}`
-        return { detail: `NOT SAVED: ${error.message}`, obstacles: topics.map((topic) => ({ topic, why })) }
-      }
-    },
-    warning: ({ obstacles }) => obstacles.length > 0 && 'followed-up',
-    summary: ({ detail }) => detail,
   })
 
 interface CopiedTopic extends ReplacedTopic {
@@ -243,7 +206,8 @@ const listWithheldIds = async (
   const unknown = new Set(restore.plan.value().earlier.unknownOrigin.map(({ id }) => id))
   return topics.flatMap((topic) =>
     compact([topic.id, ...topic.copies.map(({ id }) => id)]).filter(
-      (id) => unknown.has(id) || (id !== topic.id && !hasOnlyClientExtras(restores, choices, id)),
+      (id) =>
+        unknown.has(id) || (id !== topic.id && !hasOnlyClientExtras(restores, choices, { topic: topic.topic, id })),
     ),
   )
 }
@@ -309,46 +273,18 @@ const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, co
       ].join('; '),
   })
 
-/** Whether kdr has recreated the topic. Returns null if the topic could not be read. */
-const isReplaced = (now: Survey, topic: string, id: string | null): boolean | null => {
-  const found = findLiveTopic(now, topic)
-  return 'target' in found ? found.target !== null && isRecreatedByKdr(found.target, id) : null
-}
-
-const PARALLEL_REPLACEMENTS = 4
-
-/** The result of the replacement. kdr 0.4.0 journalled only the number of replaced topics. */
-type ReplaceResult = number | { readonly replaced: number; readonly obstacles: readonly Obstacle[] }
-
-export const replaceWrittenTopics = ({
-  isKeptOut,
-  isConnect,
-  combined: restore,
-  replacement,
-  replaceResult,
-}: Attempt): Step =>
-  perform<TopicList & { readonly unfenced: readonly string[] }, ReplaceResult>({
+export const replaceWrittenTopics = ({ isKeptOut, isConnect, combined, replacement, replaceResult }: Attempt): Step =>
+  replaceSavedTopics({
     id: 'written-replace-topics',
-    receipt: replaceResult,
     title: 'Delete the topics and create them again',
-    why: 'Records keep their order only in an empty topic. kdr deletes a topic only if the saved copy has all its records.',
-    effect: 'delete',
+    receipt: replaceResult,
+    restore: combined,
     closes: 'itself',
-    aspects: LIVE_TOPIC_ASPECTS,
-    ...protectStep(restore),
-    budget: { expected: seconds(10), deadline: minutes(15) },
-    challenge: ({ topics }) => (topics.length === 1 ? (topics[0] ?? '') : String(topics.length)),
-    phrase: phraseTopicDeletion,
+    isKeptOut,
+    hasOtherWork: () => true,
     needsConfirmation: ({ unfenced }) => unfenced.length > 0,
-    resolve: async (world) => {
-      await requireReadableChain(restore, world)
-      const now = await world.survey(ASPECTS)
-      const topics = replacement.value().topics.flatMap(({ topic, id }) => (isReplaced(now, topic, id) ? [] : [topic]))
-      if (topics.length === 0) return { nothing: 'kdr has already created the topics' }
-      return { target: { topics, unfenced: topics.filter((topic) => !isKeptOut(now, topic)) } }
-    },
-    preview: ({ topics, unfenced }, commands) => ({
-      sentence: `delete and create again: ${joinTruncated(topics, 10)}`,
+    listSaved: () => replacement.value().topics,
+    describe: ({ topics }) => ({
       changes: compact([
         !topics.every(isConnect) &&
           (replacement.value().withheld.length === 0
@@ -358,40 +294,15 @@ export const replaceWrittenTopics = ({
           `${joinTruncated(topics.filter(isConnect))} gets only the positions of the backup; the newer ones stay in the store`,
         topics.some(isConnect) &&
           `kdr takes the Connect workers for stopped: a record that arrives in ${joinTruncated(topics.filter(isConnect))} during the deletion is lost`,
-        unfenced.length > 0 &&
-          `you confirm that the producers of ${joinTruncated(unfenced, 10)} are stopped: a record that arrives during the deletion is lost`,
       ]),
-      commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
     }),
-    act: async (world, { topics }, signal) => {
-      const chosen = replacement.value().topics.filter(({ topic }) => topics.includes(topic))
-      const obstacles: Obstacle[] = []
-      let done = 0
-      await mapConcurrently(chosen, PARALLEL_REPLACEMENTS, async (saved) => {
-        try {
-          await replaceTopic(world, restore, saved, signal)
-          done += 1
-        } catch (error) {
-          if (!hasCode(error, 'records-unsaved', 'topic-not-created')) throw error
-          obstacles.push({ topic: saved.topic, why: errorMessage(error) })
-        }
-        world.reportProgress({ detail: 'replacing', measure: { done, total: chosen.length, unit: 'topics' } })
-      })
-      return { replaced: done, obstacles }
-    },
-    expect: (now, target) => {
-      const deleted = projectDeletion(now, target.topics)
-      return withTopicOverrides(restore, deleted, target, ({ load }) => asProjected(new Map(Object.entries(load))))
-    },
-    summary: (result, { topics }) =>
-      `${typeof result === 'number' ? result : result.replaced} of ${plural(topics.length, 'topic')} replaced`,
   })
 
 /**
  * Builds the step that journals which topics this attempt has recreated, and may therefore load. A new topic id alone
  * does not prove that, because a later attempt or a client may also recreate a topic.
  */
-const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles: () => readonly Obstacle[]) =>
+const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles: () => readonly TopicObstacle[]) =>
   decide<TopicSelection & TopicIds>({
     id: 'written-check-replaced',
     title: 'Check which topics are ready for their records',
@@ -402,7 +313,7 @@ const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles:
         const states = replacement.value().topics.map(({ topic, id }) => ({
           topic,
           // A dry run has replaced nothing, and only predicts the survey.
-          isReady: now.contents.by === PROJECTED_SOURCE || isReplaced(now, topic, id),
+          isReady: now.contents.by === PROJECTED_SOURCE || isReplaced(now, { topic, id }),
         }))
         const unread = states.find(({ isReady }) => isReady === null)
         if (unread !== undefined) return { unknown: `${unread.topic} could not be read` }
@@ -438,7 +349,7 @@ export const createAttempt = (
   // A topic that could not be saved cannot be replaced either, so it may have two reasons. Only the last one is shown,
   // so put the store's error last.
   const recreated = checkRecreatedTopics(replacement, () => [
-    ...(typeof replaceResult.value === 'object' ? replaceResult.value.obstacles : []),
+    ...listReplaceObstacles(replaceResult),
     ...(saveResult.value?.obstacles ?? []),
   ])
 
@@ -481,7 +392,7 @@ export const createAttempt = (
 
   const hasTopics = (decision: Decision<TopicList>) => (decision.valueOrNull()?.topics.length ?? 0) > 0
   const listObstacles = (decision: Decision<TopicSelection>) => decision.valueOrNull()?.obstacles ?? []
-  const toWritten = ({ topic, why }: Obstacle): TopicTransition => ({ to: 'written', topics: [topic], why })
+  const toWritten = ({ topic, why }: TopicObstacle): TopicTransition => ({ to: 'written', topics: [topic], why })
   return {
     backup,
     live,

@@ -1,12 +1,26 @@
-// Brings to the ending of a restore what its backups could not supply: records of the chosen moment, and metadata.
+// Brings to the ending of a restore what its backups could not supply, such as records of the chosen moment, and what
+// is not as it was: records that expire, and new offsets.
 import { describeBorrowedParts, describeParts } from '../../backup/moment/describe.ts'
-import { formatRetentionCommand, type NotRestoredItem, type RestoreChain } from '../../backup/restore/options.ts'
-import { compact, joinTruncated } from '../../collections.ts'
+import { countExpiringRecords } from '../../backup/restore/expiry.ts'
+import type { NotRestoredItem, RestoreChain } from '../../backup/restore/options.ts'
+import { pickPortableConfigs } from '../../backup/restore/topic-configs.ts'
+import { compact, groupBy, joinTruncated, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
+import { findBrokerDefaults } from '../../model/contents.ts'
+import type { Survey } from '../../model/survey.ts'
 import { type FollowUp, type Shortfall, shortfall } from '../../model/verdict.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { plural } from '../../units.ts'
 import { listMissingRecords } from './consistency.ts'
-import type { RestoreContext } from './context.ts'
+import {
+  countExpiredRecords,
+  findTopicOverrides,
+  getStoredPartition,
+  openStoredPartitions,
+  type RestoreContext,
+  sumPlannedRecords,
+} from './context.ts'
+import { findRetentionCommand } from './topic-configs.ts'
 
 export const listUnsavedParts = ({ borrowed = [] }: RestoreChain): readonly NotRestoredItem[] =>
   borrowed.flatMap((one) => (one.from ? [] : { what: describeParts([one]), why: 'no backup could read them' }))
@@ -29,16 +43,54 @@ export const listStateShortfalls = (chain: RestoreChain, isLossAccepted: boolean
   ])
 }
 
-export const listStateFollowUps = ({
-  options,
-  plan,
-  chosen,
-  asksForRetention,
-}: RestoreContext): readonly FollowUp<Message>[] => {
+/** Counts the loaded records that are beyond the retention which their topics have now. */
+export const findExpiring = async (restore: RestoreContext, world: ReadWorld, now: Survey, signal: AbortSignal) => {
+  const { topics, partitions } = restore.plan.value()
+  if (partitions.length === 0) return { records: 0, notRestored: [] }
+  const [stored, byTopic] = [
+    await openStoredPartitions(restore, world, signal),
+    groupBy(partitions, ({ target }) => target),
+  ]
+  const loaded = topics.map(({ target, final }) => {
+    const [current, plans] = [findTopicOverrides(now, target), byTopic.get(target) ?? []]
+    const settings = current === null ? final : pickPortableConfigs(current)
+    return { target, settings, plans, partitions: plans.map((plan) => getStoredPartition(stored, plan)) }
+  })
+  const scope = {
+    defaults: findBrokerDefaults(now.contents),
+    toTime: restore.options.toTime,
+    loadedAt: now.takenAt,
+    signal,
+  }
+  const counts = await countExpiringRecords(loaded, scope)
+  // The report counts the records of an earlier restore that have expired by itself.
+  const expiring = loaded
+    .map(({ target, plans }, at) => ({
+      target,
+      records: Math.min((counts[at] ?? 0) - countExpiredRecords(plans), sumPlannedRecords(plans)),
+    }))
+    .filter(({ records }) => records > 0)
+  const records = sumBy(expiring, (each) => each.records)
+  const what = `at least ${plural(records, 'record')} of ${joinTruncatedBy(expiring, ({ target }) => target)}`
+  return {
+    records,
+    notRestored: records === 0 ? [] : [{ what, why: 'they are loaded, but Kafka deletes them for their retention' }],
+  }
+}
+
+export const listStateFollowUps = (restore: RestoreContext): readonly FollowUp<Message>[] => {
+  const { plan, chosen, asksForRetention } = restore
   const { borrowed, postponed } = chosen.value()
   const unknown = borrowed.flatMap(({ part, from, names }) => (part === 'settings' && from === null ? names : []))
   const suspended = asksForRetention ? [] : plan.value().beyond.map(({ topic }) => topic)
+  const renumbered = plan.value().partitions.filter(({ how, records }) => how === 'mapped' && records > 0)
   return compact([
+    renumbered.length > 0 && {
+      text:
+        `the records of ${unique(renumbered.map(({ target }) => target)).join(', ')} have new offsets: ` +
+        'reset the positions that are stored outside Kafka, as by Flink or a Connect sink',
+      command: null,
+    },
     ...describeBorrowedParts(borrowed).map((text) => ({ text: `check for later changes: ${text}`, command: null })),
     unknown.length > 0 && {
       text: `give ${joinTruncated(unknown)} the right settings: no backup has them, so kdr lets no record expire`,
@@ -50,7 +102,7 @@ export const listStateFollowUps = ({
     },
     suspended.length > 0 && {
       text: `turn on the retention of ${joinTruncated(suspended)}, which deletes restored records`,
-      command: formatRetentionCommand(options),
+      command: findRetentionCommand(restore),
     },
   ])
 }

@@ -1,4 +1,4 @@
-// After a complete loss, kdr suspends the retention of topics whose restored records would expire at once, unless the
+// After a restore, kdr suspends the retention of topics whose restored records would expire at once, unless the
 // operator accepts that loss. The steps in this file can run at any later time, and give those topics the retention
 // that they have in the backup.
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'

@@ -13,10 +13,11 @@ import {
   RETENTION_KEYS,
   UNLIMITED_RETENTION,
 } from '../../backup/restore/topic-configs.ts'
-import { pick, sumBy } from '../../collections.ts'
+import { compact, pick, sumBy } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import type { Message } from '../../model/advice.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { known } from '../../model/known.ts'
@@ -233,7 +234,7 @@ export const restoreTopicConfigs = (restore: RestoreContext): Step =>
     title: 'Restore the settings of the topics',
     why:
       restore.watch === undefined
-        ? 'Retention, compaction and limits apply again. Records older than the retention expire now.'
+        ? 'Retention, compaction and limits apply again. A topic that would lose most records keeps them for now.'
         : 'Compaction, limits and retention apply again. ' +
           'A topic with records beyond its retention keeps them until you agree to their loss.',
     nothingToDo: 'every topic already has its settings',
@@ -253,6 +254,10 @@ const computeRetentionChanges = (restore: RestoreContext, now: Survey, topic: st
   const current = findTopicOverrides(now, topic)
   return current === null ? null : diffTopicConfigs(current, getBackupRetention(restore, topic), RETENTION_KEYS)
 }
+
+/** Returns kdr's command that turns the retention on later, or null if no single backup has that retention. */
+export const findRetentionCommand = ({ options }: RestoreContext): Message | null =>
+  options.isTopicRecovery || options.what === 'data' ? null : formatRetentionCommand(options)
 
 export const expireOldRecords = (restore: RestoreContext): Step =>
   act<{ readonly topics: RestorePlan['beyond'] }>({
@@ -280,16 +285,15 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
       ...askForRecordLoss(sumBy(topics, ({ records }) => records)),
     }),
     resolve: async (world) => {
+      const { beyond } = restore.plan.value()
+      const nothing = 'no record is beyond the retention of its topic'
+      if (beyond.length === 0) return { nothing }
       const now = await world.survey()
       if (now.declarations?.known === false) return { unknown: `the declared topics: ${now.declarations.why}` }
-      const suspended = restore.plan
-        .value()
-        .beyond.filter(
-          ({ topic }) => findDeclaredTopic(now, topic) === undefined && mayHaveSuspendedRetention(now, topic),
-        )
-      return suspended.length === 0
-        ? { nothing: 'no record is beyond the retention of its topic' }
-        : { target: { topics: suspended } }
+      const suspended = beyond.filter(
+        ({ topic }) => findDeclaredTopic(now, topic) === undefined && mayHaveSuspendedRetention(now, topic),
+      )
+      return suspended.length === 0 ? { nothing } : { target: { topics: suspended } }
     },
     preview: ({ topics }, commands) => {
       const names = topics.map(({ topic }) => topic)
@@ -301,7 +305,7 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
         sentence: `restore the retention of ${joinTruncated(names)} and let older records expire`,
         changes: ['if you decline, these topics keep every restored record'],
         // Keep kdr's own command first: a run that skips this step prints the first command in its summary.
-        commands: [formatRetentionCommand(restore.options), ...names.slice(0, 5).map(formatCommand)],
+        commands: compact([findRetentionCommand(restore), ...names.slice(0, 5).map(formatCommand)]),
       }
     },
     act: async (world, { topics }, signal) => {

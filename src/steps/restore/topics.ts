@@ -189,9 +189,12 @@ const formatCreateCommand = (
 
 /**
  * Builds the step that creates the missing topics. With `allowsMismatch`, a topic that a client has created with other
- * partitions is no error, because a later step replaces it.
+ * partitions is no error, because a later step replaces it. `listWarnings` adds to its question.
  */
-export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch = false } = {}): Step =>
+export const createRestoredTopics = (
+  restore: RestoreContext,
+  { allowsMismatch = false, listWarnings = (): readonly string[] => [] } = {},
+): Step =>
   act<RestoreTopicsTarget>({
     id: 'create-topics',
     keepsTarget: allowsMismatch,
@@ -221,7 +224,7 @@ export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch =
       outcome: restoresData(restore)
         ? 'they keep every record until loading is finished'
         : 'they are empty and have their old settings',
-      changes: restoresData(restore) ? listGapWarnings(restore.chosen.valueOrNull()?.gaps) : [],
+      changes: restoresData(restore) ? [...listGapWarnings(restore.chosen.valueOrNull()?.gaps), ...listWarnings()] : [],
       commands: toNewTopics(restore, getTopicPlans(restore, { topics }).slice(0, 5)).map((topic) =>
         formatCreateCommand(commands, topic),
       ),

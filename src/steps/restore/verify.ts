@@ -76,7 +76,7 @@ import { type LoadSource, type LoadWorld, samplePartitionPlans } from './loader.
 import { findAccessEvidence } from './metadata-only.ts'
 import { listOmittedResources } from './omitted-resources.ts'
 import { listOmittedSettings } from './omitted-settings.ts'
-import { listStateFollowUps, listStateShortfalls, listUnsavedParts } from './restored-state.ts'
+import { findExpiring, listStateFollowUps, listStateShortfalls, listUnsavedParts } from './restored-state.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
 import { describeTopicMismatches } from './topics.ts'
 
@@ -375,6 +375,10 @@ const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRe
   compact([
     ...(options.earlierTopics ?? []),
     ...(options.otherBackups ?? []),
+    options.fromTime !== undefined && {
+      what: 'records older than --from-time',
+      why: `their timestamps are before ${formatExactUtcTime(options.fromTime)}`,
+    },
     options.toTime !== null && {
       what: 'records younger than --to-time',
       why: `kdr compares ${formatExactUtcTime(options.toTime)} with the timestamps of the records, which their producers may have set`,
@@ -418,6 +422,7 @@ export const reportRestore = (
       const { name, status } = restore.chosen.value()
       const { behind: groupsBehind } = groupPlan.value()
       const expired = countExpiredRecords(plan.partitions)
+      const expiring = await findExpiring(restore, world, now, signal)
 
       const shortfalls = compact([
         // In a complete loss, the operator has already accepted the loss of all records that the backup lacks.
@@ -449,6 +454,7 @@ export const reportRestore = (
         status: shortfalls.length + compared.shortfalls.length > 0 ? 'incomplete' : statusIfWhole,
         topics: plan.topics.length,
         records: plan.records - expired,
+        expiring: expiring.records,
         offsets: plan.partitions.every(({ how }) => how === 'preserved') ? 'preserved' : 'mapped',
         groups: groupPlan.value().groups.length - shareGroups.length,
         partitions: await listRestoredPartitions(restore, world, now, signal),
@@ -457,6 +463,7 @@ export const reportRestore = (
         undone: undone.length,
         notRestored: [
           ...undone,
+          ...expiring.notRestored,
           ...(await listOmittedResources(restore, world, metadata, signal)),
           ...operatorChanges.changed,
           ...consistency.notRestored,
@@ -482,8 +489,9 @@ export const reportRestore = (
     shortfalls: (_, { shortfalls }) => shortfalls,
     followUps: () => listStateFollowUps(restore),
     preview: ({ notRestored }) => `write the report; ${plural(notRestored.length, 'item')} cannot be restored`,
-    summary: ({ records, topics, notRestored }) => {
-      const restored = `${plural(topics, 'topic')}, ${plural(records, 'record')}`
+    migrate: (journalled) => ({ expiring: 0, ...journalled }),
+    summary: ({ records, expiring, topics, notRestored }) => {
+      const restored = `${plural(topics, 'topic')}, ${plural(records - expiring, 'record')}`
       const names = notRestored.slice(0, 5).map(({ what }) => what)
       if (names.length === 0) return restored
       const more = notRestored.length > 5 ? ' …' : ''

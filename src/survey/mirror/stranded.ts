@@ -3,7 +3,8 @@
 //
 // For each partition:
 // 1. Take the last records of the copy before the cut, and find them in the log (see anchors.ts). If that fails, start
-//    from the offset that the mirror has stored, or from the start of the log.
+//    from the offset that the mirror has stored, or from the start of the log. Start earlier if a record before that
+//    offset is newer than every copy.
 // 2. Compare the log from there on with the copy. The records that the copy lacks are stranded.
 //
 // When in doubt, a record counts as stranded.
@@ -45,16 +46,24 @@ export interface StrandedRecords extends TopicPartition {
   readonly sourceLostRecords: boolean
 }
 
-/** Finds the stranded records of one log. `tail` is the end of its copy, and `copied` is the mirror's stored offset. */
-const findStrandedInLog = async (
-  link: MirrorLink,
+/** Where the search for the stranded records of a log begins. */
+interface SearchStart {
+  readonly from: bigint
+  /** The log has some of the last records of its copy. */
+  readonly isMatched: boolean
+  /** The log has records that are newer than every copy, at offsets that the mirror had copied. It has lost its end. */
+  readonly hasReusedOffsets: boolean
+}
+
+/** `tail` is the end of the log's copy, and `copied` is the mirror's stored offset. */
+const findSearchStart = async (
+  { source }: MirrorLink,
   log: MirrorLog,
   copy: MirrorLog,
   tail: LogAnchor | null,
   copied: bigint | undefined,
   signal: AbortSignal,
-): Promise<Pick<StrandedRecords, 'count' | 'ranges' | 'exact'>> => {
-  const { source, target } = link
+): Promise<SearchStart> => {
   // A stored offset beyond the end of the log does not describe this log, and is ignored.
   const afterStoredOffset =
     copied === undefined || copied >= log.highWatermark ? log.start : clampOffset(copied + 1n, log)
@@ -70,10 +79,28 @@ const findStrandedInLog = async (
 
   // If the copy is compacted, newer records may have replaced the last copied ones, so that the match is too early.
   // Then the mirror's stored offset is the better start.
-  const from =
-    typeof match === 'string' || (copy.compacted && afterStoredOffset > match.offset) ? afterStoredOffset : match.offset
+  const isMatched = typeof match !== 'string'
+  const from = !isMatched || (copy.compacted && afterStoredOffset > match.offset) ? afterStoredOffset : match.offset
+  // The last copies show how new the copied records are only if compaction has removed none.
+  if (tail === null || copy.appendTime || copy.compacted || (isMatched && match.hasLast))
+    return { from, isMatched, hasReusedOffsets: false }
+  const firstNewer = await findOffsetSince(source, log, tail.latest + 1, signal)
+  const hasReusedOffsets = firstNewer < afterStoredOffset
+  return firstNewer < from ? { from: firstNewer, isMatched, hasReusedOffsets } : { from, isMatched, hasReusedOffsets }
+}
+
+/** Finds the stranded records of one log. `copied` is the mirror's stored offset. */
+const findStrandedInLog = async (
+  link: MirrorLink,
+  log: MirrorLog,
+  copy: MirrorLog,
+  { from, isMatched }: SearchStart,
+  copied: bigint | undefined,
+  signal: AbortSignal,
+): Promise<Pick<StrandedRecords, 'count' | 'ranges' | 'exact'>> => {
+  const { source, target } = link
   // If nothing matches and retention has trimmed the copy, records that seem stranded may have been copied and deleted.
-  const mayHaveExpired = typeof match === 'string' && copy.start > 0n
+  const mayHaveExpired = !isMatched && copy.start > 0n
   let [count, earliest] = [0, Number.POSITIVE_INFINITY]
   for await (const records of readCommitted(source, log, from, log.end, signal))
     for (const { timestamp } of records) [count, earliest] = [count + 1, Math.min(earliest, Number(timestamp))]
@@ -172,12 +199,16 @@ export const findStranded = async (
       appendTime: fullCopy.appendTime && !(await hasKeptTimestamps(target, copyUpToCut, signal)),
     }
     const tail = await readAnchor(target, copy, copy.end, { thorough: true }, signal)
-    const found = await findStrandedInLog(link, log, copy, tail, cutEnd === undefined ? undefined : copied, signal)
+    const stored = cutEnd === undefined ? undefined : copied
+    const start = await findSearchStart(link, log, copy, tail, stored, signal)
+    const found = await findStrandedInLog(link, log, copy, start, stored, signal)
 
     const hasExpired = log.start > 0n && log.start === log.end
-    // The source has lost records if the mirror had copied beyond its present end, or if it has no record as new as the
-    // copy's last ones. The second test needs the original timestamps, and a log that retention has not emptied.
+    // The source has lost records if it has given their offsets to others, if the mirror had copied beyond its present
+    // end, or if it has no record as new as the copy's last ones. The last test needs the original timestamps, and a
+    // log that retention has not emptied.
     const sourceLostRecords =
+      (start.hasReusedOffsets && found.count > 0) ||
       (copied ?? -1n) >= log.highWatermark ||
       (tail !== null &&
         !copy.appendTime &&

@@ -62,6 +62,7 @@ const PairRecordSchema = v.object({
     [],
   ),
   fencedTopics: v.optional(v.array(v.string()), []),
+  userDenials: v.optional(v.record(v.string(), v.array(v.string()))),
 })
 
 /** Returns the key of a pair's record. It is the same on every machine, whatever the configuration calls the pair. */
@@ -81,7 +82,10 @@ export const readPairRecord = async (
   if (value === null) return null
   const parsed = v.safeParse(PairRecordSchema, parseJsonObject(value))
   if (!parsed.success) throw new Error(`the record in ${PAIR_RECORD_TOPIC} of ${side.cluster} is damaged`)
-  return parsed.output
+  // An older kdr did not note the user's ACLs. On a side that it may have blocked, all count as its write block.
+  const { active, movingTo, userDenials } = parsed.output
+  const blocked = [side.alias, other.alias].filter((alias) => movingTo !== null || alias !== active)
+  return { ...parsed.output, userDenials: userDenials ?? Object.fromEntries(blocked.map((alias) => [alias, []])) }
 }
 
 /** Picks the newest record. A side that was down during a move has an old one, which may have the same revision. */

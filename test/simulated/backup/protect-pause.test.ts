@@ -41,6 +41,16 @@ it('goes on after lost tails, and repeats a failed comparison with the backup be
   expect([await round(minutes(1)), status.lostRecords]).toEqual([null, 0])
 })
 
+it('goes on after a deleted topic, and looks for a while whether consumers miss it', async () => {
+  const { simulation, noteLosses, round, status } = await stage()
+  noteLosses.mockResolvedValueOnce(NO_LOSS).mockResolvedValueOnce({ ...NO_LOSS, lostRecords: 100 })
+  noteLosses.mockResolvedValue(NO_LOSS)
+  await recreateTopics(simulation, { orders: 1 })
+  for (const lost of [0, 100, 0]) expect([await round(minutes(1)), status.lostRecords]).toEqual([null, lost])
+  await round(minutes(15))
+  expect(noteLosses).toHaveBeenCalledTimes(3)
+})
+
 it('pauses for a reset of regrown logs, until a complete comparison finds it settled', async () => {
   const { simulation, noteLosses, round } = await stage()
   truncate(simulation, ['orders'], 10)

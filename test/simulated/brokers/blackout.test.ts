@@ -46,6 +46,9 @@ const afterPowerCut = async (options: Partial<SimulationOptions>, nodes?: readon
   return cutCrosswise(simulation)
 }
 
+/** No disk proves that the elected replicas were in sync. */
+const ACCEPTS_LOSS = { approver: createDrillApprover(true) }
+
 const listEnds = ({ world }: Simulation) =>
   PARTITIONS.map((partition) => BROKERS.map((broker) => world.log(broker, 'orders', partition).end))
 
@@ -82,9 +85,11 @@ describe.each([
   (_, options, questions) => {
     it('brings every record back in one run, and asks at most once for approval to copy replicas', async () => {
       const simulation = await afterPowerCut(options)
-      const { result, copies } = await recover(simulation)
+      const { result, gates, copies } = await recover(simulation, ACCEPTS_LOSS)
       expectHealed(simulation, result.why)
       expect(copies).toHaveLength(questions)
+      const lossSteps = gates.flatMap(({ effect, step }) => (effect === 'lose-data' ? step : []))
+      expect(new Set(lossSteps)).toEqual(new Set(questions === 0 ? ['elect-furthest'] : []))
     })
 
     it('asks once, before the first broker starts, to accept the loss of records that no disk has', async () => {
@@ -107,7 +112,7 @@ it('brings every record back without copying a replica if Kafka has eligible lea
     getDisasters(simulation).cutPower([name])
     await simulation.clock.sleep(seconds(15))
   }
-  const { result, copies } = await recover(cutCrosswise(simulation), { scenario: multiBrokerRunbook })
+  const { result, copies } = await recover(cutCrosswise(simulation), { scenario: multiBrokerRunbook, ...ACCEPTS_LOSS })
   expectHealed(simulation, result.why)
   expect(copies).toEqual([])
 })
@@ -115,7 +120,7 @@ it('brings every record back without copying a replica if Kafka has eligible lea
 it('brings back every record of a StatefulSet that was scaled to 0 with truncated logs', async () => {
   const simulation = await withRecords({ mode: 'zookeeper', set: true })
   await simulation.faults.inject('scale-to-zero', { broker: 2 }, NO_ABORT)
-  const { result } = await recover(cutCrosswise(simulation), { scenario: multiBrokerRunbook })
+  const { result } = await recover(cutCrosswise(simulation), { scenario: multiBrokerRunbook, ...ACCEPTS_LOSS })
   expectHealed(simulation, result.why)
 })
 
@@ -140,7 +145,7 @@ it.each([{ combined: 3 }, {}])(
     const simulation = await afterPowerCut({ mode: 'kraft', ...options })
     getDisasters(simulation).revive('kafka1')
     await simulation.clock.sleep(seconds(10))
-    const { result, gates } = await recover(simulation)
+    const { result, gates } = await recover(simulation, ACCEPTS_LOSS)
     expectHealed(simulation, result.why)
     expect(gates[0]).toMatchObject({ step: 'hold-brokers', effect: 'stop' })
   },

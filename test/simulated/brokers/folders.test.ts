@@ -1,15 +1,22 @@
 // A volume that is there does not prove that a replica is: recoveries after the folder of one partition was removed,
-// cut or replaced.
+// cut or replaced. Unless a test says otherwise, a saved state shows all replicas in sync before the outage.
 import { describe, expect, it } from 'vitest'
 import type { FolderDamage } from '../../../src/adapters/simulated/state.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { singleBrokerScenario } from '../../../src/scenarios/single-broker/index.ts'
+import { zookeeperScenario } from '../../../src/scenarios/zookeeper/index.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
-import { multiBrokerRunbook, quorumRunbook, singleBrokerRunbook } from '../../helpers/runbooks.ts'
+import { multiBrokerRunbook as runbookWithoutStates } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, openSimulation } from '../harness.ts'
+import { loadProtectedRunbook, protectedRunbook as multiBrokerRunbook, saveState } from '../saved-states.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
+
+const singleBrokerRunbook = await loadProtectedRunbook(singleBrokerScenario)
+const quorumRunbook = await loadProtectedRunbook(zookeeperScenario)
+const ACCEPTS_LOSS = { approver: createDrillApprover(true) }
 
 const AT = { topic: 'orders', partition: 0 }
 const PACE = { poll: seconds(2), heartbeat: seconds(60) }
@@ -31,6 +38,7 @@ const withRecords = async (
     ],
   })
   await write(simulation, 10)
+  await saveState(simulation)
   return simulation
 }
 
@@ -90,9 +98,41 @@ describe.each(['zookeeper', 'kraft'] as const)(
       },
     )
 
+    it('asks to accept an unknown loss if no saved state proves that the other replicas were in sync', async () => {
+      const simulation = await damaged('missing')
+      const declined = await run(simulation, { scenario: runbookWithoutStates })
+      expect(declined.events.findLast(({ type }) => type === 'gate.asked')).toMatchObject({
+        step: 'elect-furthest',
+        gate: { effect: 'lose-data', challenge: 'unknown' },
+      })
+      expect(simulation.world.partitions()[0]?.leader).toBe(-1)
+      const { result } = await run(simulation, { scenario: runbookWithoutStates, ...ACCEPTS_LOSS })
+      expect(result).toMatchObject({ exit: 'breached', rpoRecords: null, lossAccepted: ['orders-0'] })
+      expect(copies(simulation)).toEqual([10, 10, 10])
+    })
+
+    it('asks to accept the loss of records that only a saved state still shows', async () => {
+      const simulation = await withRecords({ mode }, 1)
+      await kill(simulation, 3, 2)
+      await write(simulation, 4)
+      await saveState(simulation)
+      await kill(simulation, 1)
+      // The disk has no trace of the records: its checkpoint is gone too.
+      const { platform } = simulation.ports
+      const replicas: typeof platform.replicas = async (member, signal) =>
+        member === 'kafka1' ? [] : platform.replicas(member, signal)
+      getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
+      const { events } = await run(simulation, { ports: { ...simulation.ports, platform: { ...platform, replicas } } })
+      expect(events.findLast(({ type }) => type === 'gate.asked')).toMatchObject({
+        step: 'elect-furthest',
+        gate: { effect: 'lose-data', challenge: '4' },
+      })
+      expect(simulation.world.partitions()[0]?.leader).toBe(-1)
+    })
+
     it("keeps the records of the other replicas, but reports the loss as unknown, if that broker's partition folder is missing and min ISR is 1", async () => {
       const simulation = await damaged('missing', 1)
-      const { result, events } = await run(simulation)
+      const { result, events } = await run(simulation, ACCEPTS_LOSS)
       expect(events.find((event) => event.type === 'step.settled' && event.step === 'verify-recovery')).toMatchObject({
         brief: expect.stringMatching(/^\d+ checks passed, loss in doubt/),
       })
@@ -153,7 +193,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       })
       expect(copies(simulation)).toEqual([0, 10, 10])
       await kill(simulation, 1)
-      await run(simulation)
+      await run(simulation, ACCEPTS_LOSS)
       expect(copies(simulation)).toEqual([10, 10, 10])
     })
 
@@ -318,7 +358,7 @@ describe('the recovery of combined nodes without a quorum, where the last in-syn
     const { result } = await run(simulation, { scenario: quorumRunbook })
     expect(result.why).toContain('kdr cannot tell which is right')
     getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
-    await run(simulation, { scenario: quorumRunbook })
+    await run(simulation, { scenario: quorumRunbook, ...ACCEPTS_LOSS })
     expectRecordsKept(simulation, [10, 10, 0])
   })
 })

@@ -10,6 +10,7 @@ import { isSampled } from '../../helpers/repetitions.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, listViolations, openSimulation } from '../harness.ts'
+import { protectedRunbook, saveState } from '../saved-states.ts'
 import type { Simulation } from '../simulation.ts'
 
 const ORDERS = { name: 'orders', partitions: 1, assignments: [[1, 2, 3]], configs: { 'min.insync.replicas': '2' } }
@@ -31,7 +32,7 @@ const powerCut = async (unflushed: number, partitions = 1): Promise<Simulation> 
         [{ key: null, value: Buffer.from(value) }],
         NO_ABORT,
       )
-  await simulation.clock.sleep(1000)
+  await saveState(simulation)
   for (const broker of [1, 2, 3]) await simulation.faults.inject('kill-broker', { broker }, NO_ABORT)
   await simulation.clock.sleep(30_000)
   for (const partition of simulation.world.partitions())
@@ -69,7 +70,7 @@ describe('the last known leader of a partition after a power cut', () => {
 
   it('is started only after another broker has been elected if its log lacks records that the other broker has', async () => {
     const simulation = await powerCut(1)
-    const { result, detail, steps } = await run(simulation)
+    const { result, detail, steps } = await run(simulation, { scenario: protectedRunbook })
     expect(detail('record-replicas')).toContain('orders-0: broker 2 is behind, and lacks 1 record of broker 1')
     expect(steps.some((step) => step.startsWith('elect-whole'))).toBe(true)
     expect(steps.findIndex((step) => step.startsWith('elect-whole'))).toBeLessThan(
@@ -115,7 +116,7 @@ it('copies one replica if no start order of the brokers keeps every record', asy
     Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [at + 1] })
     simulation.world.log(at + 1, 'orders', at).records.length -= 1
   }
-  const { result } = await run(simulation)
+  const { result } = await run(simulation, { approver: createDrillApprover(true) })
   expect(simulation.world.lost(), result.why).toEqual([])
   expect(simulation.world.effects.filter(({ what }) => what === 'copy-replicas')).toHaveLength(1)
   expect(simulation.world.partitions().every(({ leader, isr }) => leader >= 0 && isr.length === 3)).toBe(true)
@@ -220,6 +221,29 @@ describe.each(['zookeeper', 'kraft'] as const)(
         exit: 'refused',
         why: expect.stringContaining('there is no broker 9: the brokers are 1, 2, 3'),
       })
+    })
+
+    it('gives a reassignment a new target instead of cancelling it, if only an added replica has the records', async () => {
+      const simulation = openSimulation({
+        mode,
+        brokers: 5,
+        topics: [{ ...ORDERS, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }],
+        faults: { slowCatchUp: { by: 60_000, times: 2 } },
+      })
+      const at = { topic: 'orders', partition: 0 }
+      await simulation.write.kafka.append(at, [{ key: null, value: Buffer.from('a') }], NO_ABORT)
+      await simulation.write.kafka.reassign([{ ...at, replicas: [2, 5] }], NO_ABORT)
+      await simulation.faults.inject('kill-broker', { broker: 5 }, NO_ABORT)
+      await simulation.clock.sleep(120_000)
+      await simulation.faults.inject('kill-broker', { broker: 4 }, NO_ABORT)
+      await simulation.clock.sleep(30_000)
+      expect(simulation.world.partitions()).toMatchObject([{ leader: 2, replicas: [2, 5, 4] }])
+
+      const { result, steps } = await run(simulation, { gone: [4, 5] })
+      expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+      expect(steps.filter((step) => step.startsWith('cancel-moves'))).toEqual([])
+      expect(simulation.world.partitions()).toMatchObject([{ leader: 2, replicas: [2, 1] }])
+      expect([2, 1].map((broker) => simulation.world.log(broker, 'orders', 0).end)).toEqual([1, 1])
     })
 
     it('cancels a reassignment that waits for a broker that is named with --gone', async () => {

@@ -74,7 +74,7 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
     const result = await rehearse(deps)
     expect(result).toMatchObject({ outcome: 'unverified', exit: 'ok' })
-    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-stability' })
+    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'look-for-hanging' })
     expect(simulation.world.effects.slice(before).filter(({ by }) => by === 'kdr')).toEqual([])
   })
 
@@ -317,12 +317,15 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
 
-  it.runIf(isSampled(mode === 'zookeeper'))('reports a hanging transaction', async () => {
+  it.runIf(isSampled(mode === 'zookeeper'))('fails for a hanging transaction, and names its repair', async () => {
     const simulation = openSimulation({ mode, faults: { hangingTransaction: { topic: 'orders', partition: 3 } } })
     await simulation.faults.inject('kill-two', {}, NO_ABORT)
-    const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
-    expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered' })
-    expect(detail(events, 'look-for-hanging')).toContain('1 hanging: orders-3 since offset 0 (producer 4711)')
+    const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook })
+    expect(await executeRun(deps)).toMatchObject({
+      exit: 'stopped',
+      why: expect.stringContaining('producer 4711 hangs on orders-3 since offset 0'),
+      hint: expect.stringContaining('kdr recover partitions'),
+    })
   })
 })
 

@@ -7,6 +7,7 @@ import { hours, minutes, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { getDisasters } from '../disasters.ts'
 import { listViolations } from '../harness.ts'
+import { protectedRunbook, saveState } from '../saved-states.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
 import { killBrokers, openSlowCluster, recoverBrokers } from '../slow-starts.ts'
 
@@ -151,7 +152,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the starts of several brokers wi
   const recoverWithUnmounted = (
     simulation: Simulation,
     mountAt: Readonly<Record<string, string | null>>,
-    options = {},
+    given: Parameters<typeof recoverBrokers>[1] = {},
   ) => {
     const { mount, unmount } = getDisasters(simulation)
     const events = (event: RunEvent) => {
@@ -159,7 +160,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the starts of several brokers wi
         if (event.type === 'step.settled' && event.key === 'plan-starts') unmount(node)
         else if (event.type === 'step.started' && event.key === key) mount(node)
     }
-    return recoverBrokers(simulation, { events, options })
+    return recoverBrokers(simulation, { events, ...given })
   }
   /** Each of the brokers 2, 3 and 4 has the last replica in sync of a partition. */
   const openLastReplicas = async () => {
@@ -190,9 +191,11 @@ describe.each(['zookeeper', 'kraft'] as const)('the starts of several brokers wi
 
   it('hold up the broker that lacks the records of a refused one, until that one is back', async () => {
     const simulation = await open([[2, 3], [2, 4, 5], ...Array.from({ length: 3 }, () => [6, 4, 5])])
+    await saveState(simulation)
     for (const broker of [4, 5, 6, 2, 3]) await killBrokers(simulation, [broker])
     getDisasters(simulation).damageFolder('kafka3', { topic: 'orders', partition: 0 }, 'shortened')
-    const { result } = await recoverWithUnmounted(simulation, { kafka2: 'await-rejoin[4]' }, { maxStarts: 1 })
+    const given = { scenario: protectedRunbook, options: { maxStarts: 1 } }
+    const { result } = await recoverWithUnmounted(simulation, { kafka2: 'await-rejoin[4]' }, given)
     expect(result.outcome, result.why).toBe('recovered')
     expect(listStarts(simulation).slice(3)).toEqual(['kafka2', 'kafka3'])
     expect(simulation.world.log(3, 'orders', 0).end).toBe(10)

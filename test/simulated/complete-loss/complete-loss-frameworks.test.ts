@@ -87,6 +87,35 @@ describe('a rebuild with a Kafka Streams application', () => {
     expect(beforeLoad.flatMap(({ followUps = [] }) => followUps)).toContainEqual(expect.objectContaining(need))
     expect(ending.verdict.followUps?.filter(({ kind }) => kind === need.kind)).toMatchObject([need])
   })
+
+  describe('that kdr stops and starts', () => {
+    const openLoss = () =>
+      openLossAfter(commitOffset(''), {
+        topics: withTopic('counter-sums-changelog'),
+        applications: [{ name: 'app1', topic: 'people' }],
+      })
+    const hasStarted = ({ lines }: Ending) =>
+      lines.some((line) => line.type === 'step.intent' && line.step === 'start-applications')
+
+    it('leaves it stopped until a resume confirms that its state is empty', async () => {
+      const loss = await openLoss()
+      const stopped = await loss.run()
+      expect([stopped.exit, hasStarted(stopped)], stopped.why).toEqual(['stopped', false])
+      expect(stopped.why).toMatch(/old state: counter.*state\.dir/)
+      expect(stopped.hint).toContain('kdr runs resume')
+      const resumed = await loss.run({ resume: stopped.run })
+      expect([resumed.exit, hasStarted(resumed)], resumed.why).toEqual(['ok', true])
+    })
+
+    it.each([
+      ['the answer at a terminal', { approver: createDrillApprover(true) }],
+      ['--streams-state-empty', { backup: { streamsStateEmpty: true } }],
+    ] as const)('starts it in one run after %s', async (_, options) => {
+      const ending = await (await openLoss()).run(options)
+      expect([ending.exit, hasStarted(ending)], ending.why).toEqual(['ok', true])
+      expect(ending.gates.flatMap(({ text }) => text).join()).toContain('you confirm that the state directory')
+    })
+  })
 })
 
 describe('a rebuild with Kafka Connect workers that kdr does not control', () => {

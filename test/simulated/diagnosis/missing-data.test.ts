@@ -202,7 +202,7 @@ it('says how many recent backups it has not searched for a loss without a note',
   for (let count = 0; count < 3; count += 1) await run(0, 'backup create --full')
   expect(await listNotChecked()).not.toContain('older backup')
   await run(0, 'backup create --full')
-  expect(await listNotChecked()).toContain('losses before 1 older backup')
+  expect(await listNotChecked()).toContain('with recent backups only')
 })
 
 describe('a store that kdr cannot read', () => {

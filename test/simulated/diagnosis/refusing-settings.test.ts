@@ -131,15 +131,82 @@ it.each([
   expect(await judge(simulation)).toMatch(new RegExp(`^healthy: .* ${key} is ${value} for orders. Other records`))
 })
 
+const NO_KEY = 'InvalidRecordException: Compacted topic cannot accept message without key'
+
+const logRefusals = (simulation: Simulation, exception: string) => {
+  const error = 'ERROR [ReplicaManager broker=2] Error processing append operation on partition orders-0 (x.Y)'
+  log(simulation, error, `org.apache.kafka.common.${exception}`, error, `org.apache.kafka.common.${exception}`)
+}
+
+const readAdvice = async (simulation: Simulation) => {
+  const [finding] = (await readDiagnosisView(simulation)).clients.findings
+  return [finding?.advice, finding?.command]
+}
+
+it.each([
+  ['cleanup.policy', 'log.cleanup.policy', 'compact', NO_KEY, /^The producer is wrong.*Leave the compaction on/],
+  [
+    'message.timestamp.before.max.ms',
+    'log.message.timestamp.before.max.ms',
+    '1000',
+    'errors.InvalidTimestampException: One or more',
+    /^Correct the timestamps of the producer/,
+  ],
+])(
+  'blames the producer for records that %s refuses, and prints no command',
+  async (key, ofBroker, value, error, text) => {
+    const simulation = openCluster()
+    setOnTopic(simulation, 'orders', key, value)
+    logRefusals(simulation, error)
+    expect(await readAdvice(simulation)).toEqual([expect.stringMatching(text), null])
+    setOnBroker(simulation, ofBroker, value, '')
+    expect(await readAdvice(simulation)).toEqual([expect.stringMatching(text), null])
+  },
+)
+
+it.each([
+  ['all are larger', { 1: '1048588', 2: '1048588', 3: '20000' }, true],
+  ['one is smaller', { 1: '1048588', 2: '1048588', 3: '2000' }, false],
+  ['one is unread', { 1: '1048588', 2: '1048588' }, false],
+])("removes a topic's limit only for larger ones of its brokers: %s", async (_, defaults, isRemoved) => {
+  const simulation = openCluster()
+  setOnTopic(simulation, 'orders', 'max.message.bytes', '5000')
+  for (const [broker, bytes] of Object.entries(defaults)) setOnBroker(simulation, 'message.max.bytes', bytes, broker)
+  expect(await readAdvice(simulation)).toEqual(
+    isRemoved
+      ? [
+          expect.stringContaining('the value of the brokers, 20000:'),
+          expect.stringContaining('--entity-name orders --delete-config max.message.bytes'),
+        ]
+      : ['Unless that is intended, raise max.message.bytes of orders.', null],
+  )
+})
+
+it('prints no command that would remove the write block of a failover', async () => {
+  const simulation = openCluster()
+  setOnBroker(simulation, 'message.max.bytes', '1048588', '')
+  setOnTopic(simulation, 'orders', 'max.message.bytes', '0')
+  expect(await readAdvice(simulation)).toEqual([expect.stringMatching(/^If a failover .* leave the limit/), null])
+})
+
+it.each([
+  [1_000_000, expect.stringContaining('--entity-type users --entity-default --delete-config consumer_byte_rate')],
+  [1, null],
+])('removes a tiny default quota only if no lower one would apply: a client has %i', async (rate, command) => {
+  const simulation = openCluster()
+  const quotas = [
+    { entity: [{ type: 'user', name: null }], values: { consumer_byte_rate: 1000 } },
+    { entity: [{ type: 'client-id', name: 'shop' }], values: { consumer_byte_rate: rate } },
+  ]
+  await simulation.write.restore.alterQuotas(quotas, NO_ABORT)
+  expect(await readAdvice(simulation)).toEqual([expect.stringContaining('raise the quota'), command])
+})
+
 it('names the default of the one broker that refuses records', async () => {
   const simulation = openCluster()
   setOnBroker(simulation, 'log.cleanup.policy', 'delete', '')
   setOnBroker(simulation, 'log.cleanup.policy', 'compact')
-  const entry = [
-    'ERROR [ReplicaManager broker=2] Error processing append operation on partition orders-0 (x.Y)',
-    'org.apache.kafka.common.InvalidRecordException: Compacted topic cannot accept message without key',
-  ]
-  log(simulation, ...entry, ...entry)
+  logRefusals(simulation, NO_KEY)
   expect(await judge(simulation)).toMatch(/^at-risk: .* in orders: log.cleanup.policy is compact on broker 2\./)
 })
 

@@ -26,6 +26,9 @@ type Disaster = (staged: Staged) => Promise<{ readonly cluster: Cluster; attach(
 const IS_EXHAUSTIVE = process.env['KDR_DISASTERS'] === 'all'
 const GRANTS = '--allow restart,change,stop,delete,lose-data --confirm prod --accept-loss all'
 
+/** After `redeploy`, the backup is an hour older than the loss, which misses the RPO of a topic. */
+const getExitCode = (line: string): number => (line.startsWith('recover topic') ? 9 : 0)
+
 /** The commands of each way, as the diagnosis prints them. */
 const WAYS = {
   'attach the old disks': [],
@@ -113,7 +116,10 @@ describe.for(RESETS)('after a reset with %s', ([, strike, ...restores]) => {
     for (const command of WAYS[way])
       for (const topic of command.includes('TOPIC') ? TOPICS : ['']) {
         const line = command.replace('BACKUP', backup).replace('TOPIC', topic).replaceAll("'", '')
-        const { text } = await run(0, line.startsWith('assess') ? line : `${line} ${GRANTS}`)
+        const { text } = await run(
+          way === 'recover each topic' ? 0 : getExitCode(line),
+          line.startsWith('assess') ? line : `${line} ${GRANTS}`,
+        )
         if (line.startsWith('assess')) expect(text).toContain(`stay missing: kdr assess --against ${backup}`)
       }
 
@@ -145,8 +151,8 @@ it('keeps a reset open until its ACLs and users are back too, or given up', asyn
   await redeploy(false, true)(staged)
   let ending = ''
   for (const topic of TOPICS)
-    ending = (await run(topic === TOPICS.at(-1) ? 20 : 0, `recover topic ${topic} --backup ${backup} ${GRANTS}`)).text
-  for (const text of [ending.split('To do')[1], (await run(7, 'diagnose')).text])
+    ending = (await run(topic === TOPICS.at(-1) ? 20 : 9, `recover topic ${topic} --backup ${backup} ${GRANTS}`)).text
+  for (const text of [ending.slice(ending.indexOf('To do')), (await run(7, 'diagnose')).text])
     expect(text).toMatch(/lacks ACL .*alice.*metadata/)
 
   expect((await kdr(`backup restore ${backup} metadata --exclude-topic * ${GRANTS}`)).text).toMatch(
@@ -188,7 +194,7 @@ it.each(['recover topic people --backup BACKUP', 'backup restore BACKUP all --ex
     await backUp()
     await run(0, `backup restore ${backup} metadata ${GRANTS}`)
     expect((await prune(' --forget-topic *')).text).toContain('records of people that a restore has not brought back')
-    await run(0, `${mend.replace('BACKUP', backup)} ${GRANTS}`)
+    await run(getExitCode(mend), `${mend.replace('BACKUP', backup)} ${GRANTS}`)
     expect(readValues(cluster, 'people')).toEqual(['a', 'b', 'c'])
     await backUp()
     await prune(' --forget-topic *')

@@ -1,7 +1,7 @@
 // Losses of unknown size: what the commands print, what they advise, and which backups stay.
 import { expect, it, vi } from 'vitest'
 import { appendToLeader, deleteSimTopic } from '../../../src/adapters/simulated/controller.ts'
-import { KdrError } from '../../../src/errors.ts'
+import { EXIT_CODES, KdrError } from '../../../src/errors.ts'
 import { days } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { useCommandLine } from '../command-line.ts'
@@ -59,6 +59,20 @@ it('is an alarm but no reset if every log has regrown, also for a login that may
   const { out } = await run(0, 'readiness --format prometheus')
   expect(out).toContain('kdr_reset_open{cluster="prod"} 0')
   expect(out).toContain('kdr_lost_records{cluster="prod"} 9')
+})
+
+it.each(['backup', 'saved state'])('kdr assess counts a rollback of a regrown log against a %s', async (baseline) => {
+  const { run, cluster, backUp } = await stage()
+  const backup = await backUp()
+  const assess = `assess --against ${baseline === 'backup' ? backup : (await run(0, 'assess --save')).out.trim()}`
+  await produce(cluster, ['payments'], 'd')
+  expect((await run(0, assess)).text).not.toContain('other records')
+
+  rollBack(cluster, ['orders'], 1)
+  await produce(cluster, ['orders'], ...'wxyz')
+  expect((await run(1, 'diagnose --check')).text).toContain('Lost: at least 2 backed-up records')
+  const { text } = await run(EXIT_CODES.lost.code, assess)
+  expect(text).toMatch(/2 records lost.*other records than full_backup_\S+ from offset 1 on/)
 })
 
 it.each(['', ' --incremental'])('notices new records with old timestamps at kdr backup create%s', async (flags) => {

@@ -30,7 +30,7 @@ const stage = async (flags = '') => {
 describe('most topics have shrunk', () => {
   it.each(['', ' --incremental'])('is a reset for every command, also after kdr backup create%s', async (flags) => {
     const { run, cluster, backup, backUp, prune, isStored, store } = await stage()
-    expect((await run(0, 'readiness --format prometheus')).out).toContain('kdr_reset_open{cluster="prod"} 0')
+    expect((await run(0, 'readiness --format prometheus')).out).toContain('\nkdr_reset_open{cluster="prod"} 0\n')
     truncate(cluster, ['orders', 'people'], 0)
     expect((await run(0, `backup create${flags}`)).text).toContain('may have lost its data')
     await produce(cluster, TOPICS, ...'wxyz')

@@ -18,7 +18,7 @@ it('the stability check after a recovery starts its waiting period again if the 
     return { ...now, partitions: unknown('no answer', 'test') }
   }
   expect((await executeRun({ ...deps, observe })).exit).toBe('ok')
-  const end = events.findLast((event) => event.type === 'step.settled')
+  const end = events.filter((event) => event.type === 'step.settled').find(({ step }) => step === 'check-stability')
   expect(end?.detail).toContain('after 1 interruption')
   expect(Date.parse(end?.at ?? '') - spoiltAt).toBeGreaterThanOrEqual(deps.options.stability)
 })

@@ -56,6 +56,20 @@ it.each([
   expect(await listTopics()).toEqual(before)
 })
 
+it('ends as degraded, and names the broker, if one takes seconds to answer', async () => {
+  const { cluster, run } = stage()
+  const { kafka, clock } = cluster.ports
+  const { ping } = kafka
+  kafka.ping = async (endpoints, signal) => {
+    const pings = await ping(endpoints, signal)
+    if (pings[0]?.id === 2) await clock.sleep(4000, signal)
+    return pings
+  }
+  const text = await run(5, 'recover')
+  expect(text).toContain('DEGRADED: broker 2 answers far more slowly than the others.')
+  expect(text).not.toContain('NOT RECOVERED')
+})
+
 it('warns of a subject that the registry hides, until a test write has passed', async () => {
   const { cluster, run } = stage()
   const hidden = { subject: 'pay', version: 1, id: 1, deleted: false, type: 'AVRO', schema: '"int"', references: [] }

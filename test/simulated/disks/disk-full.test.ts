@@ -180,7 +180,9 @@ describe('the recovery from a full disk', () => {
     const { deps, events } = composeRun(simulation, { scenario })
     const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
-    expect(settledIn(events, 'plan-largest')).toMatch(/shorter retention of orders would free most.*retention\.ms=/)
+    expect(settledIn(events, 'plan-largest')).toMatch(
+      /shorter retention of orders would free most.*of 24 h deletes all its older records.*retention\.ms=/,
+    )
     expect(done(simulation).filter((each) => !each.includes('__kdr_canary'))).toEqual([])
   })
 

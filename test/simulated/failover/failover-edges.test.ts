@@ -270,3 +270,34 @@ it('does not report no loss after a failback that has only counted the many copi
   expect(verdict.coverage).toContainEqual({ extent: 'nothing', what })
   expect(verdict.loss).toMatchObject({ kind: 'unknown', why: expect.stringContaining(`not checked: ${what}`) })
 })
+
+it('a failback counts and replays the writes that the old primary has taken since its return', async () => {
+  const pair = await openPair()
+  pair.isProducing = false
+  await pair.wait(seconds(2))
+  await failOverAndReturn(pair)
+  const late = ['late 1', 'late 2', 'late 3']
+  for (const value of late) appendRecord(pair.a, 'orders', 0, value, value)
+  const { report } = await move(pair, 'failback')
+  expect(report?.stranded).toMatchObject({ records: 3, exact: true, replayed: 3 })
+  expect(await pair.audit()).toMatchObject(WHOLE)
+  expect(pair.seen.billing).toEqual(expect.arrayContaining(late))
+})
+
+it.each([5, 20])(
+  'a failback finds the writes that the old primary has stored in place of %i lost records',
+  async (lost) => {
+    const pair = await openPair()
+    pair.isProducing = false
+    await pair.wait(seconds(70))
+    await failOverAndReturn(pair)
+    const partition = pair.a.partition('orders', 0)
+    if (partition !== undefined) pair.a.getLog(1, partition).records.splice(-lost)
+    const late = Array.from({ length: lost + 3 }, (_, at) => `late ${at}`)
+    for (const value of late) appendRecord(pair.a, 'orders', 0, value, value)
+    const { report } = await move(pair, 'failback')
+    expect(report?.stranded).toMatchObject({ records: late.length, replayed: late.length })
+    expect(await pair.audit()).toMatchObject({ lost: [], skipped: WHOLE.skipped })
+    expect(pair.seen.billing).toEqual(expect.arrayContaining(late))
+  },
+)

@@ -7,8 +7,10 @@ import { GUARDS } from '../../../src/model/guards.ts'
 import { PAIR_ASPECTS } from '../../../src/steps/pair/context.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { makeCheapKeys } from '../../helpers/protect-process.ts'
 import { SimPair, type SimPairOptions } from '../pair.ts'
 import { appendRecord, REPLAY_FILTER } from '../pair-mirror.ts'
+import { backUpSimulation } from '../restore-setup.ts'
 
 const openPair = (options?: SimPairOptions) => new SimPair(options).warmUp()
 const refusedBy = (guard: string, exit = 'refused') => ({ exit, why: expect.stringContaining(`${guard} refuses`) })
@@ -160,6 +162,13 @@ it('stops a failback if the archive of records that the mirror had not copied is
   const slip = after('verify-stranded', () => appendRecord(pair.a, 'orders', 0, 'late', 'late'))
   expect(await pair.resume('failback', slip)).toMatchObject(refusedBy('stranded-saved', 'stopped'))
   expect(pair.reverse.service?.replicas).toBe(0)
+})
+
+it('saves no plain records in a failback if the backups of the primary are encrypted', async () => {
+  const pair = await failOver()
+  await backUpSimulation(pair.sims.a, pair.backups, 'full', [], makeCheapKeys('key').encryption)
+  expect(await pair.run('failback')).toMatchObject({ why: expect.stringContaining('kdr has no key to encrypt') })
+  expect([...pair.strandedStore.objects.keys()]).toEqual([])
 })
 
 it('locks both the primary and the standby during a failover', async () => {

@@ -237,7 +237,7 @@ it('detects records that a mirror has duplicated while kdr was killed', async ()
   expect(reverse.state).toBe('STOPPED')
 })
 
-it('does not treat identical records with LogAppendTime as proof that the mirror has caught up, and reports the loss as unknown', async () => {
+it('does not treat identical records with LogAppendTime as proof that the mirror has caught up, and exits 9 because the loss is unknown', async () => {
   const pair = await openPair()
   const write = (count: number) => {
     for (let at = 0; at < count; at += 1) appendRecord(pair.a, 'switches', 0, 'key', `${at % 2}`)
@@ -255,9 +255,11 @@ it('does not treat identical records with LogAppendTime as proof that the mirror
   pair.forward.isFrozen = false
   const resumed = await pair.resume('failover-planned')
   expect(resumed, resumed?.why).toMatchObject({
-    exit: 'ok',
+    outcome: 'unverified',
+    exit: 'breached',
     rpoRecords: null,
     verdict: { loss: { kind: 'unknown', why: expect.stringContaining('not checked: records with equal key') } },
   })
+  expect([pair.canWrite('a'), pair.canWrite('b')]).toEqual([false, true])
   expect(readLog(pair.b, 'switches')).toHaveLength(120)
 })

@@ -89,12 +89,13 @@ const stage = async (layout: Layout) => {
 
   const readJson = async (line: string) => JSON.parse((await kdr(`${line} -o json`)).out)
   /** Rehearses a failure, and follows its `Next:`. Returns the last dry run. */
-  const rehearse = async (words: string) => {
+  const rehearse = async (words: string, refusal?: object) => {
     const first = await readJson(`recover ${words} --dry-run --assume-failure`)
-    const last = first.hint === null ? first : await readJson(first.hint.replace(/^kdr /, ''))
-    expect(first).toMatchObject({ exitCode: 0, assumedFailure: true })
-    expect(first.verdict.cause).toBe(first === last ? null : 'other-recovery')
-    expect(last).toMatchObject({ exitCode: 0, assumedFailure: true, hint: null })
+    const needsOther = first.verdict.cause === 'other-recovery'
+    const last = needsOther ? await readJson(first.hint.replace(/^kdr /, '')) : first
+    // The dry run of the other recovery assumes its own failure, and so meets no refusal of this one.
+    expect(first).toMatchObject({ exitCode: 0, assumedFailure: true, ...(!needsOther && refusal) })
+    expect(last).toMatchObject({ exitCode: needsOther ? 0 : first.exitCode, assumedFailure: true, hint: null })
     return last as { scenario: string; gates: readonly AskedGate[] }
   }
   const diagnose = async (): Promise<readonly string[]> => {
@@ -122,7 +123,9 @@ describe.each(Object.entries<Layout>(LAYOUTS))('on %s', (name, layout) => {
       registries: words === 'schema-registry' ? 2 : 0,
     })
     if (NEEDS_BACKUP.includes(words)) await kdr('backup create')
-    const { scenario, gates } = await rehearse(words)
+    // Only a person can make room on this disk.
+    const refusal = words === 'disk-full' ? { exitCode: 5, why: expect.stringContaining('room') } : undefined
+    const { scenario, gates } = await rehearse(words, refusal)
     const grants = joinGrantFlags(gates.flatMap(({ flags }) => flags))
     if (!NEEDS_BACKUP.includes(words)) expect(grants).not.toMatch(/lose-data|delete/)
 
@@ -132,9 +135,7 @@ describe.each(Object.entries<Layout>(LAYOUTS))('on %s', (name, layout) => {
     const isNamed = ALL_SCENARIOS.some(({ id, subject }) => id === scenario && subject !== undefined)
     const command = isNamed ? `recover ${words}` : next.join(' ')
     const real = await readJson(`${command} --non-interactive ${grants}`)
-    // Only a person can make room on this disk.
-    const ending = words === 'disk-full' ? { exitCode: 5, why: expect.stringContaining('room') } : { exitCode: 0 }
-    expect(real, real.why).toMatchObject({ scenario, ...ending })
+    expect(real, real.why).toMatchObject({ scenario, exitCode: 0, ...refusal })
   })
 })
 
@@ -195,6 +196,16 @@ describe('with three combined nodes', () => {
     const { kdr } = await stage(LAYOUTS['three combined nodes'])
     expect((await kdr('show multi-broker')).text).toMatch(/start kafka2.*start kafka3/)
   })
+})
+
+it("does not take today's consumers for readers of a cluster that the rehearsal rebuilds", async () => {
+  const { cluster, kdr } = await stage(LAYOUTS['three combined nodes'])
+  await kdr('backup create')
+  Object.assign(cluster.state.groups.get('billing') ?? {}, { state: 'Stable', topics: ['orders'] })
+  const { code, text } = await kdr('recover complete-loss --dry-run --assume-failure -v')
+  expect(code).toBe(0)
+  expect(text).not.toContain('during the restore')
+  expect(text).toContain('0 items cannot be restored')
 })
 
 it('still exits 5 if the recovery refuses because of a real failure', async () => {

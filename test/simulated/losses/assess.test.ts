@@ -60,8 +60,9 @@ describe('kdr assess', () => {
     )
     const found = await assessed(cluster, before)
     expect(found.records).toEqual({ lost: 0, sure: true })
+    // The log has the offsets 40 to 119. No cut is known, so only its start is sure to skip nothing.
     expect(found.groups).toMatchObject([
-      { group: 'ahead', topic: 'orders', partition: 1, offset: 500n, state: 'beyond-end' },
+      { group: 'ahead', topic: 'orders', partition: 1, offset: 500n, state: 'beyond-end', next: 40n },
     ])
   })
 

@@ -1,6 +1,7 @@
 // A simulated cluster whose topic loses its last records after a consumer group has read them, and its recovery.
-import { createDrillApprover } from '../../../src/engine/approval.ts'
+
 import type { RunEvent } from '../../../src/engine/events.ts'
+import type { Approver } from '../../../src/engine/interaction.ts'
 import { findRunEnd } from '../../../src/scenarios/shared/recovery-loop.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -94,8 +95,19 @@ export const openLoss = async (kind: keyof typeof LOSSES, mode: SimulationOption
   return simulation
 }
 
+/** Accepts the loss, but declines to set the groups back. */
+export const KEEPS_GROUPS: Approver = {
+  ask: async (gate) => ({
+    approved: !gate.text.join().includes('back to where the logs were cut'),
+    by: 'operator',
+    answer: '',
+  }),
+}
+
+/** Recovers the servers, and returns what those runs have reported. */
 export const recover = async (simulation: Simulation, given: Parameters<typeof recoverAlone>[1] = {}) => {
-  const { attempts } = await recoverAlone(simulation, { approver: createDrillApprover(true), ...given })
+  const loop = await recoverAlone(simulation, { approver: KEEPS_GROUPS, ...given })
+  const attempts = loop.attempts.filter(({ request }) => !request.isAfterLoss)
   const events = attempts.flatMap((each) => each.events)
   const finished = attempts.flatMap((each) => findRunEnd(each) ?? []).at(-1)
   if (finished === undefined) throw new Error('kdr has started no run')

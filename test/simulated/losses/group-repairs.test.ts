@@ -299,10 +299,11 @@ it.each(['step.intent', 'commit', 'change.confirmed', 'step.settled'])(
       1 + lines.findIndex((line) => line.includes(`"${type}"`) && line.includes(':"set-groups-back"'))
     if (point === 'commit') first.crashBeforeLine(findLine('change.confirmed'))
     else first.crashAfterLine(findLine(point))
+    const earlier = first.store.list()
     await repair(first).catch(() => {})
 
     const second = first.reboot()
-    const resumed = second.store.list().find((run) => run.includes('offsets')) ?? ''
+    const resumed = second.store.list().find((run) => !earlier.includes(run)) ?? ''
     const isSet = point !== 'step.intent'
     expect(readOffsets(second)['audit']).toBe(isSet ? 10 : 15)
     if (isSet) readOn(second, 'audit', 25)

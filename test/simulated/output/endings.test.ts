@@ -291,7 +291,7 @@ describe.each(RUNBOOK_CASES)('the ways in which a $id run can end', ({ id, open 
   )
 })
 
-it('reports the recovery of a topic as incomplete if the topic had more records than its backup', async () => {
+it('reports the records that a deleted topic had after its backup, also if their period meets the RPO', async () => {
   const shop = new Shop()
   await shop.send(numbered('old', 300))
   await shop.backUp()
@@ -299,7 +299,14 @@ it('reports the recovery of a topic as incomplete if the topic had more records 
   await shop.saveSurvey()
   await shop.break('delete-topic')
   const { deps } = await shop.compose(topicScenario, {}, { mode: 'scripted' })
-  await expectAgreement(deps as Deps, ['', 20, ...INCOMPLETE, () => ({})])
+  await expectAgreement(deps as Deps, [
+    '',
+    0,
+    'recovered',
+    /^RECOVERED and verified$/,
+    /At least 500 records were lost/,
+    () => ({}),
+  ])
 })
 
 it('repeats the choices of the command that began a run, also after its resume', async () => {

@@ -129,7 +129,7 @@ it('mentions unbalanced leaders after a declined election without calling them a
   const { deps, events } = composeRun(simulation, { approver })
 
   expect((await executeRun(deps)).outcome).toBe('recovered')
-  expect(events.findLast((event) => event.type === 'step.settled')).toMatchObject({
+  expect(events.find((event) => event.type === 'step.settled' && event.step === 'check-stability')).toMatchObject({
     routine: false,
     brief: expect.stringMatching(/^healthy for .*; also: the leaders are not balanced: \d+ %/),
   })

@@ -186,7 +186,7 @@ describe('a coordinator that cannot load its copy', () => {
       verdict: 'at-risk',
       next: [],
       advice: expect.stringMatching(
-        /^__consumer_offsets-0 has no other replica, so do not delete it.* save the folder/,
+        /^__consumer_offsets-0 has no other replica, so do not delete it.* save the folder.* loses the committed offsets in the damaged segment/,
       ),
     })
     const { result, acts } = await recover(simulation)

@@ -346,3 +346,22 @@ it('names the last backup with the records and the affected groups, and no prune
   }
   expect((await kdr('backup list')).text).toContain(backup)
 })
+
+it('reports no cut if the disk returns after a run that has stopped at the question', async () => {
+  const { deploy, kdr } = openCommandLine()
+  const cluster = deploy({ mode: 'kraft', topics: [SINGLE, { name: '__consumer_offsets', partitions: 1 }] })
+  const at = { topic: 'single', partition: 1 }
+  await cluster.write.kafka.append(at, Array(3).fill(RECORD), NO_ABORT)
+  await cluster.write.restore.commitOffsets('a', [{ ...at, offset: 3n, leaderEpoch: -1, metadata: null }], NO_ABORT)
+  await kdr('backup create')
+  const disasters = getDisasters(cluster)
+  disasters.unmount('kafka3')
+  await cluster.ports.clock.sleep(30_000)
+  const grants = '--non-interactive --allow restart,change,stop --confirm prod'
+  expect((await kdr(`recover multi-broker --gone 3 ${grants}`)).code).toBe(4)
+
+  disasters.mount('kafka3')
+  const { text } = await kdr(`recover ${grants}`)
+  expect(text).toContain('RECOVERED')
+  expect(text).not.toMatch(/ended at offset|--after-loss|at least 3 records/)
+})

@@ -19,6 +19,7 @@ import { createSurveyTaker } from '../../../src/survey/observe.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../../helpers/runbooks.ts'
+import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
 import { composeRun, listViolations, openSimulation } from '../harness.ts'
 import { describeKillsAtChanges } from '../kill-and-resume.ts'
 import type { Simulation } from '../simulation.ts'
@@ -172,6 +173,26 @@ it("kdr deletes nothing, and advises a restart that does repair the replica, if 
   expect(acts).not.toContain('fetch-again')
 })
 
+it('names the records that a repair by hand deletes, and asks for a decision before it', async () => {
+  const simulation = await breakWith('damage-leader-copy')
+  shrinkTo(simulation, [2, 3])
+  const screen = await formatScreen(await readDiagnosisView(simulation))
+  const lost = `all records of ${formatPartition(locate(simulation))} up to the end of the damaged batch`
+  expect(screen.join(' ').replace(/ +/g, ' ')).toContain(
+    `it deletes ${lost}, also the intact ones Next: decide whether you can give up ${lost}. Only if so, do the above`,
+  )
+  expect(screen.length).toBeLessThanOrEqual(24)
+})
+
+it.each([
+  [[2, 1], /: cancel its reassignment .* Put broker 1 first/],
+  [[2, 3], /^do not cancel the reassignment .* with broker 1 first and without broker 2/],
+])('advises cancelling a move from %j only if that keeps the intact copy of broker 1', async (from, advice) => {
+  const simulation = await breakWith('damage-leader-copy')
+  Object.assign(getStuck(simulation), { moving: { from, to: [2, 1, 3] } })
+  expect(String((await diagnose(simulation)).instead)).toMatch(advice)
+})
+
 it('keeps a throttle that a reassignment needs', async () => {
   const simulation = await breakWith('leave-throttle')
   Object.assign(getStuck(simulation), { moving: { from: [2, 1], to: [2, 1, 3] } })
@@ -183,6 +204,9 @@ it('keeps a throttle that a reassignment needs', async () => {
 
 it('asks to accept the loss before it aborts a transaction that may have been committed', async () => {
   const simulation = await breakWith('hang-transaction')
+  expect(String((await diagnose(simulation)).instead)).toMatch(
+    /^abort it, which discards the records .* from offset \d+ on: /,
+  )
   await simulation.write.kafka.reassign([{ ...locate(simulation), replicas: [1, 2, 3] }], NO_ABORT)
   await simulation.write.kafka.electLeaders('preferred', [locate(simulation)], NO_ABORT)
   expect(await recover(simulation)).toMatchObject({ result: { exit: 'declined' }, acts: [] })

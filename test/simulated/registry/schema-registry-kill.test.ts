@@ -17,9 +17,9 @@ const broken = (faults: readonly Fault[], raw: boolean) => async () => {
   return simulation
 }
 
-/** A restore of the schemas keeps exactly one soft-deleted placeholder, 1,000 above the highest id. */
+/** A restore of the schemas keeps exactly one live placeholder, 1,000 above the highest id. */
 const listExpectedVersions = (faults: readonly Fault[]): string[] =>
-  [...SAMPLE_VERSIONS, ...(faults.includes('lose-schemas') ? ['__kdr_reserved_ids 1012 1012 deleted'] : [])].sort()
+  [...SAMPLE_VERSIONS, ...(faults.includes('lose-schemas') ? ['__kdr_reserved_ids 1012 1012'] : [])].sort()
 
 const oneCase = (name: string, fault: Fault | readonly Fault[], raw: boolean): KillCase => ({
   name,

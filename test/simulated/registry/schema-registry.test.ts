@@ -378,6 +378,22 @@ describe('the default drill of the registry', () => {
 })
 
 describe('a Schema Registry recovery', () => {
+  it("imports an export into a registry that has only kdr's live placeholder, and leaves a higher one", async () => {
+    const { manifest } = await exportManifestFile(await openWithSchemas(), false)
+    const simulation = openSimulation({ registries: 2 })
+    await simulation.write.kafka.append({ topic: '_schemas', partition: 0 }, planIdSkip([], 0).records, NO_ABORT)
+    const { file } = await exportManifestFile(simulation, false)
+    const text = serializeSchemaManifest(manifest)
+    simulation.files.set(file.path, text)
+    const schemas = { path: file.path, sha256: await simulation.ports.files.digest(text) }
+
+    const { exit, why } = await executeRun(deps(simulation, { schemas }))
+    expect(exit, why).toBe('ok')
+    expect(await readServedVersions(simulation, FIRST)).toEqual(SAMPLE_VERSIONS)
+    const live = await simulation.ports.registry.versions(FIRST, '__kdr_reserved_ids', { deleted: false }, NO_ABORT)
+    expect(live).toEqual([2000])
+  })
+
   const leaderless = async () => {
     const simulation = await openWithSchemas()
     await simulation.faults.inject('schemas-leaderless', {}, NO_ABORT)

@@ -91,6 +91,15 @@ describe('a rebuild', () => {
     },
   )
 
+  it('leaves no soft-deleted subject, whose purge would take the id counter back', async () => {
+    const cluster = await openCluster()
+    await lose(cluster)
+    await executeRun(composeRebuildOf(cluster).deps)
+    const list = (deleted: boolean) => cluster.simulation.ports.registry.subjects(URL, { deleted }, NO_ABORT)
+    expect(await list(false)).toContain('__kdr_reserved_ids')
+    expect(await list(true)).toEqual(await list(false))
+  })
+
   it('leaves the ids free for the newer schemas of an export', async () => {
     const cluster = await openCluster()
     const { simulation } = cluster

@@ -38,14 +38,14 @@ vi.doMock('../../../src/backup/restore/topic-configs.ts', async (load) => {
 
 vi.doMock('../../../src/steps/restore/permissions.ts', async (load) => {
   const real = await load<typeof import('../../../src/steps/restore/permissions.ts')>()
-  const selectAclsOfTopics: typeof real.selectAclsOfTopics = (...args) =>
-    planted.mistake === 'acl' ? [] : real.selectAclsOfTopics(...args)
-  // The step calls the real function of its own file, which selects no ACL under a prefix.
+  const selectAclsToRestore: typeof real.selectAclsToRestore = (...args) =>
+    planted.mistake === 'acl' ? [] : real.selectAclsToRestore(...args)
+  // The step calls the real function of its own file, which selects no ACL for data alone.
   const restoreAcls: typeof real.restoreAcls = (restore) =>
     real.restoreAcls(
-      planted.mistake === 'acl' ? { ...restore, options: { ...restore.options, topicPrefix: '' } } : restore,
+      planted.mistake === 'acl' ? { ...restore, options: { ...restore.options, what: 'data' } } : restore,
     )
-  return { ...real, selectAclsOfTopics, restoreAcls }
+  return { ...real, selectAclsToRestore, restoreAcls }
 })
 
 // The imports above have already loaded the real modules.

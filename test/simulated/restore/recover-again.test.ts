@@ -194,12 +194,12 @@ describe('a second recovery', () => {
     expect(await shop.listKeys()).toEqual(sorted(OLD, NEW))
   })
 
-  it('leaves out the deleted records with --retained-only, although the first one had them', async () => {
+  it('keeps the purged records that the first one has brought back', async () => {
     const { shop } = await openBackedUp()
     await shop.purge()
     await shop.send(NEW)
     await shop.backUp()
-    for (const [flags, keys] of [[{}, sorted(OLD, NEW)] as const, [{ retainedOnly: true }, sorted(NEW)] as const]) {
+    for (const [flags, keys] of [[PURGED, sorted(OLD, NEW)] as const, [{}, sorted(OLD, NEW)] as const]) {
       await shop.break('delete-topic')
       await shop.recoverWell(flags)
       expect(await shop.listKeys()).toEqual(keys)

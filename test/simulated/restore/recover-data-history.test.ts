@@ -19,7 +19,7 @@ import { offsetsScenario } from '../../../src/scenarios/offsets/index.ts'
 import { loadRunbook, type RecoveryOptions } from '../../../src/scenarios/shared/scenario.ts'
 import { topicScenario } from '../../../src/scenarios/topic/index.ts'
 import type { TopicReport } from '../../../src/steps/data/context.ts'
-import { describeUnsavedPeriod } from '../../../src/steps/data/find-topic.ts'
+import { describeUnsavedPeriod } from '../../../src/steps/data/report-topics.ts'
 import { readRunningClients } from '../../../src/survey/clients.ts'
 import { readClusterContents } from '../../../src/survey/contents.ts'
 import { days } from '../../../src/units.ts'
@@ -284,15 +284,20 @@ describe("the recovery of a consumer group's offsets", () => {
     })
   })
 
-  it('says that it has guessed the time of the offset reset if the group has jumped forward more than once', async () => {
+  it('lists the candidates and sets no offset if the group has jumped forward more than once', async () => {
     const shop = await openBackedUp()
+    const unread = await shop.listUnread('billing')
     await shop.break('reset-offsets')
-    await shop.backUp()
+    const later = await shop.backUp()
     await shop.send(NEW)
     await shop.consume('billing')
-    expect((await shop.recover(offsetsScenario)).report).toMatchObject({
-      status: 'incomplete',
-      warnings: [expect.stringContaining('guessed the moment')],
-    })
+    const { outcome, why } = await shop.recover(offsetsScenario)
+    expect(outcome).toBe('refused')
+    expect(await shop.listUnread('billing')).toEqual([])
+    const [newer, backup = null] = why.match(/\w+_backup_\w+/g) ?? []
+    expect(newer).toBe(later)
+    expect(why).toContain(`${NEW.length} offsets back`)
+    await shop.recover(offsetsScenario, { backup })
+    expect(await shop.listUnread('billing')).toEqual([...unread, ...NEW].sort())
   })
 })

@@ -76,11 +76,11 @@ describe('offsets from before the recovery of a topic', () => {
     const { shop } = await openReading()
     await shop.consume('billing', 1)
     await shop.saveSurvey()
-    const unread = await shop.listUnread('billing')
+    const [unread, toTime] = [await shop.listUnread('billing'), shop.simulation.clock.now()]
     await shop.send(BAD)
     await purgeAndJump(shop)
     await shop.recoverTopic(PURGED)
-    await shop.setBack({})
+    await shop.setBack({ toTime })
     expect(await shop.listUnread('billing')).toEqual(sorted(unread, NEW))
   })
 

@@ -4,6 +4,7 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import { offsetsScenario } from '../../../src/scenarios/offsets/index.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { numbered, Shop } from '../data-recovery-setup.ts'
+import { truncate } from '../lost-data-setup.ts'
 
 const openReading = async (keep: 'backUp' | 'saveSurvey' = 'backUp') => {
   const shop = new Shop()
@@ -81,6 +82,24 @@ it('refuses to restore offsets that belong to an earlier topic of the same name'
     outcome: 'refused',
     why: expect.stringContaining('kdr recover topic orders'),
   })
+})
+
+it.each([
+  ['backUp', 0],
+  ['backUp', 2],
+  ['saveSurvey', 0],
+  ['saveSurvey', 2],
+] as const)('skips no new record with the offsets of %s, after a log was cut at %i', async (keep, cut) => {
+  const { shop } = await openReading(keep)
+  truncate(shop.simulation, ['orders'], cut, [1])
+  const newer = numbered('newer', 60)
+  await shop.send(newer)
+  shop.simulation.state.groups.delete('billing')
+  expect((await shop.recover(offsetsScenario)).report).toMatchObject({
+    status: 'incomplete',
+    warnings: [expect.stringMatching(`^orders-1 has lost .* continues at ${cut}, and may read \\d+ records? twice`)],
+  })
+  expect(await shop.listUnread('billing')).toEqual(expect.arrayContaining([...newer]))
 })
 
 it('sets a group to the log start offset if its saved offset has expired, and says so', async () => {

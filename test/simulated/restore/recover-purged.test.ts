@@ -201,6 +201,7 @@ describe('--restore-purged', () => {
     expect(gates[0]?.text.slice(1)).toEqual([
       'kdr saves its 12 records first',
       'kdr loads 30 purged records, then all the saved ones',
+      'you confirm that the producers of orders are stopped: a record that arrives during the deletion is lost',
     ])
     expect([[...shop.store.objects.keys()], await shop.listKeys()]).toEqual([files, sorted(NEW)])
   })
@@ -213,10 +214,8 @@ describe('the refusals of --restore-purged', () => {
     expect([result.exit, result.why, await shop.read()]).toEqual(['refused', expect.stringContaining(why), before])
   }
 
-  it('refuses a topic that has all its records, also if an earlier one of its name was purged', async () => {
-    const { shop } = await openPurged()
-    await shop.break('recreate-topic')
-    await shop.send(NEWER)
+  it('refuses a topic that has all its records', async () => {
+    const { shop } = await openBackedUp()
     await expectRefusal(shop, 'no purged records')
   })
 

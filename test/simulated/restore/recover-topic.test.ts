@@ -67,15 +67,15 @@ describe('the recovery of a deleted topic', () => {
     expect(await shop.listUnread('slow')).toEqual(unread)
   })
 
-  it('is incomplete if a saved cluster state shows records that are newer than the backup, and takes the group offsets from that state', async () => {
+  it('counts the records that a saved cluster state shows after the backup, and takes the group offsets from that state', async () => {
     const shop = await openBackedUp()
     await shop.send(NEW)
     await shop.consume('slow')
     await shop.saveSurvey()
     await shop.break('delete-topic')
-    expect((await shop.recover(topicScenario)).report).toMatchObject({
-      status: 'incomplete',
-      unsaved: [{ atLeast: 12 }],
+    expect(await shop.recover(topicScenario)).toMatchObject({
+      rpoRecords: 12,
+      report: { status: 'complete', unsaved: [{ atLeast: 12 }] },
     })
     expect(await shop.listUnread('slow')).toEqual([])
   })

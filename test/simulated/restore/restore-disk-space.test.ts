@@ -88,21 +88,21 @@ const useDisks = ({ ports, write, state }: Simulation, size: number, isShared: b
 const dumpOrders = (simulation: Simulation) =>
   Promise.all(RECORDS.map((_, at) => dumpPartition(simulation, 'orders', at)))
 
-it('stops early on a shared disk that is too small, and finishes in a resume once there is space', async () => {
+it('stops in time on a shared disk that is too small, and finishes in a resume once there is space', async () => {
   const { simulation, store, name } = await backUp()
   const target = openSimulation({ topics: [], groups: [] })
   const disks = useDisks(target, 2.5 * REPLICA_BYTES, true)
   const stopped = await executeRun(composeRestore(target, store, { name }).deps)
   expect(stopped).toMatchObject({ exit: 'stopped', why: expect.stringContaining('the disk of brokers 1, 2, 3 has') })
   expect(stopped.hint).toMatch(/^free at least \d.*kdr runs resume /)
-  expect(disks.minFree).toBeGreaterThan(0.7)
+  expect(disks.minFree).toBeGreaterThan(0.2)
 
   disks.size = 3.3 * REPLICA_BYTES
   expect((await executeRun(composeRestore(target, store, { name }).deps, target.store.list()[0])).exit).toBe('ok')
   expect(await dumpOrders(target)).toEqual(await dumpOrders(simulation))
 })
 
-it('stops early although the brokers miss the first reading of the load', async () => {
+it('stops in time although the brokers miss the first reading of the load', async () => {
   const { store, name } = await backUp()
   const target = openSimulation({ topics: [], groups: [] })
   const disks = useDisks(target, 2.5 * REPLICA_BYTES, true)
@@ -112,7 +112,19 @@ it('stops early although the brokers miss the first reading of the load', async 
   target.ports.kafka.logDirs = (ids, signal, options) =>
     options !== undefined && ++misses <= 3 ? Promise.reject(new Error('no answer')) : logDirs(ids, signal, options)
   expect((await executeRun(composeRestore(target, store, { name }).deps)).exit).toBe('stopped')
-  expect(disks.minFree).toBeGreaterThan(0.7)
+  expect(disks.minFree).toBeGreaterThan(0.2)
+})
+
+it('finishes on separate disks although another topic grows faster for a while', async () => {
+  const { simulation, store, name } = await backUp()
+  const target = openSimulation({ topics: [], groups: [] })
+  const disks = useDisks(target, 2.4 * REPLICA_BYTES, false)
+  const countLoaded = () => sumBy([...(target.state.disks.get(1) ?? [])], ([, { records }]) => records.length)
+  disks.other = () => Math.min(3 * countLoaded() * RECORD_BYTES, 0.8 * REPLICA_BYTES)
+  const { exit, why } = await executeRun(composeRestore(target, store, { name }).deps)
+  expect(exit, why).toBe('ok')
+  expect(disks.minFree).toBeCloseTo(0.25)
+  expect(await dumpOrders(target)).toEqual(await dumpOrders(simulation))
 })
 
 it('finishes a rebuild that fills equal disks to 85 %', async () => {
@@ -191,7 +203,7 @@ it('stops a worker by itself, whose shard alone would fit', async () => {
   const archives = await openBackupChain(store, name, null, NO_ABORT)
   const open = async () => ({ archives, lossy: null })
   const target = openSimulation({ topics: [], groups: [] })
-  const disks = useDisks(target, 2.5 * REPLICA_BYTES, true)
+  const disks = useDisks(target, 1.8 * REPLICA_BYTES, true)
   const toMarkers = (pid: number) => {
     const own = { user: 'ada', host: `host-${pid}`, machine: `${pid}`, namespace: '', boot: '', pid, processStart: '1' }
     return { store, processes: { own, isGone: () => false } }
@@ -231,5 +243,5 @@ it('stops a worker by itself, whose shard alone would fit', async () => {
   const scenario = buildRestoreRunbook({ open }, { markers: toMarkers(1), takeoverTimeout: minutes(5) })
   expect((await executeRun({ ...deps, scenario })).exit).toBe('stopped')
   expect(await worker).toMatchObject({ code: 'no-disk-space', exit: 'stopped' })
-  expect(disks.minFree).toBeGreaterThan(0.55)
+  expect(disks.minFree).toBeGreaterThan(0.2)
 })

@@ -36,9 +36,10 @@ const openStory = async () => {
   const restore = async (options: Partial<RestoreOptions> = {}) => {
     const target = openSimulation({ topics: [], rights: { acls: [] } })
     const { deps, events } = composeRestore(target, store, { name: 'latest', ...options })
-    const { exit, verdict } = await operate(deps)
+    const { exit, verdict, hint } = await operate(deps)
     return {
       exit,
+      hint,
       target,
       acls: [...(target.state.security.acls?.values() ?? [])],
       getSettings: (topic: string) => Object.fromEntries(target.state.topics.get(topic)?.configs ?? []),
@@ -78,7 +79,7 @@ describe('a restore to a moment', () => {
     const toTime = await pause()
     await setRetention(later)
     await backUp('incremental')
-    const { exit, getSettings, report } = await restore({ toTime })
+    const { exit, getSettings, report } = await restore({ toTime, restoreRetention: true })
     expect([exit, getSettings('orders')['retention.ms']]).toEqual(['ok', expected])
     expect(report).toContain(`from ${earlier} to ${later}`)
   })
@@ -125,7 +126,7 @@ describe('a backup that lacks only metadata', () => {
       new RegExp(`${last} .*360 +all records, selected.*${first} .*350 +complete.*without topic settings, ACLs`, 's'),
     )
 
-    const { exit, target, acls, getSettings, questions, toDo } = await restore()
+    const { exit, hint, target, acls, getSettings, questions, toDo } = await restore()
     expect([exit, acls]).toEqual(['ok', APP_ACLS])
     expect(await dumpPartition(target, 'orders', 0)).toEqual(await dumpPartition(source, 'orders', 0))
     expect((await target.ports.backup.groupOffsets(['billing'], NO_ABORT))[0]?.offsets[0]?.offset).toBe(55n)
@@ -135,7 +136,8 @@ describe('a backup that lacks only metadata', () => {
       'min.compaction.lag.ms': expect.any(String),
     })
     expect(questions).toContain(`the ACLs are from the earlier backup ${first}, of 2026-`)
-    expect(toDo).toMatch(/group offsets.*topic settings.*ACLs.*compaction lags of people.*retention of orders/s)
+    expect(toDo).toMatch(/group offsets.*topic settings.*ACLs.*compaction lags of people/s)
+    expect(hint).toContain(`kdr backup restore ${last} retention`)
   })
 
   it('borrows nothing from an earlier topic of the same name, and lets no record expire', async () => {

@@ -302,11 +302,11 @@ describe('the fence of a rebuild whose topics another run has worked on', () => 
     const recovery = await stopAfter('load-data', lost.recoverTopic('newest'))
     await finish(lost.backupRestore('newest', { what: 'metadata', topics: ['people'] }))
     const { verdict } = await lost.abandon(run, 'keep')
-    expect(verdict.left?.find(({ kind }) => kind === 'fence')?.items.map(({ name }) => name)).toEqual([
-      'orders',
-      'billing',
-    ])
-    await finish(lost.recoverTopic('newest'), 'ok', recovery)
+    // The recovery has taken over the fence of its topic.
+    expect(verdict.left?.find(({ kind }) => kind === 'fence')?.items.map(({ name }) => name)).toEqual(['billing'])
+    expect((await lost.describe()).acls.join()).toContain('orders')
+    // The group had not read the purged records, which stay out.
+    await finish(lost.recoverTopic('newest'), 'backupIncomplete', recovery)
     expect((await lost.describe()).acls.join()).not.toContain('orders')
     await lost.abandon(run, 'keep')
     await expectNoFence(lost)

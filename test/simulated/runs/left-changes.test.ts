@@ -21,7 +21,7 @@ import { RUNBOOK_CASES } from '../runbook-cases.ts'
 const REPAIRS = `
   abort-transactions accept-failover accept-loss accept-unfenced allow-connect-reads cancel-leaderless-moves
   cancel-moves clear-leftovers commit-groups compact-schemas-topic
-  confirm-connect-stopped copy-longer-replicas copy-replicas copy-schemas
+  confirm-connect-stopped confirm-streams-state copy-longer-replicas copy-replicas copy-schemas
   copy-topic-settings create-empty-topics create-uncopied-topics delete-returned-filler elect-beside-lost elect-preferred
   empty-foreign-member end-moves first-commit-groups first-delete-returned-filler first-restore-unknown-configs
   grow-volume import-schemas
@@ -30,7 +30,7 @@ const REPAIRS = `
   move-vote overwrite-schema-ids place-snapshot reconnect-broker reconnect-member repair-offsets replace-controller
   replace-schemas-topic
   replay-schemas replay-stranded reset-early-groups restart-operator restore-acls restore-broker-settings
-  restore-client-settings restore-quotas restore-schemas restore-unknown-configs
+  restore-client-settings restore-last-acls restore-quotas restore-schemas restore-unknown-configs
   restore-users seed-mirror seed-outgoing-mirror set-data-aside
   set-groups set-offsets set-old-disks-aside start-empty start-on-kept-volumes start-other-services written-commit-groups
   written-delete-returned-filler written-restore-unknown-configs

@@ -1,6 +1,7 @@
 // `kdr recover` without a scenario: when it continues with another run, and when it leaves the next step to a person.
 
 import { expect, it } from 'vitest'
+import { createDrillApprover } from '../../../src/engine/approval.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { inspect } from '../../../src/engine/step.ts'
@@ -59,6 +60,24 @@ it('continues with another recovery after a second failure has stopped the first
     runs: ['single-broker', 'zookeeper'],
   })
   await second
+})
+
+it.each([
+  ['kill-broker', 'single-broker'],
+  ['kill-two', 'multi-broker'],
+  ['fill-disk', 'disk-full'],
+  ['stop-zookeeper', 'zookeeper'],
+] as const)('goes on to abort a hanging transaction that fails the verification after %s', async (fault, scenario) => {
+  const hangingTransaction = { topic: 'orders', partition: 3 }
+  const simulation = await inject(openSimulation({ faults: { hangingTransaction } }), fault)
+  const { end, attempts } = await recoverAlone(simulation, {
+    approver: createDrillApprover(true),
+    failureHandler: { by: 'operator', choose: () => Promise.reject(new Error('kdr has asked what to do')) },
+  })
+  expect(attempts.map(({ request }) => request.scenario)).toEqual([scenario, 'partitions'])
+  expect(attempts[0]?.exit).toBe('stopped')
+  expect(attempts[0]?.events).toContainEqual(expect.objectContaining({ type: 'step.failed', step: 'look-for-hanging' }))
+  expect([end, simulation.state.hanging.size]).toEqual(['healthy', 0])
 })
 
 it('does not start a complete-loss recovery automatically', async () => {

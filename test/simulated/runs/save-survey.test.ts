@@ -85,3 +85,23 @@ it('names the extended timeout in the error if reading the state of a large clus
   )
   await expect(taking).rejects.toThrow(/^no answer within 9\.\d s$/)
 })
+
+it('looks up no offset by time for a state that is saved every minute', async () => {
+  const { ports } = await openSourceCluster()
+  const kinds = new Set<string>()
+  const offsets: typeof ports.kafka.offsets = (query, ...rest) => {
+    kinds.add(query.kind)
+    return ports.kafka.offsets(query, ...rest)
+  }
+  const request = { cluster: 'simulated', timeout: seconds(60), isMinutely: true }
+  const { takenAt, columns } = await takeSavedSurvey(
+    { ...ports, kafka: { ...ports.kafka, offsets } },
+    request,
+    NO_ABORT,
+  )
+  expect([...kinds].sort()).toEqual(['high-watermark', 'last-stable', 'log-start'])
+  // No record below the high watermark is newer than the time that stands for it.
+  const times = columns.lastTimestamp.filter((_, at) => (columns.highWatermark[at] ?? 0n) > 0n)
+  expect(Math.min(...times.map(Number))).toBeGreaterThanOrEqual(takenAt)
+  expect(times).not.toEqual([])
+})

@@ -8,9 +8,11 @@ import { playLossStory } from '../../losses/story.ts'
  * These stories have every kind of step. Stories 3 and 59 fail if some returned partitions end the loss of a whole
  * topic. Stories 25 and 86 fail if a recovery or a prune forgets the sources of a recovered topic. Story 1159
  * fails if the return of one partition explains a new loss in another, and story 1791 if it explains a later
- * loss. Story 543 fails if a schedule's `*@former` gives up an open loss.
+ * loss. Story 543 fails if a schedule's `*@former` gives up an open loss. Story 210 fails if the note of a
+ * restore hides the deletion of a topic that it has written, and story 220 if a recovery doubles the records of an
+ * earlier one.
  */
-const SAMPLE = [1, 3, 4, 5, 8, 9, 10, 21, 25, 59, 86, 543, 1159, 1791]
+const SAMPLE = [1, 3, 4, 5, 8, 9, 10, 21, 25, 59, 86, 210, 220, 543, 1159, 1791]
 const STORIES = 36
 const COUNT = Number(process.env['KDR_SEEDS'] ?? STORIES)
 const isChosenByHand = process.env['KDR_SEED'] !== undefined || process.env['KDR_SEEDS'] !== undefined
@@ -34,6 +36,7 @@ it.runIf(process.env['KDR_SEED'] === undefined && COUNT >= STORIES)('plays every
     'cut',
     'deletion',
     'deletion by mistake',
+    'deletion of several topics',
     'expiry',
     'full backup',
     'group set back after a loss',
@@ -54,6 +57,7 @@ it.runIf(process.env['KDR_SEED'] === undefined && COUNT >= STORIES)('plays every
     'return of the last disk',
     'rollback',
     'snapshot',
+    'stalled consumer',
     'write',
   ])
 })

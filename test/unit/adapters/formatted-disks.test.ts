@@ -97,6 +97,14 @@ describe.each(Object.entries(READERS))('detecting freshly formatted KRaft disks 
 
   it('counts the freshly formatted disk of a broker as empty', async () =>
     expect(await read(writeDisk([]), ['broker'])).toMatchObject({ state: { value: 'blank' } }))
+
+  it('counts the disk of a broker as empty if rm has left only the hidden files', async () => {
+    const hidden = ['.lock', '.kafka_cleanshutdown']
+    expect(await read(writeDisk(hidden), ['broker'])).toMatchObject({ state: { value: 'blank' } })
+    expect(await read(writeDisk([...hidden, 'orders-0/0.log']), ['broker'])).toMatchObject({
+      state: { value: 'intact' },
+    })
+  })
 })
 
 it.each([

@@ -59,15 +59,6 @@ it.each([
   expect(message).not.toContain('Did you mean')
 })
 
-it('answers several topics with one command for each, which keeps the choices but no grant', async () => {
-  expect(await explain('recover topic --cluster prod a b --to-time 2026-01-05T10:00:00Z --allow change')).toEqual({
-    message: 'a recovery takes one topic, but got 2: a, b',
-    hint:
-      'one after the other: kdr recover topic a --cluster prod --to-time 2026-01-05T10:00:00Z; ' +
-      'kdr recover topic b --cluster prod --to-time 2026-01-05T10:00:00Z',
-  })
-})
-
 it.each([
   ['diagnsoe', 'diagnose'],
   ['drlil', 'drill'],

@@ -236,6 +236,26 @@ describe('a recovery run', () => {
     })
   })
 
+  it.each([
+    ['finds that the run must not go on', async () => ({ blocked: 'no such lamp' }), 'refused'],
+    [
+      'has the wrong key',
+      () => Promise.reject(new KdrError('no such lamp', { code: 'wrong-key', exit: 'wrongKey' })),
+      'wrongKey',
+    ],
+  ])('offers no menu if a later step %s before the first change', async (_, resolve, exit) => {
+    const room = createRoom('hall')
+    const read = (id: string, more: object) =>
+      ({ ...verifyLight('hall'), id, ...more }) as ReturnType<typeof verifyLight>
+    const steps = [read('first', { resolve: async () => ({ nothing: 'all is well' }) }), read('second', { resolve })]
+    const at = prepareLampRun(room, makeLampRunbook(...steps, switchOn(room, 'hall')))
+    const choose = () => Promise.reject(new Error('kdr has asked'))
+    expect(await executeRun({ ...at.deps, failureHandler: { by: 'operator', choose } })).toMatchObject({
+      exit,
+      why: 'no such lamp',
+    })
+  })
+
   it('ends as unverified if a step was skipped', async () => {
     const room = createRoom('hall')
     room.hooks.instead = () => {}

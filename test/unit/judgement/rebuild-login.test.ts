@@ -58,15 +58,19 @@ it.each([
   ['it may not read ACLs', { acls: unknownBecause('refused', 'denied', 'test') }, null, 'its ACLs'],
   ['it is a super user with a SCRAM password', { mechanism: 'scram-sha-512' }, null, 'its SCRAM password'],
 ])("warns that kdr's login would not survive a rebuild if %s", (_, facts, settings, lost) => {
-  expect(judge(facts, settings)).toEqual({ state: 'lost', because: expect.stringContaining(lost) })
+  expect(judge(facts, settings)).toMatchObject({ state: 'lost', because: expect.stringContaining(lost) })
 })
 
 it('cannot tell whether a login with every ACL survives a rebuild if the broker configuration is unreadable', () => {
   expect(judge({ acls: allowAll('User:kdr') }).state).toBe('unknown')
 })
 
-it('reports a login that would not survive a rebuild without changing the overall readiness', () => {
-  const results = checkReadiness(makeReadyFacts({ rebuildLogin: judge(SOME_ACLS) }), [])
-  expect(results.find(({ id }) => id === 'rebuild-login')).toMatchObject({ result: 'FAIL' })
-  expect(summarizeReadiness(results)).toBe(summarizeReadiness(checkReadiness(makeReadyFacts(), [])))
+it.each([
+  ['needs its ACLs', SOME_ACLS, 'FAIL', 'findings'],
+  ['has a SCRAM password, which the deployment may create', { mechanism: 'scram-sha-512' }, 'FAIL', 'ready'],
+  ['may be a super user', { acls: allowAll('User:kdr') }, 'UNKNOWN', 'ready'],
+])('judges the readiness of a login that %s', (_, facts, result, summary) => {
+  const results = checkReadiness(makeReadyFacts({ rebuildLogin: judge(facts) }), [])
+  expect(results.find(({ id }) => id === 'rebuild-login')).toMatchObject({ result })
+  expect(summarizeReadiness(results)).toBe(summary)
 })

@@ -250,8 +250,7 @@ const parsePolicies = (answer: TopicPoliciesResult, source: string, minIsrCapped
 
 /**
  * Reads the effective settings of topics, and returns a function that looks them up. With ZooKeeper, the broker reads
- * them from there and hangs while it is down. The settings are then unknown, and kdr does not ask again until the first
- * request is answered.
+ * them from there, so they are unknown while it is down.
  */
 export const readTopicPolicies = async (
   cluster: ClusterClient,
@@ -261,20 +260,12 @@ export const readTopicPolicies = async (
 ): Promise<(topic: string) => TopicPolicies> => {
   const source = `DescribeConfigs from ${endpoint}`
   const policies = new Map<string, TopicPolicies>()
-  const pendingBroker = cluster.findPendingConfigsBroker()
-  if (pendingBroker !== undefined)
-    return () =>
-      unknownPolicies(
-        `${pendingBroker} has not answered an earlier DescribeConfigs yet: check whether ZooKeeper is down`,
-        source,
-      )
-
   let why = 'the answer lacks the topic'
   try {
     const link = cluster.link(endpoint, 'read')
     const minIsrCapped = (await link.newest(FETCH_API_KEY, signal)) >= FETCH_VERSION_OF_3_7
     // A lane is one of the connections to a broker. With KRaft, the broker has all settings in memory, so kdr uses two
-    // lanes at a time. With ZooKeeper, the request may hang, so it goes on the lane `configs`.
+    // lanes at a time. With ZooKeeper, it sends one request at a time.
     const lanes: readonly RequestLane[] = (await link.offers(DescribeQuorum, signal)) ? ['read', 'fetch'] : ['configs']
     // The lanes share this iterator, so each page is sent only once.
     const pages = [...inChunks(topics, TOPICS_PER_METADATA_REQUEST)].values()

@@ -226,13 +226,9 @@ export const listClientQuotas = async (
   cluster: ClusterClient,
   signal: AbortSignal,
 ): Promise<Known<readonly ClientQuota[]>> => {
-  const metadata = await cluster.metadata([], signal)
-  // If a broker still owes an answer about settings, queue behind that request, so as not to block a second thread.
-  const pendingBroker = cluster.findPendingConfigsBroker()
-  const endpoint = pendingBroker ?? metadata.by
-  const lane = pendingBroker === undefined ? 'quotas' : 'configs'
+  const { by: endpoint } = await cluster.metadata([], signal)
   return readOrUnknown(`DescribeClientQuotas from ${endpoint}`, signal, async (by) => {
-    const answer = await cluster.request(endpoint, lane, DescribeClientQuotas, null, signal)
+    const answer = await cluster.request(endpoint, 'quotas', DescribeClientQuotas, null, signal)
     return knownUnlessRefused(answer, answer.quotas, by)
   })
 }

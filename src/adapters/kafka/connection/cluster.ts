@@ -6,12 +6,14 @@
 // - `listener` reads a Kafka listener as an operator (such as Strimzi) or a chart declares it: its addresses, its
 //   certificates and its login.
 // - `route` searches for bootstrap addresses that answer. This file calls it the bootstrap source.
-import { inChunks, sumBy } from '../../../collections.ts'
+import { inChunks, pick, sumBy } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import type { ClusterCapabilities } from '../../../model/capabilities.ts'
 import { PLAINTEXT_PREFIX } from '../../../model/quorum.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
+import { type GateTarget, RequestGate } from '../blocking/gate.ts'
+import { type BlockingRequest, findBlockingRequest } from '../blocking/requests.ts'
 import {
   findLeaderRow,
   LEADER_COLUMN,
@@ -27,7 +29,7 @@ import { isFresher, type MetadataCandidate } from './freshness.ts'
 import { BrokerLink, type LinkSettings } from './link.ts'
 import { clientClosedError, type EndpointFailure, noBrokerAnsweredError } from './socket.ts'
 import { Throttle } from './throttle.ts'
-import { isPendingAfter } from './timeouts.ts'
+import { isPendingAfter, type LateAnswer } from './timeouts.ts'
 import { createTlsAdviser } from './tls-mistakes.ts'
 
 /** A Metadata response, together with the broker that gave it. */
@@ -77,8 +79,11 @@ export const findLeaderRoutes = (
  * A lane is one of several connections to the same broker. A broker answers the requests of one connection in order. So
  * each kind of request that may have to wait (for the controller, ZooKeeper, a disk, a group coordinator or records)
  * has its own lane. So have the requests that create or delete topics, whose quota can block a connection for minutes.
+ * A request that can block a thread takes the lane of its kind, whichever lane its caller names.
  */
 export type RequestLane =
+  | BlockingRequest['kind']
+  | 'evidence'
   | 'read'
   | 'configs'
   | 'defaults'
@@ -86,7 +91,6 @@ export type RequestLane =
   | 'controller'
   | 'disk'
   | 'groups'
-  | 'fetch'
   | 'write'
   | 'topics'
 
@@ -111,6 +115,9 @@ const BUSY_METADATA_TIMEOUT_MS = 30_000
  * cluster.
  */
 const MAX_PARALLEL_ENDPOINTS = 6
+
+/** The extra time for the gate's own requests. If it took a slow answer for a blocked one, it would misjudge a debt. */
+const EVIDENCE_EXTRA_MS = 4000
 
 const LEADER_CACHE_MS = 5000
 
@@ -148,8 +155,23 @@ export class ClusterClient {
   #cachedMetadata: SourcedMetadata | null = null
   #lostConnections = 0
   readonly #closed = new AbortController()
+  readonly #gate: RequestGate
+  /** The cluster as the freshest Metadata has shown it. */
+  #listed: Pick<MetadataResponse, 'clusterId' | 'brokers'> = { clusterId: null, brokers: [] }
+  /** The blocking requests whose outcome must be recorded before the client closes. */
+  readonly #unfinished = new Set<Promise<unknown>>()
+  #startClosing = () => {}
+  readonly #closing = new Promise<void>((resolve) => {
+    this.#startClosing = resolve
+  })
 
-  constructor(bootstrap: readonly string[], settings: LinkSettings, capabilities: CapabilityCache = { selfRun: true }) {
+  constructor(
+    bootstrap: readonly string[],
+    settings: LinkSettings,
+    capabilities: CapabilityCache = { selfRun: true },
+    gate = new RequestGate(),
+  ) {
+    this.#gate = gate
     this.capabilities = capabilities
     this.#bootstrap = bootstrap
     this.#settings = settings
@@ -174,15 +196,7 @@ export class ClusterClient {
     const settings = endpoint.startsWith(PLAINTEXT_PREFIX)
       ? { ...this.#settings, tls: null, sasl: null }
       : this.#settings
-    // A timeout normally destroys a link ('breaks'). A link for configs stays open instead ('lingers'), so that
-    // `findPendingConfigsBroker` can see whether the broker still owes its response. So does one for quotas, because
-    // each new connection could block another thread of the broker while ZooKeeper is down.
-    const link = new BrokerLink(
-      endpoint.replace(PLAINTEXT_PREFIX, ''),
-      settings,
-      lane === 'configs' || lane === 'quotas' ? 'lingers' : 'breaks',
-      this.#getThrottle(endpoint, lane),
-    )
+    const link = new BrokerLink(endpoint.replace(PLAINTEXT_PREFIX, ''), settings, this.#getThrottle(endpoint, lane))
     this.#links.set(key, link)
     return link
   }
@@ -212,16 +226,9 @@ export class ClusterClient {
   }
 
   /**
-   * Returns a broker that has answered Metadata, but has not yet answered an earlier DescribeConfigs. Callers must then
-   * not send another. With ZooKeeper, a broker reads topic settings from there and waits without limit
-   * (ZooKeeperClient). Each such request blocks one request handler thread, so repeated requests during an outage would
-   * block them all.
+   * Sends one request. `extraTimeout` is the time that the request itself allows the broker to wait. A request that can
+   * block a thread of the broker may be held back: see `../blocking/gate.ts`.
    */
-  findPendingConfigsBroker(): string | undefined {
-    return this.#answeredLast.find((endpoint) => this.#links.get(`configs ${endpoint}`)?.abandoned === true)
-  }
-
-  /** Sends one request. `extraTimeout` is the time that the request itself allows the broker to wait. */
   async request<Q, A>(
     endpoint: string,
     lane: RequestLane,
@@ -230,15 +237,62 @@ export class ClusterClient {
     signal: AbortSignal,
     extraTimeout = 0,
   ): Promise<A> {
-    // Wait before the link is chosen, because the broker may close an idle connection meanwhile.
-    const throttle = this.#getThrottle(endpoint, lane)
-    if (throttle.remaining > 0) await throttle.wait(message.name, signal)
-    return this.link(endpoint, lane).request(
-      message,
-      request,
-      signal,
-      extraTimeout + Math.round(this.#partitionCount * REQUEST_MS_PER_PARTITION),
+    const send = async (on: RequestLane, onLate?: (late: LateAnswer) => void) => {
+      // Wait before the link is chosen, because the broker may close an idle connection meanwhile.
+      const throttle = this.#getThrottle(endpoint, on)
+      if (throttle.remaining > 0) await throttle.wait(message.name, signal)
+      return this.link(endpoint, on).request(message, request, signal, extraTimeout + this.#getSizeTimeout(), onLate)
+    }
+
+    const blocking = findBlockingRequest(message, request)
+    if (blocking === null || (blocking.kind === 'zookeeper' && !(await this.#usesZooKeeper(endpoint, signal))))
+      return send(lane)
+    return this.sendBlocking(endpoint, blocking, signal, (onLate) =>
+      send(lane === 'topics' ? lane : blocking.kind, (late) =>
+        // A fetch that its caller has given up is normally just waiting for records.
+        blocking.kind === 'fetch' && signal.aborted ? late.hangUp() : onLate(late),
+      ),
     )
+  }
+
+  /** Passes a request through the gate. `send` sends it, on any connection to the endpoint. */
+  sendBlocking<A>(
+    endpoint: string,
+    request: BlockingRequest,
+    signal: AbortSignal,
+    send: (onLate: (late: LateAnswer) => void) => Promise<A>,
+  ): Promise<A> {
+    const { clusterId, brokers } = this.#listed
+    const listed = brokers.map(({ id }) => id)
+    const broker = brokers.find((each) => formatBrokerEndpoint(each) === endpoint)
+    const target: GateTarget = {
+      cluster: clusterId ?? '',
+      endpoint,
+      brokers: broker === undefined ? listed : [broker.id],
+      listed,
+      timeout: this.#settings.requestTimeout + this.#getSizeTimeout(),
+      ask: async (at, message, body) =>
+        this.link(at, 'evidence').request(
+          message,
+          body,
+          this.#closed.signal,
+          EVIDENCE_EXTRA_MS + this.#getSizeTimeout(),
+        ),
+      closing: this.#closing,
+      finishFirst: (work) => {
+        const finished: Promise<unknown> = Promise.allSettled([work]).then(() => this.#unfinished.delete(finished))
+        this.#unfinished.add(finished)
+      },
+    }
+    return this.#gate.send(target, request, signal, send)
+  }
+
+  #getSizeTimeout(): number {
+    return Math.round(this.#partitionCount * REQUEST_MS_PER_PARTITION)
+  }
+
+  async #usesZooKeeper(endpoint: string, signal: AbortSignal): Promise<boolean> {
+    return (await this.link(endpoint, 'read').newest(LEADER_AND_ISR_KEY, signal)) >= 0
   }
 
   /**
@@ -279,7 +333,7 @@ export class ClusterClient {
 
   /** Reads one broker's Metadata, and throws if it is empty or belongs to another cluster. */
   async #readMetadata(by: string, topics: readonly string[] | null, signal: AbortSignal): Promise<BrokerMetadata> {
-    const usesZooKeeper = (await this.link(by, 'read').newest(LEADER_AND_ISR_KEY, signal)) >= 0
+    const usesZooKeeper = await this.#usesZooKeeper(by, signal)
     const answer = await this.#requestMetadata(by, topics, signal)
     if (answer.brokers.length === 0) throw new KdrError(`${by} has no metadata yet`, { code: 'broker-not-ready' })
     if (answer.clusterId !== null) await this.#settings.checkClusterId?.(answer.clusterId, by, signal)
@@ -426,6 +480,7 @@ export class ClusterClient {
     }
 
     const [metadata] = best as [BrokerMetadata]
+    this.#listed = pick(metadata.answer, ['clusterId', 'brokers'])
     if (topics === null) this.#cacheMetadata(metadata)
     return metadata
   }
@@ -483,7 +538,7 @@ export class ClusterClient {
     const controller = answer.brokers.find((broker) => broker.id === answer.controllerId)
     if (controller !== undefined) return formatBrokerEndpoint(controller)
     // A managed service may name no controller, and take these requests at any broker.
-    if ((await this.link(by, 'read').newest(LEADER_AND_ISR_KEY, signal)) < 0) return by
+    if (!(await this.#usesZooKeeper(by, signal))) return by
     throw new KdrError(`${by} reports that the cluster has no controller`, { code: 'no-controller' })
   }
 
@@ -492,8 +547,15 @@ export class ClusterClient {
     this.#quorumLeader = endpoint
   }
 
+  /** Waits until kdr has recorded which blocking requests the brokers have not answered. Call it before `close`. */
+  async finishBlockingRequests(): Promise<void> {
+    this.#startClosing()
+    while (this.#unfinished.size > 0) await Promise.all(this.#unfinished)
+  }
+
   /** Destroys all connections at once, even hung ones. */
   close(): void {
+    this.#startClosing()
     this.#closed.abort(clientClosedError())
     for (const link of this.#links.values()) link.destroy(clientClosedError())
     this.#links.clear()

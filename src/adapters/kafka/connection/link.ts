@@ -23,7 +23,7 @@ import {
   unreadableDataError,
 } from './socket.ts'
 import { Throttle } from './throttle.ts'
-import { awaitResponse } from './timeouts.ts'
+import { awaitResponse, type LateAnswer } from './timeouts.ts'
 
 /** A source of bootstrap addresses that can switch to others when the current ones stop answering. */
 export interface BootstrapRoute {
@@ -57,11 +57,10 @@ export interface LinkSettings {
 }
 
 /**
- * What a timeout does to a link.
- * - `breaks`: the link is destroyed, because a broker answers in order and later responses would be late too.
- * - `lingers`: the link stays open, and `abandoned` says whether the response is still missing.
+ * A timeout normally destroys the link, because a broker answers in order and later responses would be late too. A
+ * request with this callback leaves it open after a timeout or an abort, and hands over the answer that is still due.
  */
-export type LinkTimeoutMode = 'breaks' | 'lingers'
+type OnLateAnswer = (late: LateAnswer) => void
 
 /** After a response of this size, kdr limits the growth of its heap. That is about the Metadata of 6,000 partitions. */
 const LARGE_RESPONSE_BYTES = 256 * KIB
@@ -89,7 +88,6 @@ const LOGIN_TIMEOUT_FACTOR = 2
 export class BrokerLink {
   readonly endpoint: string
   readonly #settings: LinkSettings
-  readonly #timeoutMode: LinkTimeoutMode
   readonly #session: SaslSession | null
   readonly #throttle: Throttle
   /** The requests that are sent and have no response yet. */
@@ -103,8 +101,8 @@ export class BrokerLink {
   #onConnectionLost: ((reason: KdrError) => void) | null = null
   /** Whether the broker has answered a request other than ApiVersions and the login. */
   #hasAnswered = false
-  /** How many requests have timed out or were aborted, and still have no response. */
-  #abandoned = 0
+  /** Whether a request has handed over its late answer. The link then takes no new requests. */
+  #isRetired = false
   #streams: readonly Duplex[] = []
   #connection: KafkajsConnection | null = null
   /** The first connect, which ends with the broker's API versions. */
@@ -118,31 +116,20 @@ export class BrokerLink {
    */
   readonly #waiting = new Set<(reason: KdrError) => void>()
 
-  constructor(
-    endpoint: string,
-    settings: LinkSettings,
-    timeoutMode: LinkTimeoutMode = 'breaks',
-    throttle = new Throttle(),
-  ) {
+  constructor(endpoint: string, settings: LinkSettings, throttle = new Throttle()) {
     this.endpoint = endpoint
     this.#throttle = throttle
     this.#settings = settings
-    this.#timeoutMode = timeoutMode
     this.#session = settings.sasl === null ? null : new SaslSession(endpoint, settings.sasl, settings.requestTimeout)
   }
 
-  /** Whether the link was destroyed. A broken link must not be used again. */
+  /** Whether the link was destroyed, or only waits for a late answer. A broken link must not be used again. */
   get broken(): boolean {
-    return this.#broken !== null
+    return this.#broken !== null || this.#isRetired
   }
 
   get hasAnswered(): boolean {
     return this.#hasAnswered
-  }
-
-  /** Whether the broker still owes the response to a request that has timed out or was aborted. */
-  get abandoned(): boolean {
-    return this.#abandoned > 0 && !this.broken
   }
 
   /** Connects and logs in if necessary, and returns the API versions that the broker offers. */
@@ -186,23 +173,30 @@ export class BrokerLink {
     request: Q,
     signal: AbortSignal,
     extraTimeout: Millis = 0,
+    onLate?: OnLateAnswer,
   ): Promise<A> {
     signal.throwIfAborted()
     if (!(await this.offers(message, signal))) {
-      if (message.older !== undefined) return this.request(message.older, request, signal, extraTimeout)
+      if (message.older !== undefined) return this.request(message.older, request, signal, extraTimeout, onLate)
       throw notOfferedError(this.endpoint, message, await this.newest(message.key, signal))
     }
 
     // Some versions of a request take only one item at a time. `splitting` turns such a request into several.
-    if (message.splitting === undefined) return this.#exchange(message, request, signal, extraTimeout)
+    if (message.splitting === undefined) return this.#exchange(message, request, signal, extraTimeout, onLate)
     const answers: A[] = []
     for (const part of message.splitting.split(request))
-      answers.push(await this.#exchange(message, part, signal, extraTimeout))
+      answers.push(await this.#exchange(message, part, signal, extraTimeout, onLate))
     return message.splitting.join(request, answers)
   }
 
   /** Sends one request and decodes its response. First waits for a quota, and logs in again if that is due. */
-  async #exchange<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis): Promise<A> {
+  async #exchange<Q, A>(
+    message: WireMessage<Q, A>,
+    request: Q,
+    signal: AbortSignal,
+    extraTimeout: Millis,
+    onLate?: OnLateAnswer,
+  ): Promise<A> {
     if (this.#throttle.remaining > 0) await this.#throttle.wait(message.name, signal)
     while (this.#session?.due === true) await this.#awaitLogin(this.#session, extraTimeout, signal)
     const sent = { name: message.name, signal }
@@ -212,7 +206,7 @@ export class BrokerLink {
       this.#send(this.#connection, message, request),
       this.#settings.requestTimeout + extraTimeout,
       signal,
-      this.#timeoutMode,
+      onLate,
     )
       .finally(() => this.#inFlight.delete(sent))
       .catch(async (error: unknown) => {
@@ -313,14 +307,14 @@ export class BrokerLink {
 
   /**
    * Waits for `work`, and destroys the link if it fails or times out. An abort leaves the link open, and so does a
-   * timeout in the mode `lingers`.
+   * timeout with `onLate`.
    */
   async #withTimeout<T>(
     what: string,
     work: Promise<T>,
     timeoutMs: Millis,
     signal: AbortSignal,
-    timeoutMode: LinkTimeoutMode = 'breaks',
+    onLate?: OnLateAnswer,
   ): Promise<T> {
     let timeoutError: KdrError | null = null
     const buildTimeoutError = (): KdrError => {
@@ -342,22 +336,17 @@ export class BrokerLink {
       )
     } catch (error) {
       const timedOut = timeoutError !== null && error === timeoutError
-      if (timeoutMode === 'lingers' && (signal.aborted || timedOut)) this.#abandon(work)
+      if (onLate !== undefined && (signal.aborted || timedOut)) {
+        this.#isRetired = true
+        const hangUp = () => this.destroy(new KdrError(`${what} was abandoned`, { code: 'abandoned' }))
+        onLate({ answer: this.#unlessBroken(work), hangUp })
+      }
       if (signal.aborted) throw signal.reason
-      if (timeoutMode === 'lingers' && timedOut) throw error
+      if (onLate !== undefined && timedOut) throw error
       const reason = toConnectionError(this.endpoint, error)
       this.destroy(reason)
       throw this.#broken ?? reason
     }
-  }
-
-  /** Counts `work` as abandoned until the broker answers it or the connection ends. */
-  #abandon(work: Promise<unknown>): void {
-    this.#abandoned += 1
-    const settled = () => {
-      this.#abandoned -= 1
-    }
-    work.then(settled, settled)
   }
 
   async #connect(): Promise<ApiVersionRanges> {

@@ -6,6 +6,7 @@ import type { ReceiveBuffer } from '../../../ports/platform.ts'
 import { GIB, KIB, type Millis } from '../../../units.ts'
 import type { WireMessage } from '../protocol/message.ts'
 import { WireWriter } from '../protocol/wire.ts'
+import type { LateAnswer } from './timeouts.ts'
 
 /** The speed of a slow network. A request's timeout grows by the time that its bytes need at this speed. */
 const MIN_BYTES_PER_MS = 256
@@ -15,6 +16,8 @@ export interface RawRequest {
   readonly buffers: readonly Buffer[]
   readonly correlationId: number
   readonly timeoutMs: Millis
+  /** If the link times out or is abandoned during this request, it stays open and hands over the answer. */
+  readonly onLate?: ((late: LateAnswer) => void) | undefined
 }
 
 export interface PendingRawRequest extends RawRequest {

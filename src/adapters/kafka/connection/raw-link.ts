@@ -54,6 +54,7 @@ export class RawLink {
   readonly #throttle = new Throttle()
   #throttleTimer: NodeJS.Timeout | undefined
   #reauthenticating = false
+  #onLateBytes: (() => void) | null = null
 
   /** Connects at once. The timeout covers connection and login. */
   constructor(endpoint: string, settings: LinkSettings, slabs: SlabPool | null, timeoutMs: Millis) {
@@ -84,8 +85,9 @@ export class RawLink {
     buffers: readonly Buffer[],
     timeoutMs: Millis,
     signal: AbortSignal,
+    onLate?: RawRequest['onLate'],
   ): Promise<ResponseFrame> {
-    return this.#enqueue(this.#outbox, { kind, buffers, timeoutMs }, signal)
+    return this.#enqueue(this.#outbox, { kind, buffers, timeoutMs, onLate }, signal)
   }
 
   /** Sends nothing for this long, because the broker asked for it. The wait is reported to the `waiting` caller. */
@@ -103,6 +105,28 @@ export class RawLink {
     clearTimeout(this.#throttleTimer)
     this.#disconnect(reason)
     for (const pending of this.#outbox.splice(0)) pending.reject(reason)
+  }
+
+  /**
+   * Like `destroy`, but if the request on which the broker works has `onLate`, the connection stays open until the first
+   * bytes of its answer arrive.
+   */
+  abandon(reason: KdrError): void {
+    const [streams, reader, onLate] = [this.#streams, this.#reader, this.#sent[0]?.onLate]
+    if (onLate !== undefined && reader !== null) {
+      const answer = new Promise<void>((resolve, reject) => {
+        this.#onLateBytes = resolve
+        for (const stream of streams) for (const event of ['end', 'close']) stream.once(event, () => reject(reason))
+      })
+      const hangUp = () => {
+        for (const stream of streams) stream.destroy()
+        reader.drop()
+      }
+      this.#streams = []
+      this.#reader = null
+      onLate({ answer, hangUp })
+    }
+    this.destroy(reason)
   }
 
   /** Closes the connection, and rejects the requests that were sent. Unsent requests stay in the outbox. */
@@ -275,6 +299,7 @@ export class RawLink {
   }
 
   #receive(reader: ResponseFrameReader, read: () => void): void {
+    this.#onLateBytes?.()
     if (reader !== this.#reader) return
     this.#lastDataAt = performance.now()
     try {
@@ -316,7 +341,7 @@ export class RawLink {
     if (oldest === undefined) return
     const timeLeft = Math.max(this.#lastDataAt, this.#throttle.until) + oldest.timeoutMs - performance.now()
     if (timeLeft <= 0) {
-      this.destroy(
+      this.abandon(
         new KdrError(`${this.endpoint} did not answer ${oldest.kind.name} within ${Math.round(oldest.timeoutMs)} ms`, {
           code: 'broker-silent',
         }),

@@ -2,6 +2,13 @@
 import { raceAbort } from '../../../ports/async.ts'
 import type { Millis } from '../../../units.ts'
 
+/** A request whose caller has stopped waiting, and whose connection stays open for the answer. */
+export interface LateAnswer {
+  /** Rejects if the connection ends first. */
+  readonly answer: Promise<unknown>
+  hangUp(): void
+}
+
 /**
  * Returns the promise's result, or rejects with a timeout error or the signal's reason. It leaves no timer or listener
  * behind. The timeout starts again at `getThrottleEnd()`, because the broker reads no request before.

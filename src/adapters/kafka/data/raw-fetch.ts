@@ -17,6 +17,7 @@ import {
 import { poll } from '../../../ports/retry.ts'
 import type { Millis } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
+import { describeFetch } from '../blocking/requests.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import type { LinkSettings } from '../connection/link.ts'
 import { RawLink } from '../connection/raw-link.ts'
@@ -107,6 +108,7 @@ interface PooledFetchResponse {
 }
 
 export class RawFetcher {
+  readonly #cluster: ClusterClient
   readonly #settings: LinkSettings
   readonly #leaders: RawLeaderCache
   readonly #slabs = new SlabPool(SLAB_POOL_BYTES)
@@ -118,6 +120,7 @@ export class RawFetcher {
   readonly #followers = new Map<string, { readonly endpoint: string | null; readonly until: number }>()
 
   constructor(cluster: ClusterClient, settings: LinkSettings) {
+    this.#cluster = cluster
     this.#settings = settings
     this.#leaders = new RawLeaderCache(cluster)
   }
@@ -175,7 +178,7 @@ export class RawFetcher {
   }
 
   close(): void {
-    for (const link of [...this.#links.values()].flat()) link.destroy(clientClosedError())
+    for (const link of [...this.#links.values()].flat()) link.abandon(clientClosedError())
     this.#links.clear()
   }
 
@@ -287,12 +290,15 @@ export class RawFetcher {
   }
 
   async #send(endpoint: string, request: FetchRequest, signal: AbortSignal): Promise<PooledFetchResponse> {
-    const link = this.#link(endpoint)
-    const { bytes, release } = await link.request(
-      Fetch,
-      [encodeRequestBody(Fetch, request)],
-      this.#idleTimeoutMs + request.maxWait,
+    const { link, bytes, release } = await this.#cluster.sendBlocking(
+      endpoint,
+      describeFetch(request),
       signal,
+      async (onLate) => {
+        const [chosen, body] = [this.#link(endpoint), encodeRequestBody(Fetch, request)]
+        const frame = await chosen.request(Fetch, [body], this.#idleTimeoutMs + request.maxWait, signal, onLate)
+        return { link: chosen, ...frame }
+      },
     )
     try {
       const answer = decodeResponse(endpoint, Fetch, bytes)

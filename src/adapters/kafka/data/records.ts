@@ -12,7 +12,7 @@ import type { KafkaRecord, RecordInput, TopicPartition } from '../../../ports/ka
 import type { AbortedTransaction } from '../../../ports/kafka-backup.ts'
 import type { Instant, Millis } from '../../../units.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
-import { Fetch, type FetchRequest, type FetchResponse, Produce } from '../messages/records.ts'
+import { Fetch, Produce } from '../messages/records.ts'
 import { throwOnKafkaError } from '../protocol/error-codes.ts'
 
 /**
@@ -161,26 +161,6 @@ export class RecordLeaderCache {
 }
 
 /**
- * Sends a fetch, and closes its connection if the caller aborts. A fetch that waits for records delays the next one on
- * its connection, so callers send one at a time.
- */
-const fetchOrDisconnect = async (
-  cluster: ClusterClient,
-  endpoint: string,
-  request: FetchRequest,
-  signal: AbortSignal,
-): Promise<FetchResponse> => {
-  try {
-    return await cluster.request(endpoint, 'fetch', Fetch, request, signal, request.maxWait)
-  } catch (error) {
-    // The broker would still wait for records that the caller no longer needs.
-    if (signal.aborted)
-      cluster.link(endpoint, 'fetch').destroy(new KdrError('the fetch was abandoned', { code: 'abandoned' }))
-    throw error
-  }
-}
-
-/**
  * Fetches records as a read_committed consumer would. Throws `no-leader`, `corrupt-batch`, or Kafka's error, such as
  * `kafka-offset-out-of-range`.
  */
@@ -194,7 +174,9 @@ export const fetchCommittedRecords = (
 ): Promise<{ readonly records: readonly KafkaRecord[]; readonly next: bigint }> =>
   leaders.withLeader(topicPartition, signal, async (endpoint) => {
     const request = { topic: topicPartition.topic, partition: topicPartition.partition, offset, ...options }
-    const answer = await leaders.enqueue(endpoint, () => fetchOrDisconnect(cluster, endpoint, request, signal), signal)
+    // A fetch that waits for records delays the next one on its connection, so kdr sends one at a time.
+    const send = () => cluster.request(endpoint, 'fetch', Fetch, request, signal, request.maxWait)
+    const answer = await leaders.enqueue(endpoint, send, signal)
     throwOnKafkaError(`Fetch of ${formatPartition(topicPartition)} from ${endpoint}`, answer.error)
     return decodeCommittedRecords(answer.batches, offset, answer.aborted)
   })

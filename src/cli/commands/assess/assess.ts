@@ -21,6 +21,7 @@ import {
 import type { RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
+import { toKnown } from '../../../model/known.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../../model/saved-survey.ts'
 import { noteLosses } from '../../../operations/resets/notes.ts'
 import { captureSavedSurvey } from '../../../operations/saved-survey.ts'
@@ -49,7 +50,7 @@ import { withClusterName } from '../../wiring/cluster-names.ts'
 import { saveNodes } from '../../wiring/saved-nodes.ts'
 import { openLocalState, openWorld, withWorld } from '../../wiring/world.ts'
 import { findAssessBaseline, parseAgainstFlag } from './baseline.ts'
-import { compareWithBaseline } from './comparison.ts'
+import { compareWithBaseline, findRollbacksSince } from './comparison.ts'
 import { addGroupRepair } from './group-repair.ts'
 import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from './output.ts'
 
@@ -107,7 +108,12 @@ const assessAgainst = async (
   const { assessLosses } = await import('../../../steps/checks/assess-loss.ts')
   const { signal } = invocation.interruption
   const reporterTopics = await readReporterTopics(ports, signal)
-  const assessment = await assessLosses(ports.kafka, { against, now, restored, reporterTopics }, signal)
+  const rollbacks = await toKnown(findRollbacksSince(invocation, ports, against, now), 'backup store', signal)
+  const inputs = { against, now, restored, reporterTopics, ...(rollbacks.known && { rolledBack: rollbacks.value }) }
+  const counted = await assessLosses(ports.kafka, inputs, signal)
+  const assessment = rollbacks.known
+    ? counted
+    : mergeAssessments(counted, [], [`kdr could not compare the records with a backup: ${rollbacks.why}`])
   // `--against cluster:NAME` may name this very cluster. There are no records of another one to compare then.
   const isItself = against.name === now.cluster && against.survey.clusterId === now.clusterId
   if (against.kind !== 'cluster' || isItself) return { assessment, against }
@@ -207,9 +213,9 @@ const compareWithBaselines = (request: AssessRequest): Promise<AssessResult> => 
  * Takes a survey of the offsets of all partitions. Throws `cluster-not-seen` (exit 7) if that fails. The error advises
  * `kdr diagnose` only if a diagnosis would see more of the cluster.
  */
-const captureOrExplain = async (world: World, signal: AbortSignal): Promise<SavedSurvey> => {
+const captureOrExplain = async (world: World, signal: AbortSignal, isMinutely = false): Promise<SavedSurvey> => {
   try {
-    return await captureSavedSurvey(world, signal)
+    return await captureSavedSurvey(world, signal, { isMinutely })
   } catch (error) {
     if (!(error instanceof KdrError) || error.code !== 'cluster-not-seen') throw error
 
@@ -286,13 +292,13 @@ const runSaveSurvey = async (invocation: AssessInvocation): Promise<ExitName> =>
   const { save, overwrite = false } = invocation.options
   const file = typeof save === 'string' ? save : undefined
   const chosenStore = file === undefined ? chooseBackupStore(invocation) : null
-  const world = await openWorld(invocation, 'read')
+  const world = await openWorld({ ...invocation, isMinutelyJob: true }, 'read')
   const busy = openBusyLine(invocation.terminal, await loadTextStyle(invocation.terminal))
   const store = chosenStore === null ? null : await openBackupStore(chosenStore, { create: true })
 
   try {
     busy.update('reading the offsets of every partition')
-    const survey = await captureOrExplain(world, invocation.interruption.signal)
+    const survey = await captureOrExplain(world, invocation.interruption.signal, true)
     const saved =
       store === null
         ? saveSurveyToFile(resolve(file ?? ''), survey, overwrite)
@@ -313,12 +319,12 @@ const acceptReset = async (invocation: AssessInvocation): Promise<ExitName> => {
   const { terminal, interruption } = invocation
   const chosen = chooseBackupStore(invocation)
   return withWorld(invocation, 'read', async (world) => {
-    const { reset, smallLoss } = await noteLosses(
+    const { reset, smallLoss, deletions } = await noteLosses(
       toResetTarget({ invocation, world, chosen }),
       'acceptance',
       interruption.signal,
     )
-    const before = reset?.name ?? smallLoss?.backup ?? null
+    const before = reset?.name ?? smallLoss?.backup ?? deletions.topics[0]?.backup ?? null
     const text =
       before === null
         ? `Nothing to accept: ${chosen.where} shows no open reset or loss of ${world.name}.`

@@ -1,9 +1,13 @@
 // Compares the inventory of the cluster with that of a baseline, for `kdr assess`. Lost records are left to the
-// assessment of each partition, which also knows leader epochs and earlier restores.
+// assessment of each partition, which also knows leader epochs and earlier restores, and gets the rollbacks from here.
+
+import type { BackupManifest } from '../../../backup/format/manifest.ts'
 import { backupToInventory } from '../../../backup/read/backup-inventory.ts'
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { isSavedCopy } from '../../../backup/read/chain-ids.ts'
 import { openArchive } from '../../../backup/read/read-archive.ts'
+import { findRolledBackLogs, type RolledBackOffsets } from '../../../backup/resets/rolled-back-logs.ts'
+import { onCode } from '../../../errors.ts'
 import { isDataTopic } from '../../../judgement/loss/assess.ts'
 import type { AssessBaseline } from '../../../judgement/loss/partition.ts'
 import { compareInventories, type InventoryComparison, type MissingKind } from '../../../model/inventory/compare.ts'
@@ -17,7 +21,7 @@ import { type Known, toKnown, unknown } from '../../../model/known.ts'
 import { isMirrorOwnTopic } from '../../../model/pair/mirror.ts'
 import type { SavedSurvey } from '../../../model/saved-survey.ts'
 import type { World } from '../../../operations/world.ts'
-import type { BackupStoreReader } from '../../../ports/backup-store.ts'
+import type { ReadPorts } from '../../../ports/world.ts'
 import { readClusterInventory } from '../../../survey/inventory.ts'
 import { readReporterTopics } from '../../../survey/reporter-topics.ts'
 import { minutes, parseInstant } from '../../../units.ts'
@@ -38,19 +42,26 @@ export interface BaselineComparison extends InventoryComparison {
 
 const ASSESS_READ_TIMEOUT_MS = minutes(2)
 
-const findBackupBefore = async (store: BackupStoreReader, { clusterId, takenAt }: SavedSurvey, signal: AbortSignal) =>
-  (await scanBackupStore(store, signal)).backups.findLast(
+const findBackupBefore = (backups: readonly BackupManifest[], { clusterId, takenAt }: SavedSurvey) =>
+  backups.findLast(
     (backup) => backup.cluster_id === clusterId && !isSavedCopy(backup) && parseInstant(backup.date) <= takenAt,
-  )?.name
+  )
+
+const chooseBaselineStore = (invocation: Invocation) => {
+  const given = parseAgainstFlag(invocation).name ?? ''
+  return isArchiveFileName(given) ? chooseBackupStore(invocation, given) : findBackupStore(invocation)
+}
 
 /** Reads the baseline if it is a backup, and otherwise the last backup before it. Returns null if there is none. */
 const readBaselineBackup = async (invocation: Invocation, against: AssessBaseline) => {
   const { signal } = invocation.interruption
-  const given = parseAgainstFlag(invocation).name ?? ''
-  const chosen = isArchiveFileName(given) ? chooseBackupStore(invocation, given) : findBackupStore(invocation)
+  const chosen = chooseBaselineStore(invocation)
   if (chosen === null) return null
   return withStore(withoutOutageWait(chosen), async (store) => {
-    const name = against.kind === 'backup' ? against.name : await findBackupBefore(store, against.survey, signal)
+    const name =
+      against.kind === 'backup'
+        ? against.name
+        : findBackupBefore((await scanBackupStore(store, signal)).backups, against.survey)?.name
     if (name === undefined) return null
     const archive = await openArchive(store, name, await loadDecryptionKeys(chosen), signal)
     return {
@@ -58,6 +69,26 @@ const readBaselineBackup = async (invocation: Invocation, against: AssessBaselin
       inventory: backupToInventory(archive.manifest, await toKnown(archive.metadata(signal), name, signal)),
     }
   })
+}
+
+/** Compares the logs with the records of the same backup. Without such a backup, it finds no rollback. */
+export const findRollbacksSince = async (
+  invocation: Invocation,
+  ports: ReadPorts,
+  against: AssessBaseline,
+  now: SavedSurvey,
+): Promise<ReadonlyMap<string, RolledBackOffsets>> => {
+  const { signal } = invocation.interruption
+  const chosen = against.kind === 'cluster' ? null : chooseBaselineStore(invocation)
+  if (chosen === null) return new Map()
+  return withStore(withoutOutageWait(chosen), async (store) => {
+    const { backups } = await scanBackupStore(store, signal)
+    const backup =
+      against.kind === 'backup'
+        ? backups.find(({ name }) => name === against.name)
+        : findBackupBefore(backups, against.survey)
+    return backup === undefined ? new Map() : findRolledBackLogs({ ...ports, store }, { backup, backups }, now, signal)
+  }).catch(onCode(new Map(), 'no-such-store'))
 }
 
 /** Gives a saved state the parts that only a backup has. `lack` stands for the settings of the other topics. */

@@ -1,7 +1,8 @@
 // Formats the result of kdr assess as text, JSON and CSV. An assessment counts the records that a cluster has lost
 // since an earlier backup or snapshot (`against`).
 
-import { compact, groupBy, sumBy } from '../../../collections.ts'
+import { isStreamsInternalTopic } from '../../../backup/topic-selection.ts'
+import { compact, groupBy, sumBy, unique } from '../../../collections.ts'
 import { formatIdRanges } from '../../../engine/accepted-loss.ts'
 import type { BaselineLabel, GroupAssessment, LossAssessment } from '../../../judgement/loss/assess.ts'
 import type { PartitionAssessment, PartitionLossState } from '../../../judgement/loss/partition.ts'
@@ -144,11 +145,25 @@ const GROUP_STATE_TEXTS: Readonly<Record<GroupAssessment['state'], string>> = {
   missing: 'is gone: its consumers start by their reset policy',
 }
 
+/** The recovery of a deleted topic also sets its groups, so it comes before any reset of their offsets. */
+const adviseOnDeletedTopics = ({ partitions, groups, against }: LossAssessment): readonly Message[] => {
+  const isDeleted = ({ topic, state, lost }: PartitionAssessment) =>
+    (state === 'recreated' || state === 'missing') && lost !== 0 && !isStreamsInternalTopic(topic)
+  const topics = unique(partitions.filter(isDeleted).map(({ topic }) => topic))
+  return against.kind === 'cluster' || !groups?.some(({ topic }) => topics.includes(topic))
+    ? []
+    : [
+        'If topics were deleted, first bring them back, which also sets their groups:',
+        advise`  ${kdr('recover', 'topic', ...topics)}`,
+      ]
+}
+
 /** Lists the committed offsets that are wrong after the loss, with the command that repairs one as an example. */
 const formatGroupProblems = (
-  groups: LossAssessment['groups'],
+  assessment: LossAssessment,
   { commands, columns, repair = null }: AssessmentLayout,
 ): readonly Message[] => {
+  const { groups } = assessment
   if (groups === null || groups.length === 0) return []
   const hiddenRows = groups.length - MAX_ROWS
   // `next` is the offset from which the group would miss no record, if kdr knows it.
@@ -183,6 +198,7 @@ const formatGroupProblems = (
         ),
       ),
     hiddenRows > 0 && `  and ${hiddenRows} more: --output json`,
+    ...adviseOnDeletedTopics(assessment),
     ...(repair === null ? [] : ['Stop their consumers, then let kdr set the groups back:', advise`  ${repair}`]),
     ...(repairable === undefined ? [] : [byHand, `  ${formatRepair(repairable)}`]),
   ])
@@ -258,7 +274,7 @@ export const formatAssessment = (
   layout: AssessmentLayout,
 ): readonly Message[] => {
   const { because, isStateSaved = false, style, columns } = layout
-  const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
+  const { cluster, against, alsoAgainst, window, partitions, changed, records } = assessment
   const newerRecordsCaveat =
     changed > 0 && records.lost === 0
       ? [`records written after that, in ${plural(changed, 'partition')} with a new leader or topic`]
@@ -287,7 +303,7 @@ export const formatAssessment = (
     formatHeadline(assessment, comparison, style),
     ...formatLabelledValues(facts, columns),
     ...formatPartitionLosses(partitions, columns),
-    ...formatGroupProblems(groups, layout),
+    ...formatGroupProblems(assessment, layout),
     ...formatMissing(comparison, columns),
     ...(isUncounted ? ['', ...adviseOnUncountedLoss(isStateSaved)] : []),
   ]

@@ -156,7 +156,7 @@ const formatNotRestoredCount = ({ status, notRestored }: Pick<RestoreReport, 'st
 
 /** Returns the summary of a restore: what was restored, and what is missing. */
 export const formatRestoreReport = (
-  { name, what: part, status, topics, records, offsets, groups, notRestored }: Spelt<RestoreReport>,
+  { name, what: part, status, topics, records, expiring = 0, offsets, groups, notRestored }: Spelt<RestoreReport>,
   columns: number,
 ): readonly string[] => [
   '',
@@ -165,7 +165,7 @@ export const formatRestoreReport = (
     [
       [
         'holds',
-        `${plural(topics, 'topic')}, ${formatThousands(records)} records, offsets of ${plural(groups, 'group')}`,
+        `${plural(topics, 'topic')}, ${formatThousands(records - expiring)} records, offsets of ${plural(groups, 'group')}`,
       ],
       [
         'offsets',

@@ -9,7 +9,7 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printLines, printWrapped } from '../../output/text.ts'
 import { chooseStoreWithoutCluster, loadEncryptionKeys, withStore } from '../../wiring/backup-store.ts'
 import { openLocalState } from '../../wiring/world.ts'
-import { formatBackupResult, getBackupExit, toBackupResultJson } from './create/setup.ts'
+import { formatBackupResult, getBackupExit, markIfUndecryptable, toBackupResultJson } from './create/setup.ts'
 
 export const spec = defineCommand({
   arguments: { backup: 'its name, as the first shard printed it' },
@@ -28,14 +28,15 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const { clock, actor } = await openLocalState(invocation.env)
     const began = clock.monotonic()
     const options = { encryption: await loadEncryptionKeys(chosen), holder: formatStoreLockHolder(actor) }
-    const result = await sealBackup(options, { store, clock }, args[0] ?? '', interruption.signal, {
+    const sealed = await sealBackup(options, { store, clock }, args[0] ?? '', interruption.signal, {
       report: (event) => event.type === 'note' && printWrapped(terminal, advise`note: ${event.text}`),
     })
     const took = clock.monotonic() - began
+    const result = await markIfUndecryptable(sealed, chosen, options)
     if (terminal.format === 'text')
       printLines(terminal, formatBackupResult(result, store.location, null, terminal.columns))
     else terminal.json(toBackupResultJson(result, store.location, took))
-    if (result.unchecked) printWrapped(terminal, NO_CHECKSUMS_NOTE)
+    if (sealed.unchecked) printWrapped(terminal, NO_CHECKSUMS_NOTE)
     return getBackupExit(result)
   })
 }

@@ -2,7 +2,7 @@
 // keystore, truststore and key.
 import { X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { compact } from '../../../collections.ts'
+import { compact, unique } from '../../../collections.ts'
 import { readBackupSecrets, resolveConfiguredStore } from '../../../config/backup.ts'
 import type { ClientProperties } from '../../../config/client-properties.ts'
 import { type ClusterSettings, type ConfigRequest, type LoadedConfig, loadConfig } from '../../../config/load.ts'
@@ -14,10 +14,11 @@ import { formatDidYouMean } from '../../../config/suggest.ts'
 import { type ExitName, hasCode, KdrError, usageError } from '../../../errors.ts'
 import { READINESS_CHECK_IDS } from '../../../judgement/readiness/readiness.ts'
 import { advise, kdrNext, type Message, spellCommands } from '../../../model/advice.ts'
-import type { CommandSelection } from '../../../model/kdr-command.ts'
+import { type CommandSelection, nameCommand } from '../../../model/kdr-command.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printWrapped } from '../../output/text.ts'
+import { listClustersOfStore } from '../../wiring/backup-store.ts'
 import { buildConfigRequest } from '../../wiring/cluster-names.ts'
 import { readCommandConfig } from '../../wiring/select-cluster.ts'
 import { loadOwnStepExecutor, openLabLookup, validateLoginSupport, validatePlatformFiles } from '../../wiring/world.ts'
@@ -172,6 +173,16 @@ const listStoreChecks = (config: LoadedConfig, name: string | null, { cwd }: Con
   ]
 }
 
+/** Several clusters may share a store, but only one of them can run kdr protect on it. */
+const listSharedStoreWarnings = (config: LoadedConfig, clusters: readonly string[], { cwd }: ConfigRequest) =>
+  unique(clusters.map((name) => resolveConfiguredStore(config, name, cwd))).flatMap((store): ConfigProblem | [] => {
+    const names = listClustersOfStore(config, store)
+    const message =
+      `${names.join(', ')} share the backup store ${store}, on which only one cluster can run ` +
+      `${nameCommand('protect')}; to protect them all, give each its own backup.store`
+    return names.length > 1 ? { path: '', line: null, message } : []
+  })
+
 /**
  * Runs all checks separately, so that one broken reference does not hide the next. The warnings are about things that
  * the file names and this machine lacks, because another machine may have them.
@@ -228,7 +239,8 @@ const checkConfiguration = async (invocation: Invocation) => {
       : (
           await Promise.all([...machineChecks, ...escalationChecks].map((check) => runConfigCheck(check, selection)))
         ).flat()
-  return { path: config.path, clusters, problems, warnings: [...warnings, ...ownSteps.warnings] }
+  const storeWarnings = problems.length > 0 ? [] : listSharedStoreWarnings(config, clusters, request)
+  return { path: config.path, clusters, problems, warnings: [...warnings, ...storeWarnings, ...ownSteps.warnings] }
 }
 
 /** Checks the certificate and the login of a client.properties. Reading it has already opened its stores and keys. */

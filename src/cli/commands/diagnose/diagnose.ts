@@ -56,7 +56,7 @@ export const spec = defineCommand({
 
 /** Returns a key that changes only with the verdict, the findings and the run, so that --watch prints only changes. */
 const computeDiagnosisKey = ({
-  diagnosis: { verdict, brokers, incidents, storedData, lostRecords },
+  diagnosis: { verdict, brokers, incidents, storedData, lostRecords, deletions },
   clients,
   openRun,
   mirror,
@@ -69,6 +69,7 @@ const computeDiagnosisKey = ({
     clients.findings.map(({ kind, names }) => [kind, names]),
     storedData,
     lostRecords,
+    deletions?.topics.map(({ name }) => name),
     openRun?.id,
     openRun?.state,
     mirror?.state,
@@ -81,6 +82,8 @@ const formatDiagnosisLogLine = (view: DiagnosisView): string => {
     diagnosis.storedData === 'unread' && UNREAD_STORE_WARNING,
     diagnosis.because,
     diagnosis.lostRecords && `lost: ${diagnosis.lostRecords}`,
+    diagnosis.deletions?.text &&
+      compact([`deleted: ${diagnosis.deletions.text}`, diagnosis.deletions.command]).join(' '),
     ...clients.findings.map(({ kind, text }) => kind !== verdictFinding && text),
     mirror && `mirror: ${mirror.text}`,
     run,
@@ -126,6 +129,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     unfinishedRestore: findUnfinishedRestore(survey),
     storedData: diagnosis.storedData ?? null,
     lostRecords: diagnosis.lostRecords ?? null,
+    deletedTopics: diagnosis.deletions?.topics ?? [],
     fullDisks: diagnosis.fullDisks ?? null,
     detachedVolumes: listDetachedVolumes(survey),
     run: openRun && {

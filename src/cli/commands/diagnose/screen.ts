@@ -12,6 +12,7 @@ import { findDoubtfulRoles } from '../../../judgement/unknown-roles.ts'
 import {
   advise,
   isCommandPart,
+  isNamedLoss,
   isShellLine,
   kdr,
   type Message,
@@ -118,7 +119,7 @@ const getFirstClause = (text: string): string => text.split(': ')[0] ?? text
 const summarizeCaveats = ({ diagnosis, survey, unreadRuns = [] }: DiagnosisView): ScreenEntry | null => {
   const notSeen = diagnosis.notSeen.filter((text) => !unreadRuns.includes(text))
   const [firstUnseen, ...more] = notSeen
-  const unchecked = listNotChecked(survey, diagnosis).map(getFirstClause).join(', ')
+  const unchecked = listNotChecked(survey).map(getFirstClause).join(', ')
   if (firstUnseen === undefined) return unchecked === '' ? null : ['', `not checked: ${unchecked}`]
   if (diagnosis.storedData === 'unread') return ['Unknown:', [firstUnseen, ...more.map(getFirstClause)].join('; ')]
   // A single caveat gets its whole first sentence. Of several, there is room only for their first clauses.
@@ -203,6 +204,7 @@ const fitAdvice = (
   const parts = mergeProse<{ readonly line: string }>(
     adviceLayout.map((part, at) => {
       if (typeof part === 'string' || isShellLine(part)) return part
+      if (isNamedLoss(part)) return part.loss
       const line = spellCommand(part, selection)
       return at === adviceLayout.length - 1 ? { line } : line
     }),
@@ -224,6 +226,20 @@ const formatChoices = ({ mirror, selection }: DiagnosisView, style: TextStyle, w
     const commandLines = scenario === null ? [`  ${style.bold(spellCommand({ words: command }, selection))}`] : []
     return labelLines(at === 0 ? 'Choice:' : 'Or:', [...lines, ...commandLines])
   })
+
+/** More names would push the diagnosis off the screen. */
+const MAX_DELETED_TOPICS = 20
+
+/** Names the deleted topics in the command that brings them back. A command is never cut, so that it can be copied. */
+const formatDeletedTopics = ({ diagnosis: { deletions } }: DiagnosisView, width: number, verbose: boolean) => {
+  if (deletions?.text == null) return []
+  const { topics, text, command } = deletions
+  const isLong = !verbose && command !== null && topics.length > MAX_DELETED_TOPICS
+  return labelLines(
+    'Deleted:',
+    compact([...wrapText(text, width), isLong ? '-v prints the command that brings them back' : command]),
+  )
+}
 
 /** Returns the last line for a cluster whose servers need no repair. */
 const describeNextForClients = ({ diagnosis, clients, survey, isVerified }: DiagnosisView): Message => {
@@ -249,16 +265,19 @@ const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows
     return [...labelLines('Note:', note), ...labelLines('Next:', [style.bold(spellCommand(advice.command, selection))])]
   }
 
-  // Otherwise the repair is done by hand. Print it uncut if it has commands and fits.
-  const uncutRepair = formatRepair(advice.text, { columns: width, selection })
-  const hasRoom = advice.text.some(isCommandPart) && sumBy(uncutRepair, (line) => countScreenRows(line, width)) < rows
-  const repair = hasRoom ? uncutRepair : fitAdvice(view, rows - 1, width, style)
-  if (repair.length === 1) return labelLines('Next:', repair)
+  // Otherwise the repair is done by hand. If it costs records, `Next:` names them, because the repair may be cut.
+  const loss = view.adviceLayout.find(isNamedLoss)?.loss
+  const decision = loss === undefined ? [] : wrapText(`decide whether you can give up ${loss}. Only if so,`, width)
+  const next = [...decision, spellCommands(advise`do the above, then run ${kdr('diagnose')}`, selection)]
 
-  return [
-    ...labelLines('By hand:', repair),
-    ...labelLines('Next:', [spellCommands(advise`do the above, then run ${kdr('diagnose')}`, selection)]),
-  ]
+  // Print the repair uncut if it has commands and fits.
+  const repairRows = rows - next.length
+  const uncutRepair = formatRepair(advice.text, { columns: width, selection })
+  const uncutRows = sumBy(uncutRepair, (line) => countScreenRows(line, width))
+  const hasRoom = advice.text.some(isCommandPart) && uncutRows <= repairRows
+  const repair = hasRoom ? uncutRepair : fitAdvice(view, repairRows, width, style)
+  if (repair.length === 1 && loss === undefined) return labelLines('Next:', repair)
+  return [...labelLines('By hand:', repair), ...labelLines('Next:', next)]
 }
 
 /**
@@ -292,7 +311,12 @@ export const formatDiagnosis = (
 
   // These lines can have any length, so the story is not cut to make room for them.
   const volumes = formatDetachedVolumes(view.survey, width).flatMap((lines) => labelLines('Volume:', lines))
-  const extraLines = [...leftChanges, ...formatUnknownRoles(view, width), ...formatChoices(view, style, width)]
+  const extraLines = [
+    ...formatDeletedTopics(view, width, verbose),
+    ...leftChanges,
+    ...formatUnknownRoles(view, width),
+    ...formatChoices(view, style, width),
+  ]
   const format = ([label]: ScreenEntry, lines: readonly string[]): readonly string[] =>
     labelLines(label, label === 'Verdict:' ? lines.map(getVerdictColour(verdict, style)) : lines)
 

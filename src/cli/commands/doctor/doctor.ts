@@ -51,7 +51,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
         ...(await checkJobPermissions(invocation, world)),
         ...(await checkRebuildInputs(invocation, world, survey.clusterId)),
         ...(await checkRebuildPlan(world, survey, signal)),
-        ...toRebuildLoginFindings(await checkRebuildLogin(invocation, world, survey)),
+        ...toRebuildLoginFindings(await checkRebuildLogin(invocation, world, survey), world.settings),
       ]
       return { cluster: world.name, findings: [...findings, ...blameUnreachableBrokers(clusterFindings, survey)] }
     })

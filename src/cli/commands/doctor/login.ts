@@ -1,6 +1,8 @@
 // Two checks of `kdr doctor` about logging in to Kafka. The first checks that kdr can read the login from the
 // Kubernetes Secrets of Strimzi or Bitnami's chart. The second checks that kdr's login would still work on a cluster
 // that was rebuilt empty after a complete loss.
+
+import type { ClusterSettings } from '../../../config/load.ts'
 import { listMissingPermissions, renderRole } from '../../../judgement/kubernetes.ts'
 import { REBUILD_LOGIN_FIX, type RebuildLoginVerdict } from '../../../judgement/rebuild-login.ts'
 import { toEvidence } from '../../../model/evidence.ts'
@@ -42,11 +44,18 @@ export const checkDeclaredLogin = async (
   return [check.pass(toEvidence(permissions.length, 'permission'), `kdr reads ${secrets.join(' and ') || 'no Secret'}`)]
 }
 
-const REBUILD_LOGIN = defineDoctorCheck('loss-login', 'Login for a complete loss', 'optional')
-
-/** Turns the result of `checkRebuildLogin` into a finding, or into none if that check does not apply. */
-export const toRebuildLoginFindings = (verdict: RebuildLoginVerdict | null): readonly DoctorFinding[] => {
+/**
+ * Turns the result of `checkRebuildLogin` into a finding, or into none if that check does not apply. A login that a
+ * rebuild would certainly lose fails the command, if the cluster is configured and the team has not accepted that.
+ */
+export const toRebuildLoginFindings = (
+  verdict: RebuildLoginVerdict | null,
+  { rebuild, readiness }: Pick<ClusterSettings, 'rebuild' | 'readiness'>,
+): readonly DoctorFinding[] => {
   if (verdict === null) return []
-  if (verdict.state === 'survives') return [REBUILD_LOGIN.pass(toEvidence(1, 'login'), verdict.because)]
-  return [(verdict.state === 'lost' ? REBUILD_LOGIN.fail : REBUILD_LOGIN.unknown)(verdict.because, REBUILD_LOGIN_FIX)]
+  const isLost = verdict.state === 'lost' && verdict.isSuspected !== true
+  const isRequired = isLost && rebuild !== undefined && readiness?.accept?.includes('rebuild-login') !== true
+  const check = defineDoctorCheck('loss-login', 'Login for a complete loss', isRequired ? 'required' : 'optional')
+  if (verdict.state === 'survives') return [check.pass(toEvidence(1, 'login'), verdict.because)]
+  return [(verdict.state === 'lost' ? check.fail : check.unknown)(verdict.because, REBUILD_LOGIN_FIX)]
 }

@@ -189,6 +189,21 @@ const toAclGrants = (acls: readonly RequiredAcl[], { topic, group }: RegistryAcl
   }))
 }
 
+/** Stands for the topics and groups that have no ACL of their own. */
+const NAME_WITHOUT_ACL = 'unnamed.kdr-doctor'
+
+/**
+ * Grants for all names also cover later topics and groups. But if kdr may use a name without ACLs, other clients may
+ * rely on allow.everyone.if.no.acl.found, and an ACL for all names would lock them out. The grants then keep their names.
+ */
+const planGrants = (authorized: AuthorizedOperations, missing: readonly RequiredPermission[]): readonly AclGrant[] =>
+  groupIntoAclGrants(
+    missing.map((each) => {
+      const isClosed = findPermissionGaps(authorized, [{ ...each, name: NAME_WITHOUT_ACL }]).missing.length > 0
+      return isClosed ? { ...each, name: '*' } : each
+    }),
+  )
+
 const formatGrantFix = (
   grants: readonly AclGrant[],
   principal: string | null,
@@ -254,7 +269,11 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   let authorized: AuthorizedOperations
 
   try {
-    authorized = await world.ports.backup.authorizedOperations(topics, hasRegistry ? [registry.group] : [], signal)
+    authorized = await world.ports.backup.authorizedOperations(
+      [...topics, NAME_WITHOUT_ACL],
+      hasRegistry ? [registry.group] : [],
+      signal,
+    )
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
@@ -266,9 +285,20 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   const missing = acls.filter((acl) => findGaps(acl).missing.length > 0)
   if (missing.length > 0) {
     const { principal } = authorized
+    const onTopics = missing.filter(([, scope]) => scope === 'topics')
+    const grants = [
+      ...toAclGrants(
+        missing.filter((acl) => !onTopics.includes(acl)),
+        registry,
+      ),
+      ...planGrants(
+        authorized,
+        onTopics.flatMap((acl) => findGaps(acl).missing),
+      ),
+    ]
     return check.fail(
       `missing${isSharedPrincipal(principal) ? ` for ${principal}` : ''}: ${formatAcls(missing, registry)}`,
-      formatGrantFix(toAclGrants(missing, registry), principal, world, survey),
+      formatGrantFix(grants, principal, world, survey),
     )
   }
   const unanswered = acls.filter((acl) => findGaps(acl).unknown.length > 0)
@@ -331,11 +361,14 @@ export const checkRestoreAcls = async (
     const groups = await backup.groupNames(signal)
     const needs = listFullRestorePermissions(topics, groups, survey)
     const asked = unique(needs.flatMap(({ resource, name }) => (resource === 'TOPIC' ? name : [])))
-    const authorized = await backup.authorizedOperations(asked, groups, signal)
+    const authorized = await backup.authorizedOperations(
+      [...asked, NAME_WITHOUT_ACL],
+      [...groups, NAME_WITHOUT_ACL],
+      signal,
+    )
     const { missing, unknown } = findPermissionGaps(authorized, needs)
     if (missing.length > 0) {
-      // Grants for all names also cover later topics and groups, and a restore under new names.
-      const grants = groupIntoAclGrants(missing.map((each) => ({ ...each, name: '*' })))
+      const grants = planGrants(authorized, missing)
       return check.fail(
         `a restore and ${nameCommand('recover')} topic would lack ${describePermissions(missing)}`,
         formatGrantFix(grants, authorized.principal, world, survey),

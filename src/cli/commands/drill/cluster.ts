@@ -51,6 +51,7 @@ interface DrillClusterOptions extends CommonOptions, OptionsOf<typeof STANDBY_FL
   readonly fault?: Fault | true
   readonly planned?: boolean
   readonly simulated?: boolean
+  readonly nonInteractive?: boolean
   readonly platform?: DrillPlatform
   readonly kafka?: LabVersion
   readonly profile?: LabProfile

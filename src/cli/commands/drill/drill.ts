@@ -43,6 +43,10 @@ export const spec = defineCommand({
   flags: {
     '--simulated': 'use a simulated cluster: takes seconds, needs no Java',
     '--ask': 'ask you before each change, as in an incident; needs a terminal',
+    '--non-interactive': {
+      help: 'for CI: without Java, fail instead of using a simulated cluster',
+      conflicts: 'ask',
+    },
     '--platform <platform>': {
       help:
         'where to run it; kubernetes: in a new namespace of the current context, ' +

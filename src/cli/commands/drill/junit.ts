@@ -5,15 +5,16 @@ import type { DrillReport } from '../../../drill/report.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatJunitXml, writeJunit } from '../../output/junit.ts'
 
-type DrillOutcome = Pick<DrillReport, 'result' | 'scenario' | 'phases' | 'problems'>
+type DrillOutcome = Pick<DrillReport, 'result' | 'scenario' | 'phases' | 'problems'> &
+  Partial<Pick<DrillReport, 'platform'>>
 
 export const writeDrillJunit = (
   { options, terminal }: Invocation & { readonly options: { readonly junit?: string | undefined } },
-  { result, scenario, phases, problems }: DrillOutcome,
+  { result, scenario, phases, problems, platform }: DrillOutcome,
 ): void => {
   if (options.junit === undefined) return
   const drill = {
-    name: scenario,
+    name: platform === 'simulated' ? `${scenario} (simulated)` : scenario,
     group: 'drill',
     seconds: sumBy(phases, ({ seconds }) => seconds),
     result: result === 'PASS' ? 'passed' : 'failure',

@@ -43,10 +43,10 @@ type DrillServices = readonly LabService[]
 
 /**
  * Returns the platform that the flags name. The default is local processes if Java and Maven (or KAFKA_HOME) exist, and
- * otherwise the simulation.
+ * otherwise the simulation. With --non-interactive that notice goes unread, so it throws `usageError` instead.
  */
 const chooseDrillPlatform = async ({
-  options: { platform, simulated },
+  options: { platform, simulated, nonInteractive },
   env,
   terminal,
 }: DrillClusterInvocation): Promise<DrillPlatform> => {
@@ -55,6 +55,11 @@ const chooseDrillPlatform = async ({
   if (simulated) return 'simulated'
   if (platform !== undefined) return platform
   const blocker = await describeProcessLabBlocker(env)
+  if (blocker !== null && nonInteractive)
+    throw usageError(
+      `the drill cannot start real brokers: ${blocker}`,
+      'install Java 17 and Maven, or add --simulated to use a simulated cluster',
+    )
   if (blocker === null)
     terminal.err('The drill uses local Kafka processes: this machine has Java and Maven (or KAFKA_HOME).')
   else terminal.err(`The drill is simulated: ${blocker}. With Java 17 and Maven it runs on real Kafka.`)

@@ -1,6 +1,6 @@
 // Checks that `kdr protect`, the continuous backup process, may delete from the backup store, and records its
 // deletions. It needs the same flags as an unattended `kdr backup prune`. Each batch of deletions is written to a
-// journal before it happens, and kdr starts a new journal every day.
+// journal before it happens, and kdr starts a new journal every day. These journals expire with the backups.
 import type { ProtectDeletions } from '../../../backup/protect/status.ts'
 import type { PrunePolicy } from '../../../backup/prune/retention-rules.ts'
 import { createGrantApprover } from '../../../engine/approval.ts'
@@ -9,8 +9,9 @@ import { formatRequirements, requireEffect, toGateFields } from '../../../engine
 import { encodeJournalValue } from '../../../engine/journal-values.ts'
 import { errorMessage } from '../../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
+import { formatRunId, isRunOfScenario, PRUNE_RUNBOOK_ID } from '../../../model/run-id.ts'
 import type { LocalState } from '../../../operations/world.ts'
-import { PRUNE_RUNBOOK_ID } from '../../../report/journal-summary.ts'
+import { readRunSummary } from '../../../report/history.ts'
 import { days, plural } from '../../../units.ts'
 import { type ApprovalInvocation, parseGrants } from '../../run/approval.ts'
 import { createCommandRunId, type JournalledDeletion, openCommandJournal } from '../../run/command-journal.ts'
@@ -22,6 +23,21 @@ export const listDeleteGrantFlags = (where: string): readonly string[] =>
 
 /** How long kdr writes to one journal before it starts the next. */
 const RUN_LENGTH_MS = days(1)
+
+/** A journal with this title is one of `kdr protect`. Those of `kdr backup prune` have the same scenario. */
+const JOURNAL_TITLE = 'Deletions of kdr protect'
+
+/** How long the journals stay if the retention has no rule of days. */
+const DEFAULT_JOURNAL_DAYS = 30
+
+/** Deletes the journals of `kdr protect` for this store whose last day is older than the retention. */
+const removeExpiredJournals = ({ store, clock }: LocalState, where: string, policy: PrunePolicy | null): void => {
+  const oldest = formatRunId(clock.now() - days(policy?.keepDays ?? DEFAULT_JOURNAL_DAYS) - RUN_LENGTH_MS, '', '')
+  for (const run of store.list().filter((each) => each < oldest && isRunOfScenario(each, PRUNE_RUNBOOK_ID))) {
+    const { started } = readRunSummary(store, run)
+    if (started?.title === JOURNAL_TITLE && started.cluster === where) store.remove?.(run)
+  }
+}
 
 /**
  * Returns the object through which kdr protect deletes, or null if the command line allows no deletion. Throws
@@ -51,12 +67,13 @@ export const openProtectDeletions = async (
     const journal = openCommandJournal(localState, invocation.terminal, () => {}, {
       run: createCommandRunId(clock, PRUNE_RUNBOOK_ID),
       scenario: PRUNE_RUNBOOK_ID,
-      title: 'Deletions of kdr protect',
+      title: JOURNAL_TITLE,
       cluster: where,
       options: encodeJournalValue(policy ?? {}),
       mode: 'scripted',
       actor,
     })
+    removeExpiredJournals(localState, where, policy)
     journal.record({ type: 'gate.asked', step: 'prune', key: 'prune', gate })
     journal.record({ type: 'gate.answered', step: 'prune', key: 'prune', ...answer })
     return { journal, since: clock.now(), batches: 0, deleted: 0, failures: 0 }

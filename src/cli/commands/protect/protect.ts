@@ -10,6 +10,7 @@ import { dirname, join } from 'node:path'
 import { InvalidArgumentError } from 'commander'
 import { runPairProtectors } from '../../../backup/protect/pair.ts'
 import { runProtector } from '../../../backup/protect/protector.ts'
+import { formatProtectHolder } from '../../../backup/protect/standby.ts'
 import {
   completeProtectSchedule,
   type ProtectEvent,
@@ -23,7 +24,7 @@ import { DEFAULT_PROTECT_ADDRESS, isBucketLocation } from '../../../config/backu
 import { resolveStateDir } from '../../../config/load.ts'
 import { LISTEN_ADDRESS_HINT, parseListenAddress } from '../../../config/value-schemas.ts'
 import { type ExitName, errorMessage, onCode, usageError } from '../../../errors.ts'
-import { describeReset } from '../../../judgement/store-evidence.ts'
+import { countOpenLosses, describeReset } from '../../../judgement/store-evidence.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import { tryNoteLosses } from '../../../operations/resets/notes.ts'
@@ -43,7 +44,7 @@ import {
   openBackupStore,
   withStore,
 } from '../../wiring/backup-store.ts'
-import { parseClusterFlags } from '../../wiring/cluster-names.ts'
+import { loadCommandConfig, parseClusterFlags } from '../../wiring/cluster-names.ts'
 import { listPairs, openPair, selectPair } from '../../wiring/pair.ts'
 import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/world.ts'
 import {
@@ -259,6 +260,7 @@ const protectWorld = async (
   const pairs = await listPairsOfCluster(invocation, world.name)
   const bookmarking = protectPairs(invocation, pairs, status, clock, whileBackingUp)
 
+  const configuredNames = Object.keys(loadCommandConfig(invocation).settings.clusters ?? {})
   const reportStoreProblem = (problem: string | null) =>
     problem === null ? status.clearProblem('store') : status.setProblem('store', problem)
   const protecting = withStore(
@@ -266,7 +268,8 @@ const protectWorld = async (
     async (store) => {
       const setup: ProtectSetup = {
         cluster: world.name,
-        options: { ...options, holder: 'kdr protect' },
+        otherClusters: world.kind === 'config' ? configuredNames.filter((name) => name !== world.name) : [],
+        options: { ...options, holder: formatProtectHolder(world.name) },
         ports: {
           backup,
           kafka,
@@ -279,7 +282,7 @@ const protectWorld = async (
         schedule,
         keyring,
         deletions,
-        takeSurvey: (signal) => captureSavedSurvey(world, signal),
+        takeSurvey: (signal) => captureSavedSurvey(world, signal, { isMinutely: true }),
         withFolder: async (name, use) => {
           const where = `${chosen.where.replace(/\/+$/, '')}/${name}`
           const folder = await openBackupStore({ where, settings: chosen.settings }, { create: true })
@@ -292,9 +295,9 @@ const protectWorld = async (
           const { reset, smallLoss, unread } = found
           return {
             reset: reset && describeReset(reset),
-            lostRecords: smallLoss?.records ?? 0,
+            lostRecords: countOpenLosses(found),
             isMinimum: smallLoss?.isMinimum === true,
-            isComplete: unread === null,
+            isComplete: unread === null && found.deletions.unread === undefined,
           }
         },
         resumeCommand: kdr('backup', 'create'),

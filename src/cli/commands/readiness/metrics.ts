@@ -11,7 +11,7 @@ import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
 import { getBrokerStatus } from '../../../judgement/brokers/status.ts'
 import type { ReadinessFacts } from '../../../judgement/readiness/check.ts'
 import type { ReadinessResult } from '../../../judgement/readiness/readiness.ts'
-import type { TopicComparison } from '../../../judgement/store-evidence.ts'
+import { countOpenLosses, type TopicComparison } from '../../../judgement/store-evidence.ts'
 import type { GroupProgress } from '../../../model/contents.ts'
 import { type Known, valueForDisplay } from '../../../model/known.ts'
 import { getEffectiveMinIsr } from '../../../model/partitions.ts'
@@ -196,7 +196,7 @@ export const buildReadinessMetrics = ({
     {
       name: 'kdr_lost_records',
       help: LOST_METRIC_HELP,
-      samples: toSamples(losses && (losses.smallLoss?.records ?? 0)),
+      samples: toSamples(losses && countOpenLosses(losses)),
     },
     {
       name: 'kdr_drill_timestamp_seconds',

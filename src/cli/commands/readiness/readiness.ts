@@ -31,7 +31,7 @@ import {
 import { advise, kdr, type Spelt, spellCommands } from '../../../model/advice.ts'
 import { type Known, known, unknown, valueOrSafeChoice } from '../../../model/known.ts'
 import { isRunOfScenario } from '../../../model/run-id.ts'
-import { DIAGNOSIS_ASPECTS } from '../../../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, type Survey } from '../../../model/survey.ts'
 import { markAbandonedMove } from '../../../operations/diagnose/abandoned-move.ts'
 import { diagnose } from '../../../operations/diagnose/diagnose.ts'
 import { surveyForDiagnosis } from '../../../operations/diagnose/evidence.ts'
@@ -42,6 +42,7 @@ import { hasRunRecovered, readRunSummary } from '../../../report/history.ts'
 import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
 import { readGroupProgress } from '../../../survey/contents.ts'
 import { readPairFacts } from '../../../survey/mirror/pair-state.ts'
+import { readReplicationThrottles } from '../../../survey/replica-details.ts'
 import { formatInstant, type Instant, parseInstant, plural, toInstantOrNull } from '../../../units.ts'
 import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
@@ -252,13 +253,29 @@ const gatherBackupDrills = async (
   return backups.value.last === null && !hasFailed ? {} : { backupDrills: { cluster: name, results } }
 }
 
+/**
+ * Takes the survey. Where kdr cannot see ZooKeeper, the metrics do not ask for the settings of topics. The brokers' own
+ * rates then show whether a throttle can be in effect.
+ */
+const surveyForReadiness = async ({ isMinutelyJob, interruption }: Invocation, world: World): Promise<Survey> => {
+  const { signal } = interruption
+  const survey = await surveyForDiagnosis(world, signal, [...DIAGNOSIS_ASPECTS, 'throttles'])
+  if (!isMinutelyJob || survey.throttles.known || survey.partitions.known) return survey
+  const throttles = await readUnlessInterrupted(signal, 'DescribeConfigs', async () => {
+    const { kafka, clock } = world.ports
+    const deadline = clock.deadline(world.surveyTimeout, signal)
+    return readReplicationThrottles(kafka, await kafka.metadata(deadline), deadline, [])
+  })
+  return { ...survey, throttles }
+}
+
 /** Gathers everything that the checks judge. A fact that cannot be read becomes an unknown value. */
 const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: World): Promise<ReadinessFacts> => {
   const { signal } = invocation.interruption
   const { ports, settings } = world
   const readWithTimeout = <T>(by: string, work: (deadline: AbortSignal) => Promise<T>) =>
     readUnlessInterrupted(signal, by, () => work(ports.clock.deadline(world.surveyTimeout, signal)))
-  const survey = await surveyForDiagnosis(world, signal, [...DIAGNOSIS_ASPECTS, 'throttles'])
+  const survey = await surveyForReadiness(invocation, world)
   const diagnosisPorts = openDiagnosisPorts(invocation)
 
   const brokerIds = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
@@ -274,7 +291,8 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     readBackupFacts(invocation, survey.clusterId),
     readDrillFacts(invocation),
     readUnlessInterrupted(signal, 'configuration', () =>
-      withPairOfCluster(invocation, world.name, async (opened) =>
+      // A mirror's copies can only be compared through lookups by time, so the metrics need them too.
+      withPairOfCluster({ ...invocation, isMinutelyJob: false }, world.name, async (opened) =>
         markAbandonedMove(diagnosisPorts, await readPairFacts(opened, world.surveyTimeout, signal)),
       ),
     ),
@@ -418,7 +436,7 @@ const publishMetrics = async (invocation: ReadinessInvocation): Promise<ExitName
     })
 
   if (port !== undefined) return serveMetrics(invocation, (await openLocalState(env)).clock, port, measure)
-  if (file === undefined) terminal.out((await measure()).trimEnd())
+  if (file === undefined) terminal.out(...(await measure()).trimEnd().split('\n'))
   // Make the file readable for all, because the node exporter runs as another user.
   else writeOutputFile(file, await measure(), true, 0o644)
   return 'ok'
@@ -429,7 +447,7 @@ export const run = async (invocation: ReadinessInvocation): Promise<ExitName> =>
   const { file, serve, format } = invocation.options
   if (file !== undefined && serve !== undefined)
     throw usageError('--file and --serve contradict each other', 'use one of them')
-  if (format === 'prometheus') return publishMetrics(invocation)
+  if (format === 'prometheus') return publishMetrics({ ...invocation, isMinutelyJob: true })
   if (file !== undefined)
     throw usageError(
       '--file is for metrics',

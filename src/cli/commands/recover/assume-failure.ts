@@ -51,7 +51,7 @@ const openStandIn = async (given: RecoverInvocation, scenario: Scenario): Promis
   // Only a rebuild, and the recovery of a topic or group (the `subject`), read a backup.
   if (scenario.rebuilds !== true && scenario.subject === undefined) return { world }
 
-  const partition = { topic: given.args[1] ?? 'payments', partition: 0 }
+  const partition = { topic: given.args[1]?.split(' ')[0] || 'payments', partition: 0 }
   await write.restore.createTopics(
     [{ name: partition.topic, partitions: 1, replicationFactor: 3, configs: {} }],
     signal,
@@ -103,7 +103,7 @@ export const assumeFailure = async (given: RecoverInvocation, scenario: Scenario
 
   const withFailure = (survey: Survey): ProjectedDisaster => {
     const broker = options.broker === undefined ? null : resolveBrokerReference(survey, '--broker', options.broker)
-    const example = scenario.example(survey, broker, args[1] ?? options.group)
+    const example = scenario.example(survey, broker, args[1] || options.group)
     if (example === null)
       throw new KdrError(`kdr could not see enough of ${world.name} to assume this failure`, {
         code: 'nothing-seen',

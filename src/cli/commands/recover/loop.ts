@@ -12,6 +12,7 @@ import { describeLargestTopics, MAKE_ROOM_ADVICE } from '../../../judgement/full
 import { describeDifferingLists } from '../../../judgement/schema-registry.ts'
 import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { advise, formatKdrCommand, kdr, type Message } from '../../../model/advice.ts'
+import { nameBrokers } from '../../../model/broker-names.ts'
 import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
 import { listRecoveryArguments } from '../../../model/recovery.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
@@ -33,11 +34,13 @@ import {
   recoverUntilHealthy,
 } from '../../../scenarios/shared/recovery-loop.ts'
 import { describeWriteTest } from '../../../steps/checks/write-test.ts'
+import { formatRepairCommand } from '../../../steps/data/repair-records.ts'
 import type { InvocationOf } from '../../invocation.ts'
 import { createJunitReport, formatJunitXml, writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'
 import { openBusyLine } from '../../output/progress.ts'
 import { getQuotedErrors } from '../../output/quoted-errors.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
+import { buildDataOptions } from '../../run/data-recovery.ts'
 import { openDiagnosisPorts } from '../../run/diagnosis-ports.ts'
 import { openOperationPorts } from '../../run/ports.ts'
 import { pickStartFlags, validateScenarioFlags } from '../../run/scenario.ts'
@@ -140,6 +143,27 @@ const printNotes = ({ invocation: { terminal } }: LoopSession, ...lines: readonl
 const describeState = ({ diagnosis, survey }: DiagnosedState): Message =>
   advise`Diagnosis: ${formatVerdict(diagnosis, survey)}: ${diagnosis.because}`
 
+/** Collects the events of the next run, and returns the fields that every request for a run has. */
+const beginRun = (session: LoopSession, takeOver?: string) => {
+  const events: RunEvent[] = []
+  session.events = events
+  const onEvent = (event: RunEvent) => void (event.type === 'step.progress' || events.push(event))
+  return { events, request: { takeOver: takeOver ?? session.invocation.options.takeOver, onEvent } }
+}
+
+/** Runs `kdr recover offsets --after-loss`. Once the groups are set back, the advice of the recovery applies again. */
+const runGroupRepair = async (session: LoopSession, { scenario }: RecoveryRequest) => {
+  const { invocation, ports, advice } = session
+  printNotes(session, '', advise`Consumer groups would skip new records. Running: ${formatRepairCommand()}`, '')
+  const { events, request } = beginRun(session)
+  const entry = resolveScenario(scenario)
+  const options = { ...invocation.options, afterLoss: true }
+  const data = buildDataOptions({ ...invocation, options }, entry, ports.stores)
+  const exit = await recoverOrExplain({ ...request, scenario: entry, choices: { data } }, ports)
+  if (exit === 'ok') session.advice = advice
+  return { exit, events }
+}
+
 /** Starts or resumes the recovery that the loop asks for. Returns its exit and its events. */
 const runRecovery = async (
   session: LoopSession,
@@ -175,7 +199,7 @@ const runRecovery = async (
   getQuotedErrors(terminal).learn(survey)
   if (terminal.format === 'text') getQuotedErrors(terminal).markShown(state.diagnosis.because)
 
-  const events: RunEvent[] = []
+  const { events, request } = beginRun(session, takeOver)
   // A resume has no dry run. A dry run of a new recovery cannot stand in for it here, because it would refuse a
   // half-repaired cluster.
   if (options.dryRun && resume !== null && state.diagnosis.recovery?.scenario !== scenario) {
@@ -183,11 +207,6 @@ const runRecovery = async (
     return { exit: 'ok' as const, events }
   }
 
-  session.events = events
-  const request = {
-    takeOver: takeOver ?? options.takeOver,
-    onEvent: (event: RunEvent) => void (event.type === 'step.progress' || events.push(event)),
-  }
   if (resume !== null && !options.dryRun) {
     const { exit } = await resumeRun({ ...request, run: resume }, ports)
     return { exit, events }
@@ -215,7 +234,11 @@ const hasClientFindings = ({ end, state }: RecoveryLoopResult<ViewedState>): boo
   end === 'healthy' && state.view.clients.findings.length > 0
 
 const describeLoopEnd = (result: RecoveryLoopResult<ViewedState>): string => {
-  const { storedData, isStoreVerdict } = result.state.diagnosis
+  const { storedData, isStoreVerdict, verdict } = result.state.diagnosis
+  // A slow broker needs a repair, although it does not change the verdict.
+  const slow = result.state.view.clients.findings.find(({ kind }) => kind === 'unresponsive-broker')
+  if (result.end === 'by-hand' && verdict === 'healthy' && slow !== undefined)
+    return `DEGRADED: ${nameBrokers(slow.names, 'answers', 'answer')} far more slowly than the others`
   if (result.end === 'unknown' && isStoreVerdict)
     return `NOT RECOVERED: ${storedData === 'unread' ? UNREAD_STORE_WARNING : 'the cluster may have lost its data'}`
   if (result.end === 'healthy' && storedData === 'unread')
@@ -335,7 +358,8 @@ export const runRecoveryLoop = async (invocation: LoopInvocation): Promise<ExitN
   const result = await recoverUntilHealthy({
     diagnose: () => diagnoseReopenedCluster(session),
     testWrites: (state) => testClusterWrites(session, state),
-    run: (request, state) => runRecovery(session, request, state),
+    run: (request, state) =>
+      request.isAfterLoss ? runGroupRepair(session, request) : runRecovery(session, request, state),
     wait: (duration, state) => {
       const why = state.action === null ? 'the cluster may recover by itself' : 'Kafka has yet to notice the failure'
       if (announcedVerdict !== state.diagnosis.verdict) printNotes(session, describeState(state), `kdr waits: ${why}.`)

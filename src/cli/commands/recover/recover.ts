@@ -48,7 +48,7 @@ const readRequest = async (
   ports: OperationPorts,
 ): Promise<RecoverRequest> => {
   const { options, args } = invocation
-  const name = args[1]
+  const name = args[1] || undefined
   validateScenarioFlags(scenario, options)
   if (!isInClusterRequested(invocation) && options.workers !== undefined)
     throw usageError('--workers needs --in-cluster', 'add --in-cluster, or leave out --workers')
@@ -57,7 +57,7 @@ const readRequest = async (
       `${args[0]} takes no name, but got ${name}`,
       adviseOnNamespace(invocation.argv, name) ?? adviseOnStrayName(scenario, name),
     )
-  // A scenario with a `subject` recovers one topic or group from the backup store, and needs no platform.
+  // A scenario with a `subject` recovers topics or a group from the backup store, and needs no platform.
   const data = scenario.subject && {
     data: (await import('../../run/data-recovery.ts')).buildDataOptions(invocation, scenario, ports.stores),
   }

@@ -17,7 +17,7 @@ import type { spec } from './spec.ts'
 /** Reads the flags that say how the scenario recovers, except for those that name files to read, or brokers. */
 export const readRecoveryChoices = (invocation: InvocationOf<typeof spec>, { rebuilds }: Scenario): RecoveryChoices => {
   const { options } = invocation
-  const { deployment, restoreRetention, fence, connectStopped } = options
+  const { deployment, restoreRetention, fence, connectStopped, streamsStateEmpty } = options
   return {
     ...pick(options, ['ifNeeded', 'ifStalled', 'maxStarts', 'parallelPods', 'backup']),
     ...(deployment && { deployment: deployment.map((path) => resolve(path)) }),
@@ -27,6 +27,7 @@ export const readRecoveryChoices = (invocation: InvocationOf<typeof spec>, { reb
         ...(restoreRetention && { restoreRetention }),
         ...((fence === false || readRestoreSettings(invocation).fence === false) && { fence: false }),
         ...(connectStopped && { connectStopped }),
+        ...(streamsStateEmpty && { streamsStateEmpty }),
       },
     }),
   }

@@ -55,12 +55,14 @@ const SCENARIO_FLAGS = {
   '--after-loss': defineScenarioFlag('afterLoss'),
   '--backup <name>': defineScenarioFlag('backup'),
   '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
+  '--deleted-since <time>': { ...defineScenarioFlag('deletedSince'), parse: parseTimeFlag },
   '--from-run <run>': defineScenarioFlag('fromRun'),
   '--retained-only': defineScenarioFlag('retainedOnly'),
   '--restore-purged': defineScenarioFlag('restorePurged'),
   '--restore-retention': defineScenarioFlag('restoreRetention'),
   '--no-fence': defineScenarioFlag('noFence'),
   '--connect-stopped': defineScenarioFlag('connectStopped'),
+  '--streams-state-empty': defineScenarioFlag('streamsStateEmpty'),
 } as const
 
 const REBUILD_FLAGS = groupFlags('How complete-loss restores the backup:', RESTORE_FLAGS)
@@ -100,7 +102,7 @@ const describeScenario = (word: string): CommandVariant | undefined => {
   const { title, subject, usages, rebuilds } = scenario
   return {
     summary: `${title}: kdr shows the plan, asks before every change, and verifies`,
-    ...(subject === 'topic' && { syntax: '<name>', arguments: { name: 'the name of the topic' } }),
+    ...(subject === 'topic' && { syntax: '[names...]', arguments: { names: 'the names of the topics' } }),
     flags: { ...listOwnFlags(scenario), ...(rebuilds && REBUILD_FLAGS), ...SHARED_FLAGS },
     moreHelp: () => `\nIts steps: kdr show ${word}`,
     examples: usages.map((usage) => `kdr recover ${word} ${usage}`),
@@ -110,7 +112,7 @@ const describeScenario = (word: string): CommandVariant | undefined => {
 export const spec = defineCommand({
   arguments: {
     scenario: 'without it, kdr diagnoses and recovers until the cluster is healthy or needs a person',
-    name: 'topic: the name of the topic',
+    names: 'topic: the names of the topics',
   },
   flags: { ...SHARED_FLAGS, ...groupFlags('Only for these scenarios:', SCENARIO_FLAGS), ...REBUILD_FLAGS },
   flagsInHelp: ['--dry-run', '--cluster', '--namespace', '--store', '--non-interactive', '--allow'],

@@ -9,8 +9,8 @@ import {
   acceptsResume,
   describeUnreadableRun,
   isResumable,
-  listRunSummaries,
   type RunSummary,
+  readRunSummary,
 } from '../../../report/history.ts'
 import {
   describeClosedRun,
@@ -82,36 +82,44 @@ const formatRto = ({ state, started, finished }: RunSummary): string => {
 /** Returns the end of a run's id, which is enough to name the run. */
 const shortenRunId = (run: string): string => /^\d{8}-\d{6}-.+-([0-9a-f]{6})$/.exec(run)?.[1] ?? run
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const { terminal } = invocation
-  const { store, views, encrypted, notes } = await openRunHistory(invocation)
-  const runs = listRunSummaries(store)
-  const locks = views.flatMap((view) => view.locks)
-  if (terminal.format === 'json') {
-    terminal.json({ schema: 'kdr/runs/1', runs: runs.map(toRunListJson), encrypted, notes })
-    return 'ok'
-  }
-
-  if (runs.length === 0) terminal.err(notes.length + locks.length === 0 ? 'No runs yet.' : 'No runs that kdr can read.')
-  const rows = runs.map((summary) => [
+const describeListedRun = (summary: RunSummary) => ({
+  run: summary.run,
+  row: [
     shortenRunId(summary.run),
     summary.started?.at.slice(0, 16).replace('T', ' ') ?? '?',
     summary.started === null ? '?' : nameRunScenario(summary.started),
     summary.started?.cluster ?? '?',
     formatRto(summary),
     formatListedRunResult(summary),
-  ])
-  if (rows.length > 0)
-    printLines(terminal, formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'TIME', 'OUTCOME'], ...rows]))
-  for (const summary of runs) {
-    const why = describeUnreadableRun(summary)
-    if (why !== null) printWrapped(terminal, `Skipped: ${summary.run}: ${why}`)
+  ],
+  unreadable: describeUnreadableRun(summary),
+  advice: isResumable(summary) ? formatOpenRun(summary) : null,
+})
+
+export const run = async (invocation: Invocation): Promise<ExitName> => {
+  const { terminal } = invocation
+  const { store, views, encrypted, notes } = await openRunHistory(invocation)
+  // Each journal is read and let go in turn, because all of them may not fit into the memory.
+  const runs = store.list()
+  const locks = views.flatMap((view) => view.locks)
+  if (terminal.format === 'json') {
+    const listed = runs.map((run) => toRunListJson(readRunSummary(store, run)))
+    terminal.json({ schema: 'kdr/runs/1', runs: listed, encrypted, notes })
+    return 'ok'
   }
 
-  const open = runs.find(isResumable)
-  if (open !== undefined) terminal.err(formatOpenRun(open))
+  if (runs.length === 0) terminal.err(notes.length + locks.length === 0 ? 'No runs yet.' : 'No runs that kdr can read.')
+  const listed = runs.map((run) => describeListedRun(readRunSummary(store, run)))
+  const rows = listed.map(({ row }) => row)
+  if (rows.length > 0)
+    printLines(terminal, formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'TIME', 'OUTCOME'], ...rows]))
+  for (const { run, unreadable } of listed)
+    if (unreadable !== null) printWrapped(terminal, `Skipped: ${run}: ${unreadable}`)
+
+  const open = listed.find(({ advice }) => advice !== null)?.advice
+  if (open) terminal.err(open)
   // A colleague's run may hold a lock in the store although kdr has no journal of it to list.
-  const unlisted = locks.filter(({ holder }) => !runs.some((each) => each.run === holder.run))
+  const unlisted = locks.filter(({ holder }) => !runs.includes(holder.run))
   for (const line of new Set(unlisted.map(describeTeamLock))) printWrapped(terminal, line)
   return 'ok'
 }

@@ -75,7 +75,10 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { html: file, detected = null } = options
   const { store } = await openRunHistory(invocation)
   const summary = adoptClusterOfRun(invocation, chooseRunToReport(store, args[0], invocation.globals.cluster))
-  const [all, joined] = [listRunSummaries(store), listJoinedRuns(summary)]
+  const [all, joined] = [
+    listRunSummaries(store),
+    [...listJoinedRuns(summary), ...(summary.finished?.verdict?.incident?.earlierRuns ?? [])],
+  ]
   const drafted = buildIncidentReport({
     ...summary,
     unreadable: describeUnreadableRun(summary),

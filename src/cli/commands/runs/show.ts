@@ -9,6 +9,7 @@ import { readRunEnd } from '../../../engine/old-journals.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
 import { getGuardName } from '../../../model/guards.ts'
+import { PRUNE_RUNBOOK_ID } from '../../../model/run-id.ts'
 import { formatResumeCommand } from '../../../operations/resume-command.ts'
 import type { LocalState } from '../../../operations/world.ts'
 import { poll } from '../../../ports/retry.ts'
@@ -22,7 +23,6 @@ import {
   hasRunSucceeded,
   isOvertakenMark,
   type JournalLineOf,
-  PRUNE_RUNBOOK_ID,
 } from '../../../report/journal-summary.ts'
 import { getStepNumber, readOutline } from '../../../report/numbered-steps.ts'
 import { formatDuration, type Millis, plural, seconds } from '../../../units.ts'

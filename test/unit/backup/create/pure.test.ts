@@ -8,7 +8,7 @@ import {
 } from '../../../../src/adapters/simulated/clock.ts'
 import { createRateLimiter, FetchMemoryLimiter } from '../../../../src/backup/create/fetcher.ts'
 import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
-import { selectTopicsToBackUp } from '../../../../src/backup/topic-selection.ts'
+import { listTopicsLeftOutOfBackup, selectTopicsToBackUp } from '../../../../src/backup/topic-selection.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 
 const clockOf = () => createSimClock(new VirtualTime(), createSeededRandom(1, 'clock'), new ProcessLife(1))
@@ -42,6 +42,14 @@ describe('selecting the topics to back up', () => {
       ['pay', false],
     ])
     expect(leftOut.map(({ topic }) => topic)).toEqual(['__consumer_offsets', '__kdr_canary_12', '__transaction_state'])
+  })
+
+  it("keeps a topic that only looks like MirrorMaker's checkpoints", () => {
+    const similar = ['flink.checkpoints.internal', 'mm2-configs.east.internal'].map((name) => ({ ...topics[0]!, name }))
+    const { kept, leftOut } = selectTopicsToBackUp(similar, [], '_schemas')
+    expect([kept[0]?.name, leftOut[0]?.topic]).toEqual(['flink.checkpoints.internal', 'mm2-configs.east.internal'])
+    // A backup of an older kdr, which has left it out, still counts as one of the whole cluster.
+    expect(listTopicsLeftOutOfBackup({ left_out: [{ topic: 'east.checkpoints.internal', why: '' }] })).toEqual([])
   })
 
   it.each([

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { createArchiveEncrypter } from '../../../../src/backup/format/encryption.ts'
 import type { PrunePolicy } from '../../../../src/backup/prune/retention-rules.ts'
 import { listUsableBackups } from '../../../../src/backup/recover/incarnations.ts'
+import { writeResetNote } from '../../../../src/backup/resets/notes.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { days, hours, minutes, seconds } from '../../../../src/units.ts'
@@ -94,6 +95,13 @@ describe('restoring the backup "latest"', () => {
     expect((await listUsableBackups(kdr.store, 'rebuilt', NO_ABORT)).backups).toHaveLength(3)
     expect((await kdr.restoreLatest({ toTime })).chain.archives[0]?.manifest.cluster_id).toBe('cluster-1')
     await write(days(3))
+    // Equal addresses do not prove that the cluster has replaced the old one.
+    await kdr.tidy()
+    expect(listFulls()).toHaveLength(2)
+
+    const note = { at: kdr.now, lastSeenAt: toTime, by: 'ann', formerClusterId: 'cluster-1', clusterId: 'rebuilt' }
+    await writeResetNote(kdr.store, { kind: 'accepted', ...note, topics: [] }, NO_ABORT)
+    await write(hours(6))
     await kdr.tidy()
     expect(listFulls()).toHaveLength(1)
   })

@@ -4,10 +4,12 @@
 
 import { expect, it } from 'vitest'
 import { createSeededRandom } from '../../../../src/adapters/simulated/clock.ts'
+import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
 import { getOriginal } from '../../../../src/backup/read/links.ts'
 import { onCode } from '../../../../src/errors.ts'
 import { days, hours, minutes, seconds } from '../../../../src/units.ts'
 import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
+import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { listRecords, makeCheapKeys, ProtectProcess } from '../../../helpers/protect-process.ts'
 import { appendBatch } from '../../../helpers/protected-store.ts'
 import { countSeeds } from '../../../helpers/repetitions.ts'
@@ -187,7 +189,15 @@ class Year {
       await this.#protect()
     }
     const overdue = (await kdr.prune()).overdue.map(({ name }) => name)
-    for (const name of overdue) expect(kdr.log.join()).toContain(`--forget-chain ${name}`)
+    const { backups } = await scanBackupStore(kdr.store, NO_ABORT)
+    for (const name of overdue) {
+      // Nothing in this year writes the note of a rebuild, so kdr protect keeps every other cluster id as a whole.
+      const { clusterId } = kdr.cluster
+      const owner = backups.find((one) => one.name === name)?.cluster_id ?? clusterId
+      expect(kdr.log.join()).toContain(
+        owner === clusterId ? `--forget-chain ${name}` : `its cluster, ${owner}, is prod`,
+      )
+    }
     await kdr.prune(overdue)
     expect([...kdr.store.objects.keys()].filter((name) => before.has(name))).toEqual([])
     expect((await kdr.restoreLatest()).records).toEqual(this.#readCluster())

@@ -137,9 +137,7 @@ const planPartitionAt = (first: bigint, freeBytes: number, isTopicRecovery = fal
     ids: new Map(),
     disks: [{ broker: 1, freeBytes }],
     replicas: new Map(),
-    now: 0,
     emptyTopics: new Set(),
-    keepOld: false,
   })
 }
 

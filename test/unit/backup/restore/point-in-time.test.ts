@@ -24,6 +24,7 @@ import { findMetadataProblems } from '../../../../src/backup/verify/check-manife
 import { judgeRestoreConsistency } from '../../../../src/steps/restore/consistency.ts'
 import {
   FakeCluster,
+  type FakePartition,
   type FakeTopic,
   makeBatch,
   makeFakePartition,
@@ -201,21 +202,29 @@ describe('restoring to a point in time with --to-time', () => {
   })
 
   it.each([
-    [2, []],
-    [6, ['a check for half transactions in out']],
-  ])('says if it has not searched all of a compacted topic for transactions (%i backups)', async (backups, items) => {
-    for (let count = 0; count < backups; count += 1) {
-      write('in')
-      write('out', 'hole')
-      write('out', 'hole')
-      await backUp()
-      await pause()
+    ['takes a topic from the earlier backup if only its last partition has a transaction', 'transaction', 10],
+    ['assumes no transaction in a topic whose many partitions have only holes', 'plain', 20],
+  ] as const)('%s', async (_, how, records) => {
+    const addPartitionsWithHoles = () => {
+      const others = Array.from({ length: 6 }, () =>
+        makeFakePartition(makeBatch(0, 5, { timestamp: 1 }), makeBatch(10, 15, { timestamp: 1 })),
+      )
+      cluster.topic('out', ...others, ...(cluster.topics.get('out')?.partitions ?? []))
     }
+    write('in')
     write('out')
+    const first = cluster.getPartition({ topic: 'out', partition: 0 }) as FakePartition
+    cluster.topic('out', ...Array.from({ length: 6 }, () => makeFakePartition()), first)
+    await backUp()
+    await pause()
+    cluster.topic('out', first)
+    write('out', how)
+    addPartitionsWithHoles()
     const time = await pause()
     write('in')
-    const { notRestored } = await restore(await backUp(), time)
-    expect(notRestored.map(({ what }) => what).filter((what) => what.includes('transactions'))).toEqual(items)
+    const restored = await restore(await backUp(), time)
+    expect(restored.records).toMatchObject({ out: records })
+    expect(restored.notRestored.filter(({ what }) => what.includes('half transactions'))).toEqual([])
   })
 
   it('reports a transactional topic as inconsistent if no backup was taken before the requested time', async () => {

@@ -46,6 +46,14 @@ it.each<[string, Load]>([
   ['is uneven, on equal disks', { dirs: on('abc', 900, 100, 500) }],
   ['is uneven, on a shared disk', { dirs: on('aaa', 700, 50, 100) }],
   ['begins beside a burst of another client', { dirs: on('abc', 700), extra: (loaded) => Math.min(loaded * 10, 150) }],
+  [
+    'begins beside a topic that grows faster, for a while',
+    { dirs: on('abc', 420), extra: (loaded) => Math.min(loaded * 3, 330) },
+  ],
+  [
+    'ends beside a topic that grows faster, on disks that are nearly full by then',
+    { dirs: on('abc', 700), extra: (loaded) => Math.min(Math.max(0, loaded - 540) * 3, 200) },
+  ],
   ['has a burst in its middle', { dirs: on('abc', 700), extra: (loaded) => (loaded > 400 ? 200 : 0) }],
   ['runs beside a client whose records expire', { dirs: on('abc', 650), extra: (loaded) => loaded % 200 }],
   ['is on a file system that allocates ahead', { dirs: on('abc', 700), extra: (loaded) => Math.min(loaded, 150) }],
@@ -56,17 +64,17 @@ it.each<[string, Load]>([
 })
 
 it.each<[string, Load, number, readonly number[]]>([
-  ['a shared disk', { dirs: on('aaa', 400) }, 750, [0, 1, 2]],
-  ['a shared disk that is barely too small', { dirs: on('aaa', 335) }, 750, [0, 1, 2]],
-  ['a shared disk that gets uneven partitions', { dirs: on('aaa', 900, 20, 200) }, 750, [0, 1, 2]],
-  ['a shared disk, in very large batches', { dirs: on('aaa', 400), step: 120 }, 600, [0, 1, 2]],
-  ['a disk that two of three brokers share', { dirs: on('aab', 600) }, 750, [0, 1]],
+  ['a shared disk', { dirs: on('aaa', 400) }, 200, [0, 1, 2]],
+  ['a shared disk that is barely too small', { dirs: on('aaa', 335) }, 200, [0, 1, 2]],
+  ['a shared disk that gets uneven partitions', { dirs: on('aaa', 900, 20, 200) }, 200, [0, 1, 2]],
+  ['a shared disk, in very large batches', { dirs: on('aaa', 400), step: 120 }, 250, [0, 1, 2]],
+  ['a disk that two of three brokers share', { dirs: on('aab', 600) }, 200, [0, 1]],
   ['one of two equal disks with two brokers each', { dirs: on('aabb', 600) }, 200, [0]],
   ['one of several separate disks', { dirs: on('abc', 100, 1100, 100) }, 750, [1]],
   [
     'a shared disk that retention frees once',
     { dirs: on('aaa', 500), extra: (mib) => (mib > 20 ? 0 : 100) },
-    700,
+    200,
     [0, 1, 2],
   ],
   [
@@ -76,8 +84,15 @@ it.each<[string, Load, number, readonly number[]]>([
     [0],
   ],
   ['a disk that is full from the start', { dirs: on('a', 100), extra: () => 990 }, 10, [0]],
-])('stops a load early on %s', (_, load, minFree, brokers) => {
+])('stops a load in time on %s', (_, load, minFree, brokers) => {
   const stop = play(load)
   expect(stop?.brokers).toEqual(brokers)
   expect(stop?.free).toBeGreaterThanOrEqual(minFree)
+})
+
+it('fills no shared disk, whatever the size of the load and of the writes beside it', () => {
+  for (const mib of [330, 340, 400, 600, 900, 2000])
+    for (const step of [2, 8, 30])
+      for (const extra of [() => 0, (loaded: number) => loaded, (loaded: number) => (loaded > 100 ? 0 : 500)])
+        expect(play({ dirs: on('aaa', mib), extra, step })?.free, `${mib} MiB by ${step}, ${extra}`).toBeGreaterThan(15)
 })

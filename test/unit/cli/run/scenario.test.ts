@@ -91,10 +91,10 @@ it('kdr refuses to resume a run if a URL is redacted in the journal and is no lo
   })
 })
 
-it('rejects --no-fence for a scenario other than complete-loss, but accepts its default value', () => {
+it('rejects --no-fence for a scenario that restores no topic, but accepts its default value', () => {
   const validate = (fence: boolean) => () =>
     validateScenarioFlags(resolveScenario('single-broker'), { fence } as object)
-  expect(validate(false)).toThrow('--no-fence applies to complete-loss only')
+  expect(validate(false)).toThrow('--no-fence applies to complete-loss, topic only')
   expect(validate(true)).not.toThrow()
 })
 

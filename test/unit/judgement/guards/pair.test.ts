@@ -120,6 +120,7 @@ const surveyMove = ({ isFailback, isPlanned = true, fence = 'size', ...move }: M
     replay: [],
     copiedBack: [],
     fencedTopics: [],
+    userDenials: {},
     ...move.record,
   }
   return {

@@ -22,6 +22,7 @@ const ROW: PartitionRow = {
   ...{ topic: 'orders', partition: 0, leader: -1, leaderEpoch: 5 },
   ...{ replicas: [1, 2, 3], isr: [], elr: [3], lastKnownElr: [3] },
 }
+const ERASED: PartitionRow = { ...ROW, elr: [], lastKnownElr: [] }
 const STATE: SavedReplicas = {
   ...{ takenAt: SAVED_AT, nextAt: SAVED_AT + minutes(1), topicId: 'id' },
   ...{ logStart: 0, highWatermark: 100, replicas: [1, 2, 3], isr: [1, 2, 3] },
@@ -78,6 +79,8 @@ describe('the acknowledged records that an unclean election loses', () => {
     ['the boot time of a machine is not known', withSecond({ machineSince: null })],
     ['the new leader ends at the high watermark', { committed: 120 }],
     ['the next state came 20 min later', withState({ nextAt: SAVED_AT + minutes(20) })],
+    ['a replica that Kafka may elect is intact', { saved: [], row: { ...ROW, elr: [2] } }],
+    ['Kafka has erased the eligible replicas, and all are intact', { saved: [], row: { ...ERASED, replicas: [1, 2] } }],
     ['one witness is enough for min ISR 3', { table: buildTable(known(3, '')), folders: [FIRST] }],
     [
       'the partition was empty',
@@ -89,6 +92,8 @@ describe('the acknowledged records that an unclean election loses', () => {
 
   it.each<[string, Partial<ElectionFacts>]>([
     ['there is no saved state', { saved: [] }],
+    ['the replica that Kafka may elect is damaged', { saved: [], row: { ...ROW, elr: [2] }, folders: [FIRST] }],
+    ['the replica that Kafka may elect has more', { saved: [], row: { ...ROW, elr: [1] }, end: 100 }],
     ['an older kdr saved the state', withState({ replicas: [], isr: [] })],
     ['a replica was never seen in sync', withState({ isr: [1, 3] })],
     [
@@ -121,7 +126,7 @@ describe('the acknowledged records that an unclean election loses', () => {
       { table: buildTable(known(2, ''), 'id', { minIsrByBroker: { 1: 2, 2: 2, 3: 1 } }) },
       0,
     ],
-    ['Kafka has erased the eligible replicas', { row: { ...ROW, elr: [], lastKnownElr: [] } }, 0],
+    ['Kafka has erased the eligible replicas', { row: ERASED }, 0],
     ['only one replica is live', { logs: [FIRST] }, 0],
     ['another log has more', { hasFullestLog: false }, 0],
     ['the new leader has not started yet', { end: null, committed: 130 }, 0],

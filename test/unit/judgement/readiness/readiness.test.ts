@@ -276,6 +276,28 @@ describe('the fixes for readiness findings', () => {
     expect(command).toContain('{"topic":"orders","partition":0,"replicas":[1,3,2]}')
   })
 
+  it('do not raise the minimum ISR of a topic that would then refuse writes', () => {
+    const topics = ['orders', 'payments'].map((name) => makeTopic(name, { minIsr: asKnown(1) }))
+    const rows = [makeRow('orders', 0, [1, 2, 3], { isr: [1] }), makeRow('payments', 0, [1, 2, 3])]
+    expect(findReadinessIssues(withTopics(topics, rows)).get('min-isr')).toMatchObject({
+      fix: expect.stringContaining('Wait with orders until each partition has 2 replicas in sync'),
+      commands: [expect.stringContaining('--entity-name payments --add-config min.insync.replicas=2')],
+    })
+  })
+
+  it.each([
+    [1, 'give each partition 3 replicas'],
+    [2, 'give each partition 3 replicas. Until the new replicas are in sync, writes with acks=all may fail'],
+  ])('say whether new replicas stop the writes under a minimum ISR of %i', (minIsr, fix) => {
+    const facts = withTopics([makeTopic('orders', { minIsr: asKnown(minIsr) })], [makeRow('orders', 0, [1])])
+    expect(findReadinessIssues(facts).get('replication-factor')).toMatchObject({ fix })
+  })
+
+  it('say what compaction deletes, because an ordinary topic may be named like one of Connect', () => {
+    const facts = withTopics([makeTopic('vpn-connect-status')], makeRoundRobinRows('vpn-connect-status', 1, 3))
+    expect(findReadinessIssues(facts).get('internal-topics')?.fix).toContain('all records but the last of each key')
+  })
+
   it('list a command of the platform once even if several nodes need it', () => {
     expect(findReadinessIssues(precaution({ grace: asKnown(30_000) })).get('grace-period')).toMatchObject({
       fix: 'set the grace period',

@@ -534,7 +534,9 @@ describe('a loss after the recovery of a topic', () => {
     for (const [name, topic] of (await openLosingCluster()).lab.cluster.topics)
       if (name !== 'orders') lab.cluster.topics.set(name, topic)
     const partitions = [10, 15].map((records, partition) => ({ target: 'orders', partition, base: 0n, records }))
-    await lab.look('restore', { loaded: { backup: second, sources: [first, second], partitions } })
+    await lab.look('restore', {
+      loaded: { backup: second, origins: new Map([['orders', { sources: [first, second] }]]), partitions },
+    })
     return { lab, first, second }
   }
 

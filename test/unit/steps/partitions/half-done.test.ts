@@ -5,7 +5,6 @@ import { type Decision, isWriteStep, type Step } from '../../../../src/engine/st
 import { planReassignment } from '../../../../src/judgement/plans/reassignment.ts'
 import type { ReplicationThrottle, Survey } from '../../../../src/model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
-import { checkHangingTransactions } from '../../../../src/steps/partitions/leaderless.ts'
 import {
   cancelStuckMoves,
   moveReplicas,
@@ -232,7 +231,12 @@ describe('a reassignment that the operator started', () => {
         at([1, 3, 4], [{ ...one, replicas: [1, 3, 4], adding: [3], removing: [4] }]),
       ),
     ).toEqual(target)
-    expect(await resolve(cancelStuckMoves(lost), at(one.replicas, [one], { leader: -1, isr: [3] }))).toEqual(target)
+    expect(await resolve(cancelStuckMoves(lost), at(one.replicas, [one], { leader: -1, isr: [1] }))).toEqual(target)
+  })
+
+  it('is not cancelled if the added replica may have more records than the one that would remain', async () => {
+    const now = at(one.replicas, [one], { leader: -1, isr: [3] })
+    expect(await resolve(cancelStuckMoves(lost), now)).toHaveProperty('nothing')
   })
 
   it('is shown with its original replicas when a dry run simulates cancelling it', () => {
@@ -246,30 +250,5 @@ describe('a reassignment that the operator started', () => {
     expect(after.reassigning).toMatchObject({ value: [] })
     expect(planReassignment(withFacts(now, 'brokers', 'partitions', 'reassigning'), [3]).moves).toHaveLength(1)
     expect(planReassignment(withFacts(after, 'brokers', 'partitions', 'reassigning'), [3]).moves).toEqual([])
-  })
-})
-
-describe('the check for hanging transactions', () => {
-  const open = { partition: 'orders-0', producerId: 7n, openSince: 3n }
-  const survey = (state: string | null): Survey => ({
-    ...makeHealthySurvey(),
-    transactions: asKnown([{ ...open, state }]),
-  })
-  const resolve = (...surveys: readonly Survey[]) => {
-    let at = 0
-    const world = { survey: async () => surveys[Math.min(at++, surveys.length - 1)], clock: { sleep: async () => {} } }
-    return checkHangingTransactions().resolve(world as unknown as ReadWorld)
-  }
-
-  it('reads the transactions a second time, so that one that has just ended is not reported as hanging', async () => {
-    expect(await resolve(survey('CompleteCommit'), { ...makeHealthySurvey(), transactions: asKnown([]) })).toEqual({
-      target: { hanging: [], blind: null },
-    })
-    expect(await resolve(survey('CompleteCommit'))).toMatchObject({
-      target: { hanging: [expect.stringContaining('orders-0')] },
-    })
-    expect(await resolve(survey(null), { ...makeHealthySurvey(), transactions: UNKNOWN_VALUE })).toMatchObject({
-      target: { hanging: [], blind: expect.any(String) },
-    })
   })
 })

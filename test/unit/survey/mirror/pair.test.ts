@@ -103,7 +103,8 @@ describe('the topic names of MirrorMaker', () => {
 
   it("show which topics are MirrorMaker's own, which a backup leaves out unless they are named explicitly", () => {
     const names = ['mm2-configs.a.internal', 'mm2-offsets.a.internal', 'a.checkpoints.internal', 'orders.internal']
-    expect(names.filter((name) => isSelectedForBackup(name, []))).toEqual(['orders.internal'])
+    // An application's topic may have the name of a checkpoint topic, so only a restore leaves that out.
+    expect(names.filter((name) => isSelectedForBackup(name, []))).toEqual(['a.checkpoints.internal', 'orders.internal'])
     expect(isSelectedForBackup('mm2-offsets.a.internal', ['mm2-offsets.a.internal'])).toBe(true)
   })
 })

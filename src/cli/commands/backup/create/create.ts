@@ -1,5 +1,5 @@
 // kdr backup create: reads the cluster and writes one archive. It changes nothing in the cluster, so it asks for no
-// approval. An incomplete backup lists what is missing and exits 20.
+// approval. An incomplete or inconsistent backup lists what is missing and exits 20.
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { kdr } from '../../../../model/advice.ts'
 import { CLUSTER_FLAGS, collectRepeated, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
@@ -7,7 +7,14 @@ import { defineCommand, type InvocationOf } from '../../../invocation.ts'
 import { FOLLOW_JOB_FLAG, IN_CLUSTER_FLAGS, isInClusterRequested } from '../../../jobs/job-spec.ts'
 import { printLines } from '../../../output/text.ts'
 import { parseShardFlag, READ_RECORDS_FLAGS, WORKERS_FLAG } from '../flags.ts'
-import { formatBackupResult, getBackupExit, noteNewStore, toBackupResultJson, withBackupSetup } from './setup.ts'
+import {
+  formatBackupResult,
+  getBackupExit,
+  markIfUndecryptable,
+  noteNewStore,
+  toBackupResultJson,
+  withBackupSetup,
+} from './setup.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -54,18 +61,19 @@ export const run = async (invocation: CreateInvocation): Promise<ExitName> => {
   if (workers !== undefined) return (await import('./shard.ts')).runCreateWorker(invocation)
   if (shard !== undefined) return (await import('./shard.ts')).runCreateShard(invocation, shard)
 
-  return withBackupSetup(invocation, async ({ where, options, ports, line, onEvent }) => {
+  return withBackupSetup(invocation, async ({ chosen, options, ports, line, onEvent }) => {
     const began = ports.clock.monotonic()
-    noteNewStore(where, line)
+    noteNewStore(chosen.where, line)
     interruption.onFirstSignal(() =>
       line.note('Stopping: kdr deletes the unfinished archive. Press Ctrl-C again to exit at once.'),
     )
 
     const { createBackup } = await import('../../../../backup/create/create-backup.ts')
-    const result = await createBackup(options, ports, onEvent, interruption.signal)
+    const created = await createBackup(options, ports, onEvent, interruption.signal)
     line.close()
 
     const took = ports.clock.monotonic() - began
+    const result = await markIfUndecryptable(created, chosen, options)
     if (terminal.format === 'text')
       printLines(terminal, formatBackupResult(result, ports.store.location, took, terminal.columns))
     else terminal.json(toBackupResultJson(result, ports.store.location, took))

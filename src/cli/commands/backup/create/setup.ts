@@ -10,10 +10,11 @@ import type {
   CreateBackupResult,
 } from '../../../../backup/create/options.ts'
 import { formatBackupGap } from '../../../../backup/format/gaps.ts'
+import { canDecrypt } from '../../../../backup/read/try-keys.ts'
 import { listExcludedTopics } from '../../../../backup/topic-selection.ts'
 import { compact, joinTruncated, omitUndefined, pick } from '../../../../collections.ts'
 import { isBucketLocation } from '../../../../config/backup.ts'
-import { type ExitName, errorMessage, KdrError, unlessAborted } from '../../../../errors.ts'
+import { type ExitName, errorMessage, KdrError, onCode, unlessAborted } from '../../../../errors.ts'
 import type { SavedDeployment } from '../../../../model/rebuild.ts'
 import { formatStoreLockHolder, type World } from '../../../../operations/world.ts'
 import { formatBytes, formatDuration, formatInstant, type Millis, minutes, plural } from '../../../../units.ts'
@@ -27,11 +28,12 @@ import { noteBackup } from '../../../run/resets.ts'
 import {
   type ChosenStore,
   chooseBackupStore,
+  loadDecryptionKeys,
   loadEncryptionKeys,
   openBackupStore,
 } from '../../../wiring/backup-store.ts'
 import { saveNodes } from '../../../wiring/saved-nodes.ts'
-import { saveLocation } from '../../../wiring/sightings.ts'
+import { saveClusterName, saveLocation } from '../../../wiring/sightings.ts'
 import { openLocalState, openWorld } from '../../../wiring/world.ts'
 import type { ShardFlag } from '../flags.ts'
 import {
@@ -114,6 +116,7 @@ export const createDeploymentExporter = (
     // Also save the roles of the nodes in the store, so that kdr still knows them when their containers are gone.
     await saveNodes(invocation, world, store, signal)
     await saveLocation(world, store, signal)
+    await saveClusterName(world, store, signal)
     const deadline = clock.deadline(DEPLOYMENT_TIMEOUT_MS, signal)
     const getId = async () => (await kafka.partialMetadata([], deadline)).clusterId
     const saved = await platform.rebuild?.saved?.read({ getId, encrypted: encryption !== null }, deadline).catch(
@@ -211,11 +214,32 @@ export const toBackupResultJson = (result: CreateBackupResult, where: string, to
   ...pick(result, ['parent', 'topics', 'partitions', 'records', 'groups', 'bytes', 'stored']),
   seconds: took / 1000,
   ...pick(result, ['gaps', 'incomplete', 'forcedFull', 'openTransactions', 'inconsistent', 'leftOut']),
-  ...omitUndefined({ deployment: result.deployment }),
+  ...omitUndefined({ deployment: result.deployment, undecryptable: result.undecryptable }),
 })
 
-export const getBackupExit = (result: Pick<CreateBackupResult, 'status'> | null): ExitName =>
-  result?.status === 'incomplete' ? 'backupIncomplete' : 'ok'
+/** Marks a backup that the configured identity cannot decrypt. It stays, because its key may be kept elsewhere. */
+export const markIfUndecryptable = async (
+  result: CreateBackupResult,
+  chosen: ChosenStore,
+  { encryption }: Pick<CreateBackupOptions, 'encryption'>,
+): Promise<CreateBackupResult> => {
+  if (encryption === null) return result
+  const isReadable = await loadDecryptionKeys(chosen).then(
+    (keyring) => keyring === null || canDecrypt(keyring, encryption),
+    onCode(false, 'bad-key'),
+  )
+  return isReadable ? result : { ...result, undecryptable: true }
+}
+
+const UNDECRYPTABLE_TEXT =
+  'NOT RESTORABLE: the configured identity does not decrypt this backup. ' +
+  'Correct identity or recipients under backup.encryption.'
+
+/** A backup that is not consistent counts as incomplete, as its restore does. */
+export const getBackupExit = (result: Omit<CreateBackupResult, 'chain'>): ExitName => {
+  if (result.undecryptable) return 'wrongKey'
+  return result.status === 'incomplete' || result.inconsistent?.length ? 'backupIncomplete' : 'ok'
+}
 
 const formatGapCount = ({ gaps, partitions, status }: Omit<CreateBackupResult, 'chain'>): string => {
   if (gaps.length > 0) return String(gaps.length)
@@ -273,14 +297,14 @@ export const formatBackupResult = (
     ...(result.inconsistent ?? []).flatMap(({ what, why }) =>
       wrapText(`NOT CONSISTENT: ${what}: ${why}`, columns, '', '  '),
     ),
+    ...(result.undecryptable ? wrapText(UNDECRYPTABLE_TEXT, columns, '', '  ') : []),
     ...formatDeploymentLacks(result.deployment, columns),
     ...incomplete.flatMap((why) => wrapText(`INCOMPLETE: ${why}`, columns, '', '  ')),
   ]
 }
 
 interface BackupSetup {
-  /** The store as the operator named it. */
-  readonly where: string
+  readonly chosen: ChosenStore
   readonly options: CreateBackupOptions
   readonly ports: CreateBackupPorts
   readonly line: TransferLine
@@ -315,7 +339,7 @@ export const withBackupSetup = async (
       clock,
     }
     const exit = await work({
-      where: chosen.where,
+      chosen,
       options,
       ports,
       line,

@@ -17,6 +17,7 @@ import type { ShardFlag } from '../flags.ts'
 import {
   formatBackupResult,
   getBackupExit,
+  markIfUndecryptable,
   noteNewStore,
   type ShardedCreateInvocation,
   toBackupResultJson,
@@ -105,7 +106,7 @@ export const runCreateShard = async (invocation: ShardedCreateInvocation, flag: 
   const { shard, of } = flag
   const racks = parseShardRacks(invocation.options.rack ?? null, flag)
 
-  return withBackupSetup(invocation, async ({ where, ports, line, onEvent, ...setup }) => {
+  return withBackupSetup(invocation, async ({ chosen: { where }, ports, line, onEvent, ...setup }) => {
     const options = { ...setup.options, rack: racks[shard - 1] ?? null }
     noteNewStore(where, line)
     interruption.onFirstSignal(() =>
@@ -157,7 +158,7 @@ export const runCreateWorker = async (invocation: ShardedCreateInvocation): Prom
     machines: advise`on machines of your own, start ${kdr('backup', 'create', '--shard', '1/4')} on one, 2/4 on the next, and so on`,
     alone: 'without --workers, one pod makes the backup',
   })
-  return withBackupSetup(invocation, async ({ options: jobOptions, ports, line, onEvent }) => {
+  return withBackupSetup(invocation, async ({ chosen, options: jobOptions, ports, line, onEvent }) => {
     const { clock, store } = ports
     // --rate is for all workers together.
     const bytesPerSecond = jobOptions.bytesPerSecond === null ? null : Math.ceil(jobOptions.bytesPerSecond / worker.of)
@@ -177,7 +178,9 @@ export const runCreateWorker = async (invocation: ShardedCreateInvocation): Prom
 
     const outcome = await runBackupWorker(options, ports, worker, { report: onEvent, onNamed }, interruption.signal)
     line.close()
-    printWorkerResult(terminal, worker, outcome, store.location, clock.monotonic() - began)
-    return getBackupExit(outcome.result)
+    // Only the worker that completes the backup may fail, or Kubernetes would stop the others.
+    const result = outcome.result && (await markIfUndecryptable(outcome.result, chosen, options))
+    printWorkerResult(terminal, worker, { ...outcome, result }, store.location, clock.monotonic() - began)
+    return result === null ? 'ok' : getBackupExit(result)
   })
 }

@@ -9,21 +9,22 @@ import { createHash } from 'node:crypto'
 import type { PrunePlan } from '../../../../backup/prune/plan.ts'
 import { listBackupRemovals, type PruneResult, type RemovalJournal } from '../../../../backup/prune/remove.ts'
 import type { BackupInUse, PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
-import { listReadBackups, migrateTopicSources } from '../../../../backup/recover/recipe.ts'
+import { listReadBackups } from '../../../../backup/recover/recipe.ts'
 import type { RestoreOptions } from '../../../../backup/restore/options.ts'
 import type { Gate, JournalOutcome } from '../../../../engine/events.ts'
 import { decodeJournalValue, encodeJournalValue } from '../../../../engine/journal-values.ts'
 import { type ExitName, errorMessage, KdrError } from '../../../../errors.ts'
 import { advise, joinAdvice, kdrNext } from '../../../../model/advice.ts'
 import { claimGoodNews, toEvidence } from '../../../../model/evidence.ts'
+import { PRUNE_RUNBOOK_ID } from '../../../../model/run-id.ts'
 import { formatPruneAgainHint } from '../../../../operations/resume-command.ts'
 import type { LocalState } from '../../../../operations/world.ts'
 import type { RunStore } from '../../../../ports/run-store.ts'
 import { isResumable, listRunsOf, type RunSummary } from '../../../../report/history.ts'
-import { PRUNE_RUNBOOK_ID } from '../../../../report/journal-summary.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore/runbook.ts'
 import type { RecoveryOptions } from '../../../../scenarios/shared/scenario.ts'
-import type { CombinedRecords, TopicIncident } from '../../../../steps/data/find-topic.ts'
+import { migrateCombinedTopics } from '../../../../steps/data/combine-records.ts'
+import { migrateTopicIncidents } from '../../../../steps/data/find-topic.ts'
 import { days, type Instant, plural } from '../../../../units.ts'
 import { type ApprovalInvocation, canAskOperator } from '../../../run/approval.ts'
 import {
@@ -241,9 +242,10 @@ const getRestoreSource = (started: RunSummary['started']): Pick<RestoreOptions, 
 const listBackupsOfTopicRun = (lines: RunSummary['lines']): readonly string[] =>
   lines.flatMap((line) => {
     if (line.type !== 'step.settled') return []
-    if (line.step === 'combine-records') return (line.target as CombinedRecords).saved?.name ?? []
+    if (line.step === 'combine-records')
+      return migrateCombinedTopics(line.target as object).topics.flatMap(({ saved }) => saved?.name ?? [])
     return line.step === 'find-topic'
-      ? listReadBackups(migrateTopicSources((line.target as TopicIncident).sources))
+      ? migrateTopicIncidents(line.target as object).topics.flatMap(({ sources }) => listReadBackups(sources))
       : []
   })
 

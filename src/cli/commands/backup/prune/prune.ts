@@ -8,6 +8,7 @@ import {
   listTopicsLosingLastCopy,
 } from '../../../../backup/prune/approval.ts'
 import { describeOverdueChain } from '../../../../backup/prune/overdue.ts'
+import { readStoredClusters } from '../../../../backup/prune/owner.ts'
 import type { ForgottenTopic, PrunePlan } from '../../../../backup/prune/plan.ts'
 import { planStorePrune } from '../../../../backup/prune/plan-store.ts'
 import { listBackupRemovals, type PruneResult, removeBackups } from '../../../../backup/prune/remove.ts'
@@ -34,6 +35,7 @@ import { openLocalState } from '../../../wiring/world.ts'
 import { KEEP_FLAGS } from '../flags.ts'
 import { createInUseLister } from './in-use.ts'
 import { openPruneJournal, type PruneJournal, summarisePrune } from './journal.ts'
+import { choosePruneScope, type PruneScope } from './scope.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -116,13 +118,17 @@ const formatDeletions = ({ replaced, chains, loose }: PrunePlan): string => {
   ]).join(', and ')
 }
 
+const describeWholeStore = ({ wholeStore }: PruneScope): readonly string[] =>
+  wholeStore === undefined ? [] : [`the rules apply to ${wholeStore.length} clusters: ${wholeStore.join(', ')}`]
+
 /** Builds the question before the deletion. The operator must type the store's location (the `challenge`). */
-const buildPruneGate = (plan: PrunePlan, storeLocation: string): AskedGate => ({
+const buildPruneGate = (plan: PrunePlan, storeLocation: string, scope: PruneScope): AskedGate => ({
   effect: 'delete',
   ask: 'type',
   challenge: storeLocation,
   text: compact([
     `delete ${formatDeletions(plan)}, from ${storeLocation} (delete)`,
+    ...describeWholeStore(scope),
     listTopicsLosingLastCopy(plan).length > 0 &&
       `this deletes the LAST copy of ${joinWithLimit(listTopicsLosingLastCopy(plan))}`,
     ...listChainsBeforeOpenReset(plan).map(
@@ -219,10 +225,18 @@ const parsePrunePolicy = ({ options }: PruneInvocation, { settings: { keep } }: 
   )
 }
 
+/** Whether the command line has the store and every rule that lets kdr delete. */
+const isPolicyTyped = ({ options }: PruneInvocation, { settings: { keep } }: ChosenStore): boolean => {
+  const hasTypedAge = (options.keepDays ?? options.keepFull) !== undefined || (keep.days ?? keep.full) === null
+  const hasTypedTopics = options.forgetTopic !== undefined || keep.forgetTopics === undefined
+  return options.store !== undefined && hasTypedAge && hasTypedTopics
+}
+
 interface PruneTask {
   readonly localState: LocalState
   readonly store: BackupStore
   readonly policy: PrunePolicy
+  readonly scope: PruneScope
   /**
    * The time of the first plan. kdr plans again before it deletes, and uses the same time so that no backup ages in
    * between.
@@ -235,8 +249,8 @@ interface PruneTask {
 }
 
 /** Makes a plan from the current files of the store. */
-const makePrunePlan = async ({ store, policy, now, cache, listInUse, signal }: PruneTask): Promise<PrunePlan> =>
-  planStorePrune(store, { ...policy, inUse: await listInUse(now) }, { now, cache }, signal)
+const makePrunePlan = async ({ store, policy, scope, now, cache, listInUse, signal }: PruneTask): Promise<PrunePlan> =>
+  planStorePrune(store, { ...policy, foreign: scope.foreign, inUse: await listInUse(now) }, { now, cache }, signal)
 
 const askPruneApproval = async (
   invocation: PruneInvocation,
@@ -280,7 +294,7 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
   const journal = openPruneJournal(invocation, localState, store.location, plan, policy)
 
   try {
-    const gate = buildPruneGate(plan, store.location)
+    const gate = buildPruneGate(plan, store.location, task.scope)
     journal.asked(gate)
     const answer = await askPruneApproval(invocation, gate, store.location)
     journal.answered(answer)
@@ -325,18 +339,26 @@ export const run = async (invocation: PruneInvocation): Promise<ExitName> => {
 
   return withStore(chosen, async (store) => {
     const localState = await openLocalState(env)
+    const cache = createCatalogCache()
+    const clusters = await readStoredClusters(store, cache, interruption.signal)
+    const scope = await choosePruneScope(invocation, chosen, clusters, isPolicyTyped(invocation, chosen))
     const task = {
       localState,
       listInUse: createInUseLister(invocation, localState, store.location),
       store,
       policy,
       now: Date.now(),
-      cache: createCatalogCache(),
+      scope,
+      cache,
       signal: interruption.signal,
     }
 
     const plan = await makePrunePlan(task)
-    const notes = [...plan.notes, ...plan.overdue.map((one) => describeOverdueChain(one, store.location, policy))]
+    const notes = [
+      ...describeWholeStore(scope),
+      ...plan.notes,
+      ...plan.overdue.map((one) => describeOverdueChain(one, store.location, policy, scope.cluster)),
+    ]
     if (terminal.format === 'text')
       printLines(terminal, formatPrunePlan(spellCommands({ ...plan, notes }, terminal.selection), terminal.columns))
 

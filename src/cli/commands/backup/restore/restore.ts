@@ -34,7 +34,7 @@ export const spec = defineCommand({
     what: {
       help:
         'metadata: topics, ACLs and quotas; data: records and consumer groups; ' +
-        'retention: only the retention that a complete loss has left off',
+        'retention: only the retention that a restore has left off',
       choices: ['metadata', 'data', 'all', 'retention'],
     },
   },
@@ -43,8 +43,14 @@ export const spec = defineCommand({
     ...STORE_AS_OF_FLAG,
     '--topic <glob>': { help: 'only topics that match (repeatable)', parse: collectRepeated },
     '--topic-prefix <prefix>': 'put this before the name of every restored topic',
+    '--from-time <time>': {
+      help: 'only records from this time on, into a copy; needs --topic-prefix',
+      parse: parseTimeFlag,
+    },
     '--to-time <time>': { help: 'go back to this time, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
     '--retained-only': 'leave out the records that retention or DeleteRecords had already removed from Kafka',
+    '--restore-retention':
+      'give each topic its retention without a question, even if most restored records then expire',
     '--existing <policy>': {
       help: 'what to do with topics that already hold records; recreate deletes them first',
       choices: ['refuse', 'recreate'],
@@ -75,6 +81,7 @@ export const spec = defineCommand({
     'kdr backup restore full_backup_20261123_031500 retention --cluster prod',
     'kdr backup restore full_backup_20261123_031500 data --cluster new',
     "kdr backup restore latest all --topic 'orders.*' --topic-prefix restored. --to-time 2026-11-23T03:00:00Z",
+    'kdr backup restore latest all --topic orders --topic-prefix copy. --from-time 2026-11-23T02:00:00Z',
     'kdr backup restore latest all --cluster new --non-interactive --allow change --output json',
     "kdr backup restore latest all --cluster new --first 'payments*' --exclude-topic clicks",
     'kdr backup restore latest all --cluster new --shard 1/4',
@@ -117,12 +124,14 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
 
   const choices: RestoreChoices = {
     ...readRestoreFlags(invocation),
+    ...pick(options, ['fromTime']),
     what: parseRestoreScope(what),
     topics: options.topic ?? [],
     topicPrefix: options.topicPrefix ?? null,
     existing: options.existing,
     acceptLossy: options.lossy === true,
     groups: options.groups !== false,
+    ...(options.restoreRetention && { restoreRetention: true }),
     ...(shard === undefined || shard.of === 1 ? {} : { shards: shard.of }),
   }
 

@@ -22,8 +22,12 @@ const OUTCOMES: Readonly<
   corrupt: { exit: 'corrupt', label: 'CORRUPT: do not restore it' },
 }
 
+const UNDECRYPTED_TEXT =
+  'NOT DECRYPTED: kdr has no key, and has decrypted nothing. To prove that you can restore this backup, ' +
+  'verify it with its identity or passphrase under backup.encryption.'
+
 const formatBackupVerification = (result: BackupVerifyResult, where: string, columns: number): readonly Message[] => {
-  const { name, level, outcome, links, problems, warnings, records } = result
+  const { name, level, outcome, links, problems, warnings, records, undecrypted } = result
   const decoded = records === null ? '' : `, decoded ${formatThousands(records)} records`
   const decodeHint = [
     'To also decode every batch:',
@@ -31,10 +35,11 @@ const formatBackupVerification = (result: BackupVerifyResult, where: string, col
   ]
   return [
     ...wrapText(`${name} ${OUTCOMES[toPlainWord(outcome)].label}`, columns, '', '  '),
+    ...(undecrypted ? wrapText(UNDECRYPTED_TEXT, columns, '', '  ') : []),
     ...problems.flatMap(({ what, where }) => wrapText(`${where}: ${what}`, columns, '  - ', '    ')),
     ...warnings.flatMap(({ what, where }) => wrapText(`warning: ${where}: ${what}`, columns, '  - ', '    ')),
     ...wrapText(`Read ${plural(links.length, 'archive')} from the first byte to the last${decoded}.`, columns),
-    ...(level === 'file' && outcome === 'intact' ? decodeHint : []),
+    ...(level === 'file' && outcome === 'intact' && !undecrypted ? decodeHint : []),
   ]
 }
 

@@ -11,8 +11,8 @@ import type { Terminal } from '../../../terminal.ts'
 import { formatDrillResult } from '../cluster.ts'
 
 export const describeRealRecords = (cluster: string, folder: string, needed: number, free: number): string =>
-  `warning: real records of ${cluster} will be on this machine until the drill ends. They are not encrypted, and ` +
-  `every user of the machine can read them from the lab's broker. The lab needs about ${formatBytes(needed)} of ` +
+  `warning: real records of ${cluster} will be on this machine until the drill ends. They are not encrypted. ` +
+  `The lab needs about ${formatBytes(needed)} of ` +
   `${formatBytes(free)} free in ${folder}`
 
 /**

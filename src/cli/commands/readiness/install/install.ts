@@ -117,21 +117,19 @@ const buildClusterArgs = (invocation: Invocation, { flags, name }: ChosenCluster
   return [...(path === null ? [] : ['--config', path]), ...(flags === undefined ? ['--cluster', name] : [])]
 }
 
-/**
- * Returns the --store flag for the jobs if the operator gave one, because their configuration does not name that store.
- */
-const buildStoreArgs = (invocation: Invocation): readonly string[] =>
-  invocation.options.store === undefined ? [] : ['--store', chooseBackupStore(invocation).where]
+/** Returns the --store flag for the jobs, unless their configuration names both the cluster and its store. */
+const buildStoreArgs = (invocation: Invocation, { kind }: ChosenCluster): readonly string[] =>
+  invocation.options.store === undefined && kind !== 'found' ? [] : ['--store', chooseBackupStore(invocation).where]
 
 /** Builds the job that writes kdr's metrics every minute, for the node exporter's textfile collector. */
-const buildMetricsJob = (invocation: InstallInvocation, file: string): ScheduledJob =>
+const buildMetricsJob = (invocation: InstallInvocation, chosen: ChosenCluster, file: string): ScheduledJob =>
   scheduleJob('metrics', '* * * * *', [
     'readiness',
     '--format',
     'prometheus',
     '--file',
     file,
-    ...buildStoreArgs(invocation),
+    ...buildStoreArgs(invocation, chosen),
   ])
 
 /** Whether the backups go to a folder and not to a bucket. Returns false if no backup store is named. */
@@ -223,7 +221,7 @@ const printHostSchedule = async (
   const isSystemd = protectArgs !== null || invocation.options.for === 'systemd'
   // Only the script for systemd runs as root, and so can give the job a folder of its own.
   const metricsFile = metrics && ((isSystemd ? metrics.own : null) ?? metrics.collected)
-  const jobs = metricsFile === null ? otherJobs : [...otherJobs, buildMetricsJob(invocation, metricsFile)]
+  const jobs = metricsFile === null ? otherJobs : [...otherJobs, buildMetricsJob(invocation, chosen, metricsFile)]
   const selector = buildClusterArgs(invocation, chosen)
   // Call this kdr by its full path, because cron has only a minimal PATH.
   const plan = {
@@ -291,7 +289,7 @@ const printSchedule = async (
   const request = {
     store: where,
     keepsByConfiguration: settings.keep.days !== null || settings.keep.full !== null,
-    storeFlags: scheduler === 'kubernetes' ? [] : buildStoreArgs(invocation),
+    storeFlags: scheduler === 'kubernetes' ? [] : buildStoreArgs(invocation, chosen),
     workers: workers ?? null,
     lab: lab?.drillArgs ?? null,
   }

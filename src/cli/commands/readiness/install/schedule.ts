@@ -5,7 +5,7 @@ import { compact, unique } from '../../../../collections.ts'
 import { parseBucketLocation } from '../../../../config/backup.ts'
 import { usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
-import { omitFlags } from '../../../../model/kdr-command.ts'
+import { addSelection, omitFlags } from '../../../../model/kdr-command.ts'
 import type { ChosenCluster } from '../../../../operations/world.ts'
 import { ALL_SCENARIOS } from '../../../../scenarios/index.ts'
 import { type Millis, minutes } from '../../../../units.ts'
@@ -204,13 +204,18 @@ const formatNoteComment = (schedule: HostSchedule): readonly string[] => {
 
 type HostCommand = Pick<ScheduledJob, 'args' | 'namesCluster' | 'environment'>
 
-/** The whole command line of a job. */
+/**
+ * The whole command line of a job. A prune takes no flags such as --bootstrap, so it gets the cluster's name: without
+ * one, its rule would apply to every cluster in the store.
+ */
 const listJobCommandWords = (
-  { kdr, clusterFlags = [] }: HostSchedule,
+  { kdr, cluster, clusterFlags = [] }: HostSchedule,
   { args, namesCluster, environment }: HostCommand,
 ): readonly string[] => {
   const variables = Object.entries(environment ?? {}).map(([name, value]) => `${name}=${value}`)
-  const command = namesCluster ? [...omitFlags(kdr, ['--cluster']), ...args] : [...kdr, ...args, ...clusterFlags]
+  const selected =
+    clusterFlags.length === 0 ? args : addSelection(args, { cluster: { name: cluster, flags: clusterFlags } })
+  const command = namesCluster ? [...omitFlags(kdr, ['--cluster']), ...args] : [...kdr, ...selected]
   return requireSingleLine(variables.length === 0 ? command : ['/usr/bin/env', ...variables, ...command])
 }
 

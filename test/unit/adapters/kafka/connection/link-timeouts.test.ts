@@ -2,7 +2,8 @@
 // a login: ApiVersions.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
-import { BrokerLink, type LinkTimeoutMode } from '../../../../../src/adapters/kafka/connection/link.ts'
+import { BrokerLink } from '../../../../../src/adapters/kafka/connection/link.ts'
+import type { LateAnswer } from '../../../../../src/adapters/kafka/connection/timeouts.ts'
 import { ListGroups } from '../../../../../src/adapters/kafka/messages/groups.ts'
 import { WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 import { KdrError } from '../../../../../src/errors.ts'
@@ -52,13 +53,9 @@ const slowBroker = async (name = 'g') => {
   return { port: getPort(server), release }
 }
 
-const linkTo = (port: number, whenLate: LinkTimeoutMode) => {
+const linkTo = (port: number) => {
   const dial = (host: string, to: number) => connect({ host, port: to })
-  return new BrokerLink(
-    `127.0.0.1:${port}`,
-    { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 1000 },
-    whenLate,
-  )
+  return new BrokerLink(`127.0.0.1:${port}`, { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 1000 })
 }
 
 afterEach(() => {
@@ -68,17 +65,17 @@ afterEach(() => {
 
 test('a broker connection returns a response that arrives before the timeout', async () => {
   const broker = await slowBroker()
-  const link = linkTo(broker.port, 'breaks')
+  const link = linkTo(broker.port)
   const asked = link.request(ListGroups, null, NO_ABORT)
   setTimeout(broker.release, 50)
   expect(await asked).toEqual({ error: 0, groups: [{ id: 'g', state: 'Empty', protocolType: 'consumer' }] })
-  expect([link.broken, link.abandoned]).toEqual([false, false])
+  expect(link.broken).toBe(false)
   link.destroy(new KdrError('done', { code: 'closed' }))
 })
 
 test('a broker connection closes after a timeout, and fails all pending requests with the same error', async () => {
   const broker = await slowBroker()
-  const link = linkTo(broker.port, 'breaks')
+  const link = linkTo(broker.port)
   const results = await Promise.allSettled([
     link.request(ListGroups, null, NO_ABORT),
     link.request(ListGroups, null, NO_ABORT, 60_000),
@@ -90,35 +87,34 @@ test('a broker connection closes after a timeout, and fails all pending requests
   expect(link.broken).toBe(true)
 })
 
-test('a broker connection that stays open after a timeout is marked as still awaiting a response, until the late response arrives', async () => {
+test('a broker connection hands over the answer that comes after a timeout, and takes no other request', async () => {
   const broker = await slowBroker()
-  const link = linkTo(broker.port, 'lingers')
-  await expect(link.request(ListGroups, null, NO_ABORT)).rejects.toMatchObject({ code: 'broker-silent' })
-  expect([link.broken, link.abandoned]).toEqual([false, true])
+  const link = linkTo(broker.port)
+  const late: LateAnswer[] = []
+  const asked = link.request(ListGroups, null, NO_ABORT, 0, (each) => late.push(each))
+  await expect(asked).rejects.toMatchObject({ code: 'broker-silent' })
+  expect([link.broken, late.length]).toEqual([true, 1])
   broker.release()
-  await expect.poll(() => link.abandoned).toBe(false)
-  const asked = link.request(ListGroups, null, NO_ABORT)
-  setTimeout(broker.release, 50)
-  expect((await asked).groups).toHaveLength(1)
-  link.destroy(new KdrError('done', { code: 'closed' }))
+  await expect(late[0]?.answer).resolves.toBeInstanceOf(Buffer)
+  late[0]?.hangUp()
+  await expect.poll(() => sockets.every(({ closed }) => closed)).toBe(true)
 })
 
-test('a broker connection is marked as still awaiting a response after its request was aborted, until the connection breaks', async () => {
+test('a broker connection hands over the answer to an aborted request, which fails when the connection breaks', async () => {
   const broker = await slowBroker()
-  const link = linkTo(broker.port, 'lingers')
+  const link = linkTo(broker.port)
   await link.versions(NO_ABORT)
-  const controller = new AbortController()
-  const asked = link.request(ListGroups, null, controller.signal)
+  const [controller, late] = [new AbortController(), [] as LateAnswer[]]
+  const asked = link.request(ListGroups, null, controller.signal, 0, (each) => late.push(each))
   setTimeout(() => controller.abort(new Error('enough')), 50)
   await expect(asked).rejects.toThrow('enough')
-  expect(link.abandoned).toBe(true)
   for (const socket of sockets) socket.destroy()
-  await expect.poll(() => [link.broken, link.abandoned]).toEqual([true, false])
+  await expect(late[0]?.answer).rejects.toThrow()
 })
 
 test('a broker connection does not send a request for an API that the broker does not offer', async () => {
   const broker = await slowBroker()
-  const link = linkTo(broker.port, 'breaks')
+  const link = linkTo(broker.port)
   await expect(link.request({ ...ListGroups, key: 55, name: 'DescribeQuorum' }, null, NO_ABORT)).rejects.toMatchObject({
     code: 'api-not-offered',
   })
@@ -129,7 +125,7 @@ test('a broker connection does not send a request for an API that the broker doe
 test('a broker connection does not keep old responses in memory', async () => {
   const broker = await slowBroker('g'.repeat(30_000))
   broker.release()
-  const link = linkTo(broker.port, 'breaks')
+  const link = linkTo(broker.port)
   await link.request(ListGroups, null, NO_ABORT)
   const before = measureLiveBuffers()
   for (let asked = 0; asked < 300; asked += 1) await link.request(ListGroups, null, NO_ABORT)

@@ -5,6 +5,7 @@ import { afterEach, describe, expect, test } from 'vitest'
 import type { LinkSettings } from '../../../../../src/adapters/kafka/connection/link.ts'
 import { coalesceBuffers } from '../../../../../src/adapters/kafka/connection/raw-frames.ts'
 import { RawLink } from '../../../../../src/adapters/kafka/connection/raw-link.ts'
+import type { LateAnswer } from '../../../../../src/adapters/kafka/connection/timeouts.ts'
 import { buildOnReadOptions } from '../../../../../src/adapters/system/streams.ts'
 import { SlabPool } from '../../../../../src/model/memory.ts'
 import { findClosedAddress } from '../../../../helpers/closed-address.ts'
@@ -305,4 +306,22 @@ describe('SASL login on a raw broker connection', () => {
       code: 'authentication-failed',
     })
   })
+})
+
+test.each([true, false])('a silent link stays open until the late answer begins (direct: %s)', async (direct) => {
+  const answers: (() => void)[] = []
+  const endpoint = await serve(({ correlation }, socket) => {
+    answers.push(() => socket.write(framed(correlation, Buffer.alloc(4))))
+    return null
+  })
+  const [link, late] = [open(endpoint, direct), [] as LateAnswer[]]
+  const asked = [1, 2].map(() => link.request(ECHO, [Buffer.alloc(1)], 200, soon(), (each) => late.push(each)))
+  const failure = { status: 'rejected', reason: { code: 'broker-silent' } }
+  expect(await Promise.allSettled(asked)).toMatchObject([failure, failure])
+  // The broker works only on the first request.
+  expect([link.broken, late.length]).toEqual([true, 1])
+  await expect.poll(() => answers.length).toBe(2)
+  answers[0]?.()
+  await expect(late[0]?.answer).resolves.toBeUndefined()
+  late[0]?.hangUp()
 })

@@ -97,7 +97,9 @@ beforeEach(async () => {
     const partitions = [{ partition: 0, leader: leads, leaderEpoch: 0, replicas: [1, 2] }]
     return { answer: { brokers, topics: [{ name: 't', error: 0, partitions }] }, by: '' }
   }
-  fetcher = new RawFetcher({ metadata } as unknown as ClusterClient, {
+  const sendBlocking: ClusterClient['sendBlocking'] = (_endpoint, _request, _signal, send) =>
+    send(({ answer, hangUp }) => void Promise.allSettled([answer, hangUp()]))
+  fetcher = new RawFetcher({ metadata, sendBlocking } as unknown as ClusterClient, {
     clientId: 'test',
     tls: null,
     sasl: null,

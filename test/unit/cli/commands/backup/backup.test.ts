@@ -179,8 +179,14 @@ describe('kdr backup verify', () => {
     const sealed = await json('verify', 'full_backup_20270101_000000', '--store', folder)
     expect(sealed).toMatchObject({
       code: 0,
-      document: { outcome: 'intact', warnings: [{ what: expect.stringContaining('kdr has no key') }] },
+      document: {
+        outcome: 'intact',
+        undecrypted: true,
+        warnings: [{ what: expect.stringContaining('kdr has no key') }],
+      },
     })
+    const shown = await kdr(['backup', 'verify', 'full_backup_20270101_000000', '--store', folder])
+    expect(shown.out).toContain('intact\nNOT DECRYPTED: kdr has no key, and has decrypted nothing.')
     expect(await json('verify', 'full_backup_20270101_000000', '--store', folder, '--level', 'record')).toMatchObject({
       code: 22,
       document: { hint: expect.stringContaining('encryption: { identity') },
@@ -190,7 +196,9 @@ describe('kdr backup verify', () => {
       join(kdr.home, 'kdr.yaml'),
       'backup: { store: backups, encryption: { identity: { file: key.txt } } }\n',
     )
-    expect(await json('verify', 'full_backup_20270101_000000')).toMatchObject({ code: 0, document: { warnings: [] } })
+    const opened = await json('verify', 'full_backup_20270101_000000')
+    expect(opened).toMatchObject({ code: 0, document: { warnings: [] } })
+    expect(opened.document).not.toHaveProperty('undecrypted')
   })
 
   it('accepts the path of an archive instead of a backup name', async () => {

@@ -111,6 +111,7 @@ describe('the report of a restore', () => {
     status: claimGoodNews('complete', SAMPLE_EVIDENCE),
     topics: 2,
     records: 1234,
+    expiring: 0,
     offsets: 'preserved',
     groups: 1,
     partitions: [],

@@ -71,6 +71,16 @@ describe('a user-defined step that runs a command', () => {
     expect(existsSync(join(kdr.home, 'hit'))).toBe(false)
   })
 
+  it('leaves a service running that goes on writing, and keeps no half-written line of it', async () => {
+    const service = 'until [ -e go ]; do sleep 0.1; done; printf ter2; seq 200000 && seq 200000 >&2 && touch finished'
+    const script = `echo started; printf hun; (${service}) &`
+    const result = await execute(`command: [sh, -c, '${script}']\n    env: { KEY: { env: K } }`, { K: 'hunter2' })
+    expect(result).toMatchObject({ state: 'done', output: 'started\n' })
+
+    writeFileSync(join(kdr.home, 'go'), '')
+    await expect.poll(() => existsSync(join(kdr.home, 'finished')), { timeout: 30_000 }).toBe(true)
+  })
+
   it('fails if the command exits with a non-zero code, or if the program does not exist', async () => {
     expect(await execute("command: [sh, -c, 'echo no >&2; exit 3']")).toMatchObject({ state: 'failed', output: 'no\n' })
     await expect(execute('command: say')).rejects.toThrow('is not in the PATH')

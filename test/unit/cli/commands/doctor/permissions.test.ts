@@ -123,7 +123,7 @@ it('kdr doctor reports the permissions as unknown if no broker answers', async (
 })
 
 it('kdr doctor warns of a permission that a restore lacks on one topic, and grants it for all topics', async () => {
-  const butOne: SimAuthorizer = (_, name, operation) => !(name === 'orders' && operation === 'WRITE')
+  const butOne: SimAuthorizer = (_, name, operation) => operation !== 'WRITE' || !/^(orders|unnamed)/.test(name)
   expect(await asked(butOne, { check: checkRestoreAcls })).toMatchObject({
     result: 'FAIL',
     required: false,
@@ -131,6 +131,14 @@ it('kdr doctor warns of a permission that a restore lacks on one topic, and gran
     fix: expect.stringMatching(/--allow-principal User:kdr --operation Write --topic \*$/),
   })
 })
+
+it.each([checkRecoveryAcls, checkRestoreAcls])(
+  'kdr doctor grants nothing on all topics where that would close the topics without ACLs',
+  async (check) => {
+    const butOne: SimAuthorizer = (_, name, operation) => !(name === 'orders' && operation === 'ALTER_CONFIGS')
+    expect((await asked(butOne, { check })).fix).toMatch(/--operation AlterConfigs --topic orders$/)
+  },
+)
 
 it('kdr doctor prints no kafka-acls command where an operator would remove its ACLs', async () => {
   const grantAdvice = 'add them to the KafkaUser'

@@ -1,6 +1,6 @@
 // Looks up which ACLs apply to a topic or group, and which principals they allow or deny an operation.
 import { groupBy, unique } from '../collections.ts'
-import type { AclBinding } from '../model/contents.ts'
+import type { AclBinding } from './contents.ts'
 
 export const ANY_USER = 'User:*'
 

@@ -1,0 +1,128 @@
+// The step that ends `kdr recover topic`. It reports what has come back of each topic, what is lost, and which topics
+// are left for another run.
+import { getBackupStatus } from '../../backup/format/manifest.ts'
+import { listSourceBackups } from '../../backup/recover/recipe.ts'
+import { compact, joinTruncatedBy, sumBy } from '../../collections.ts'
+import { decide, type Step } from '../../engine/step.ts'
+import { formatRestoreFlag } from '../../model/restore-flags.ts'
+import { type Shortfall, shortfall } from '../../model/verdict.ts'
+import { formatUtcTime, plural, seconds } from '../../units.ts'
+import { listPurgeShortfalls, type RecoveredTopic } from './combine-records.ts'
+import {
+  DATA_REPORT_STEP_ID,
+  type DataRecoveryOptions,
+  listNamedTopics,
+  type TopicObstacle,
+  type TopicReport,
+  type TopicsReport,
+  type UnsavedPeriod,
+} from './context.ts'
+import { describeTopicObstacle } from './each-topic.ts'
+
+export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPeriod): string =>
+  compact([
+    `writes from ${formatUtcTime(from)} until the deletion (before ${formatUtcTime(to)})`,
+    Boolean(atLeast) && `: at least ${plural(atLeast ?? 0, 'offset')}`,
+    damaged && '; they are in no backup that kdr can use',
+  ]).join('')
+
+const listTopicShortfalls = (recovered: RecoveredTopic): readonly Shortfall[] => [
+  ...listPurgeShortfalls(recovered.topic, recovered),
+  ...recovered.sources.damage.map((what) => shortfall('backup-gap', what)),
+  ...recovered.warnings.map((what) => shortfall('doubt', what)),
+]
+
+/** These records lie in the lost period, which the run judges by its length. So they do not make it incomplete. */
+const listCountedLosses = ({ topic, unsaved }: RecoveredTopic): readonly Shortfall[] =>
+  unsaved.flatMap((period) =>
+    period.atLeast
+      ? shortfall('records-lost', `${topic} has lost the ${describeUnsavedPeriod(period)}`, {
+          records: period.atLeast,
+          accepted: true,
+        })
+      : [],
+  )
+
+const toStatus = (warnings: readonly string[]) =>
+  getBackupStatus({ status: warnings.length === 0 ? 'complete' : 'incomplete', topics: 1 })
+
+const toTopicReport = (recovered: RecoveredTopic): TopicReport => {
+  const { topic, sources, unsaved, restored, purged, appended, removed, saved, groups, retainedOnly } = recovered
+  const warnings = listTopicShortfalls(recovered).map(({ what }) => what)
+  return {
+    topic,
+    status: toStatus(warnings),
+    backups: listSourceBackups(sources),
+    saved: saved?.name ?? null,
+    restored,
+    appended,
+    removed,
+    leftOut: retainedOnly ? (recovered.deleted?.records ?? 0) : 0,
+    purged,
+    unsaved,
+    groups,
+    warnings,
+  }
+}
+
+/** Reads the result of the step in a journal. Up to kdr 0.10.0, it was the report of one topic. */
+export const migrateTopicsReport = (journalled: object): TopicsReport => {
+  if ('topics' in journalled) return journalled as TopicsReport
+  const report = { purged: null, leftOut: 0, ...journalled } as TopicReport
+  return { ...report, topics: [report], notRecovered: [], intact: [] }
+}
+
+/** Returns the words after `kdr` that recover these topics with the choices of this run. */
+const formatRecovery = (options: DataRecoveryOptions, obstacles: readonly TopicObstacle[]): readonly string[] => [
+  'recover',
+  'topic',
+  ...obstacles.map(({ topic }) => topic),
+  ...(options.backup === null ? [] : ['--backup', options.backup]),
+  ...(['toTime', 'retainedOnly', 'restoreRetention', 'fence'] as const).flatMap((name) =>
+    formatRestoreFlag(options, name),
+  ),
+  ...(options.restorePurged ? ['--restore-purged'] : []),
+]
+
+interface RecoveryProgress {
+  /** The topics that are still part of the run. */
+  readonly listTopics: () => readonly RecoveredTopic[]
+  readonly listObstacles: () => readonly TopicObstacle[]
+  readonly listIntact: () => readonly string[]
+}
+
+export const reportTopicRecovery = (options: DataRecoveryOptions, progress: RecoveryProgress): Step =>
+  decide<TopicsReport>({
+    id: DATA_REPORT_STEP_ID,
+    title: 'Say what came back, and what no backup has',
+    brief: true,
+    why: 'Records between the last backup and the deletion are lost. Their producers may be able to send them again.',
+    budget: { expected: seconds(1) },
+    resolve: async () => {
+      const [topics, notRecovered] = [progress.listTopics().map(toTopicReport), progress.listObstacles()]
+      const warnings = [...notRecovered.map(describeTopicObstacle), ...topics.flatMap((each) => each.warnings)]
+      const single = listNamedTopics(options).length === 1 && topics[0]
+      return {
+        target: {
+          ...single,
+          status: toStatus(warnings),
+          warnings,
+          topics,
+          notRecovered,
+          intact: progress.listIntact(),
+        },
+      }
+    },
+    migrate: migrateTopicsReport,
+    shortfalls: (_, { notRecovered }) => [
+      ...notRecovered.map((obstacle) => ({
+        ...shortfall('not-restored', describeTopicObstacle(obstacle)),
+        repair: formatRecovery(options, notRecovered),
+      })),
+      ...progress.listTopics().flatMap((each) => [...listTopicShortfalls(each), ...listCountedLosses(each)]),
+    ],
+    summary: ({ topics }) => {
+      const records = sumBy(topics, ({ restored, appended }) => restored + appended)
+      return `${plural(records, 'record')} for ${joinTruncatedBy(topics, ({ topic }) => topic)}`
+    },
+  }).step

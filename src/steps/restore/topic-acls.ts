@@ -1,0 +1,156 @@
+// The step that decides which ACLs a restore of some topics, of copies or of records alone creates, or a recovery of
+// topics. It gathers the facts, and judgement/topic-acls.ts has the rules. A whole restore creates every ACL instead.
+
+import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import { compact, joinTruncatedBy } from '../../collections.ts'
+import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import { chooseTopicAcls } from '../../judgement/topic-acls.ts'
+import { ANY_USER } from '../../model/acls.ts'
+import { type AclBinding, describeAcl, parseAclKey, toAclKey } from '../../model/contents.ts'
+import { listVisibleTopics } from '../../model/facts.ts'
+import { omitFenceAcls } from '../../model/fence-acls.ts'
+import { isUnknownBecause } from '../../model/known.ts'
+import { PAIR_RECORD_TOPIC } from '../../model/pair/pair.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import {
+  type AclPlan,
+  getAccessPart,
+  openChosenChain,
+  type RestoreContext,
+  readChosenMetadata,
+  restoresData,
+  restoresMetadata,
+} from './context.ts'
+import { listPastRestores } from './earlier-restores.ts'
+import { explainNoAcls, forecastAccess, mayAllowEveryone } from './permissions.ts'
+
+const NO_ACLS: AclPlan = { beforeLoad: [], afterLoad: [], withheld: [], closed: [], unread: null }
+
+const listLiveIds = (now: Survey): ReadonlySet<string> => new Set(compact(listVisibleTopics(now).map(({ id }) => id)))
+
+/**
+ * Whether the cluster has had the ACLs of the backup, and no reset since. One topic proves that, if it still has its id
+ * from the backup or from a whole restore. Where topic ids can show no reset, the id of the cluster decides.
+ */
+const hasHadAcls = async (restore: RestoreContext, world: ReadWorld, now: Survey, { topics }: BackupMetadata) => {
+  const liveIds = listLiveIds(now)
+  const wholeRestores = listPastRestores(world, now).filter(
+    ({ isRestored, options }) => isRestored && options.topics.length === 0 && options.what !== 'data',
+  )
+  const listIds = ({ name, id }: (typeof topics)[number]) =>
+    compact([id, ...wholeRestores.map((each) => each.topics.get(name)?.id)])
+  if (topics.flatMap(listIds).some((id) => liveIds.has(id))) return true
+
+  const canShowReset = restore.chosen.value().scope === 'cluster' && now.partitions.known && topics.some(({ id }) => id)
+  const { archives } = await openChosenChain(restore, world, world.clock.deadline(minutes(10)))
+  return !canShowReset && (!now.clusterId.known || now.clusterId.value === archives.at(-1)?.manifest.cluster_id)
+}
+
+/** Whether a lost ALLOW ACL may have been removed on purpose. Who has asked only for records gets no such ACL. */
+const mayBeRevoked = async (restore: RestoreContext, world: ReadWorld, now: Survey, metadata: BackupMetadata) => {
+  if (restore.options.isTopicRecovery || !restoresMetadata(restore)) return true
+  return restoresData(restore) && (await hasHadAcls(restore, world, now, metadata))
+}
+
+/** Leaves out the fences of restores, and the write block of a pair, which denies writes by the topics' names. */
+const omitOwnAcls = (acls: readonly AclBinding[], topics: ReadonlySet<string>): readonly AclBinding[] => {
+  const isWriteBlock = ({ permission, operation, patternType, resourceName }: AclBinding) =>
+    permission === 'DENY' && operation === 'WRITE' && patternType === 'PREFIXED' && topics.has(resourceName)
+  return omitFenceAcls(acls).filter((acl) => !(topics.has(PAIR_RECORD_TOPIC) && isWriteBlock(acl)))
+}
+
+/** The operations that a load needs, and with which no client can read a record. */
+const LOAD_OPERATIONS: readonly string[] = ['WRITE', 'DELETE', 'ALTER_CONFIGS']
+
+const describeAcls = (acls: readonly AclBinding[]): string => joinTruncatedBy(acls, describeAcl, 3)
+
+const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<StepResolution<AclPlan>> => {
+  const now = await world.survey(['partitions', 'contents', 'rights'], (each) => [
+    each.partitions,
+    each.contents.known ? each.contents.value.defaults : each.contents,
+    getAccessPart(each, 'acls'),
+  ])
+  if (explainNoAcls(now) !== null) return { target: NO_ACLS }
+
+  const metadata = await readChosenMetadata(restore, world)
+  const names = new Set([...metadata.topics, ...listVisibleTopics(now)].map(({ name }) => name))
+  const [live, liveIds] = [getAccessPart(now, 'acls'), listLiveIds(now)]
+  // Without the cluster's ACLs, a copy goes by those of the backup, and the ACLs of any other topic may be lost.
+  const assumed = restore.options.topicPrefix === null ? [] : metadata.acls
+  const topics = chooseTopicAcls(restore.plan.value().topics, {
+    backedUp: omitOwnAcls(metadata.acls, names),
+    live: omitOwnAcls(live.known ? [...live.value].map(parseAclKey) : assumed, names),
+    living: new Set(metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) ? [name] : []))),
+    mayAllowEveryone: live.known && mayAllowEveryone(now) !== false,
+    mayBeRevoked: await mayBeRevoked(restore, world, now, metadata),
+  })
+  const [create, withheld] = [topics.flatMap((each) => each.create), topics.flatMap((each) => each.withheld)]
+
+  // A login that may not read ACLs may not create them either, and some authorizers keep their rules outside Kafka.
+  if (!live.known) {
+    const why = `ACLs could not be read: ${live.why}`
+    if (!now.rights.known || isUnknownBecause(live, 'timeout')) return { unknown: why }
+    if (create.length + withheld.length === 0)
+      return { target: { ...NO_ACLS, unread: `by the backup, the topics need none; ${why}` } }
+    const backedUp = `the backup has ACLs for these topics (${describeAcls([...create, ...withheld])})`
+    // Kafka keeps the ACLs of a deleted topic, so its recovery needs no permission on the cluster until one is seen lost.
+    if (restore.options.isTopicRecovery)
+      return { target: { ...NO_ACLS, unread: `${backedUp}: check that they still exist; ${why}` } }
+    return {
+      blocked: `${backedUp}, and ${why}`,
+      hint: 'give kdr Alter on the cluster, then run the same command again',
+    }
+  }
+
+  const forecast = restore.options.topicPrefix === null ? null : await forecastAccess(world, { acls: create })
+  const removed = forecast?.removed.flatMap(({ acls }) => acls) ?? []
+  if (removed.length > 0)
+    return {
+      blocked: `${forecast?.operator} would remove ACLs that protect the copy: ${describeAcls(removed)}`,
+      hint: 'declare these ACLs for their users, then run the same command again',
+    }
+
+  const closed = new Set(topics.flatMap(({ target, closes }) => (closes ? [target] : [])))
+  const { principal } = await world.backup.authorizedOperations([], [], world.clock.deadline(minutes(1)))
+  const stopsLoad = (acl: AclBinding): boolean =>
+    acl.permission === 'DENY' &&
+    LOAD_OPERATIONS.includes(acl.operation) &&
+    [ANY_USER, principal].includes(acl.principal) &&
+    !closed.has(acl.resourceName)
+  return {
+    target: {
+      beforeLoad: create.filter((acl) => !stopsLoad(acl)).map(toAclKey),
+      afterLoad: create.filter(stopsLoad).map(toAclKey),
+      withheld: withheld.map(toAclKey),
+      closed: [...closed],
+      unread: null,
+    },
+  }
+}
+
+const describeAclPlan = ({ beforeLoad, afterLoad, withheld, unread }: AclPlan): string => {
+  if (unread !== null) return unread
+  return withheld.length === 0
+    ? `${plural(beforeLoad.length + afterLoad.length, 'ACL')} to create`
+    : `not restored, because the access may have been revoked: ${describeAcls(withheld.map(parseAclKey))}`
+}
+
+export const decideTopicAcls = (restore: RestoreContext): Decision<AclPlan> =>
+  decide<AclPlan>({
+    id: 'plan-acls',
+    title: 'Choose the ACLs of the topics',
+    why: 'A restore must give no client access that it does not have now.',
+    budget: { expected: seconds(2), deadline: minutes(10) },
+    resolve: (world) => resolveAcls(restore, world),
+    isRoutine: ({ withheld, unread }) => withheld.length === 0 && unread === null,
+    summary: describeAclPlan,
+  })
+
+/** Builds the step, or returns undefined for a restore that creates all ACLs of the backup. */
+export const planTopicAcls = (restore: RestoreContext): Decision<AclPlan> | undefined => {
+  const { topics, topicPrefix } = restore.options
+  const isWhole = topicPrefix === null && topics.length === 0 && restoresMetadata(restore)
+  return isWhole ? undefined : decideTopicAcls(restore)
+}

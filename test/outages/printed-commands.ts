@@ -1,0 +1,31 @@
+// Finds the commands that a screen of kdr leaves to the operator.
+
+export interface PrintedCommand {
+  readonly line: string
+  /** The rest of its paragraph, where kdr has to name a loss. */
+  readonly words: string
+}
+
+const PARAGRAPH_PATTERN = /^(?:By hand|To do|Clients|Next):.*(?:\n +\S.*)*/gm
+/** One of Kafka's tools with arguments, perhaps behind the command that prints its input. */
+const TOOL = String.raw`(?:echo '[^']*' \| )?[^\s(]*\bkafka-[a-z-]+ --`
+const OWN_LINE_PATTERN = new RegExp(`^ +(?:${TOOL}|kdr ).*`, 'gm')
+/** Within a sentence, a command ends with its parentheses or its paragraph. */
+const INLINE_PATTERN = new RegExp(`${TOOL}[^)]*`, 'g')
+
+const splitParagraph = (paragraph: string): readonly PrintedCommand[] => {
+  const prose = paragraph.replaceAll(OWN_LINE_PATTERN, '').replaceAll(/\s+/g, ' ')
+  const lines = [...(paragraph.match(OWN_LINE_PATTERN) ?? []), ...(prose.match(INLINE_PATTERN) ?? [])]
+  // The sweep follows kdr's own command under `Next:` anyway, and those under `Clients:` are only offers.
+  const isOwed = (line: string) => !line.startsWith('kdr ') || /^(?:By hand|To do)/.test(paragraph)
+  return lines
+    .map((line) => ({ line: line.trim(), words: prose.replaceAll(INLINE_PATTERN, '') }))
+    .filter(({ line }) => isOwed(line))
+}
+
+export const listPrintedCommands = (screen: string): readonly PrintedCommand[] =>
+  (screen.match(PARAGRAPH_PATTERN) ?? []).flatMap(splitParagraph)
+
+/** Whether kdr has said beside the command that records of this topic go. */
+export const namesLoss = ({ words }: PrintedCommand, topic: string): boolean =>
+  words.split(/[.:] /).some((sentence) => sentence.includes(topic) && /delet|discard|los[est]|skip/.test(sentence))

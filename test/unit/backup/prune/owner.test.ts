@@ -1,0 +1,154 @@
+// Whose backups a retention rule may delete in a store with several cluster ids.
+import { describe, expect, it } from 'vitest'
+import { findOwnerId, mapForeignClusters, readStoredClusters } from '../../../../src/backup/prune/owner.ts'
+import { createCatalogCache } from '../../../../src/backup/read/catalog.ts'
+import { type ResetNote, writeResetNote } from '../../../../src/backup/resets/notes.ts'
+import { writeSavedName } from '../../../../src/backup/saved-names.ts'
+import { minutes } from '../../../../src/units.ts'
+import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
+import { NO_ABORT } from '../../../helpers/no-abort.ts'
+import { ProtectProcess } from '../../../helpers/protect-process.ts'
+
+/** All clusters of this store have the same broker addresses. */
+const openStore = () => {
+  const kdr = new ProtectProcess({ keepFull: 1, forget: ['*'] })
+  const { store } = kdr
+  const backUp = async (clusterId: string, name?: string) => {
+    const cluster = Object.assign(new FakeCluster(), { clusterId })
+    cluster.topic('orders', makeFakePartition(makeBatch(0, 10)))
+    kdr.now += minutes(1)
+    if (name !== undefined) await writeSavedName(store, { clusterId, name }, NO_ABORT)
+    return (await kdr.backUpByHand(cluster, 'full')).name
+  }
+  const note = (kind: ResetNote['kind'], formerClusterId: string, clusterId: string) => {
+    kdr.now += minutes(1)
+    const ids = { formerClusterId, clusterId, topics: [] }
+    return writeResetNote(store, { kind, at: kdr.now, lastSeenAt: kdr.now, by: 'a run', ...ids }, NO_ABORT)
+  }
+  const listOwn = async (name: string | null, otherNames: readonly string[] = []) => {
+    const clusters = await readStoredClusters(store, createCatalogCache(), NO_ABORT)
+    const owner = { name, otherNames }
+    const foreign = mapForeignClusters(clusters, owner, findOwnerId(clusters, owner, otherNames.length > 0))
+    return clusters.ids.filter((id) => !foreign.has(id))
+  }
+  return { kdr, backUp, note, listOwn }
+}
+
+describe('the clusters that a rule applies to', () => {
+  it('are the only one of a store, unless it may be another configured cluster', async () => {
+    const { backUp, listOwn } = openStore()
+    await backUp('a')
+    expect(await listOwn('prod')).toEqual(['a'])
+    expect(await listOwn(null)).toEqual(['a'])
+    expect(await listOwn('staging', ['prod'])).toEqual([])
+
+    await backUp('a', 'prod')
+    expect(await listOwn('prod', ['staging'])).toEqual(['a'])
+    expect(await listOwn('staging')).toEqual([])
+    expect(await listOwn(null, ['prod'])).toEqual([])
+  })
+
+  it.each([
+    ['restored', ['a', 'b', 'c']],
+    ['accepted', ['a', 'b', 'c']],
+    ['noticed', ['c']],
+  ] as const)('include the predecessors only if a note proves them: %s', async (kind, own) => {
+    const { backUp, note, listOwn } = openStore()
+    await backUp('a')
+    await note(kind, 'a', 'b')
+    await backUp('b', 'prod')
+    await note(kind, 'b', 'c')
+    await backUp('c', 'prod')
+    await backUp('other')
+    expect(await listOwn('prod')).toEqual(own)
+  })
+
+  it('do not include the source of a restore that has made a backup since', async () => {
+    const { backUp, note, listOwn } = openStore()
+    await backUp('a')
+    await note('restored', 'a', 'b')
+    await backUp('b', 'staging')
+    expect(await listOwn('staging')).toEqual(['a', 'b'])
+    await backUp('a')
+    expect(await listOwn('staging')).toEqual(['b'])
+  })
+
+  it('do not include the source of a restore that is still configured under its own name', async () => {
+    const { backUp, note, listOwn } = openStore()
+    await backUp('a', 'prod')
+    await note('restored', 'a', 'b')
+    await backUp('b', 'staging')
+    expect(await listOwn('staging', ['prod'])).toEqual(['b'])
+    expect(await listOwn('prod', ['staging'])).toEqual(['a'])
+  })
+
+  it.each([
+    ['restored', 'staging'],
+    ['noticed', 'staging'],
+    ['noticed', undefined],
+  ] as const)('do not include a cluster of another configuration that came later: %s, %s', async (kind, name) => {
+    const { backUp, note, listOwn } = openStore()
+    await backUp('a', 'prod')
+    await note(kind, 'a', 'b')
+    await backUp('b', name)
+    expect(await listOwn('prod')).toEqual(['a'])
+  })
+
+  it.each([
+    ['restored', ['a', 'b']],
+    ['noticed', []],
+  ] as const)('need a proof to be all clusters of a store without names: %s', async (kind, own) => {
+    const { backUp, note, listOwn } = openStore()
+    await backUp('a')
+    await note(kind, 'a', 'b')
+    await backUp('b')
+    expect(await listOwn('prod')).toEqual(own)
+  })
+
+  it('include a rebuilt cluster whose backups have no name', async () => {
+    const { backUp, note, listOwn } = openStore()
+    await backUp('a', 'prod')
+    await note('restored', 'a', 'b')
+    await backUp('b')
+    expect(await listOwn('prod')).toEqual(['a', 'b'])
+  })
+
+  it('are none if two unrelated clusters have the name', async () => {
+    const { backUp, listOwn } = openStore()
+    await backUp('a', 'prod')
+    await backUp('b', 'prod')
+    expect(await listOwn('prod')).toEqual([])
+  })
+})
+
+describe('kdr protect in a shared store', () => {
+  const listFulls = ({ store }: ProtectProcess) =>
+    [...store.objects.keys()].flatMap((name) => /^(full.*)\.manifest\.json$/.exec(name)?.[1] ?? [])
+
+  it('deletes its own old chains and those of its predecessor, and names the others', async () => {
+    const { kdr, backUp, note } = openStore()
+    const others = [await backUp('other'), await backUp('other')]
+    await backUp('former')
+    const lastFormer = await backUp('former')
+    await note('accepted', 'former', 'own')
+    await backUp('own')
+    const newest = await backUp('own')
+    kdr.cluster.clusterId = 'own'
+    await kdr.observe()
+    await kdr.tidy()
+
+    expect(listFulls(kdr)).toEqual([...others, lastFormer, newest])
+    expect(kdr.log).toContain(
+      `kdr keeps ${others[1]} and all other backups of its cluster: ` +
+        'kdr cannot tell whether its cluster, other, is prod or a predecessor',
+    )
+  })
+
+  it('deletes nothing of the only cluster in the store before its own first backup', async () => {
+    const { kdr, backUp } = openStore()
+    const others = [await backUp('other'), await backUp('other')]
+    await kdr.observe()
+    await kdr.tidy()
+    expect(listFulls(kdr)).toEqual(others)
+  })
+})

@@ -1,7 +1,7 @@
 // Lists the guards, which are the checks that refuse a dangerous step. Each has a name that people read and type, and
 // an id for journals and JSON that never changes. The checks themselves are in src/judgement/guards.
 //
-// The guards from `right-pair` on belong to a move. docs/architecture.md explains their words.
+// The guards from `right-pair` on belong to a move. ARCHITECTURE.md explains their words.
 
 interface GuardDescription {
   /** The name that people read and type. */

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest'
 
 const ROOT = path.join(import.meta.dirname, '..', '..')
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8')
-const PAGES = ['docs/architecture.md', 'docs/extending.md', 'CONTRIBUTING.md']
+const PAGES = ['ARCHITECTURE.md', 'EXTENDING.md', 'CONTRIBUTING.md']
 
 it.each(PAGES)('every file and folder that %s names exists', (page) => {
   const paths = [...read(page).matchAll(/`((?:src|test|deploy|bin)\/[a-z0-9/.-]+)`/g)].map(([, name = '']) => name)

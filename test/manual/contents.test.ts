@@ -1,9 +1,9 @@
 // The README leads to every page of the manual, and shows the step lists as they are.
 import { expect, it } from 'vitest'
-import { FORWARDING_PAGES, MANUAL_PAGES, readPage, readSection } from './pages.ts'
+import { MANUAL_PAGES, readPage, readSection } from './pages.ts'
 
 it('links every page of the manual from the README', () => {
-  const pages = MANUAL_PAGES.filter((page) => page.startsWith('docs/') && !FORWARDING_PAGES.includes(page))
+  const pages = MANUAL_PAGES.filter((page) => page.startsWith('docs/'))
   expect(pages.filter((page) => !readPage('README.md').includes(`](${page}`))).toEqual([])
 })
 

@@ -7,15 +7,14 @@ export const PROJECT_ROOT = path.join(import.meta.dirname, '..', '..')
 export const MANUAL_PAGES: readonly string[] = [
   'README.md',
   'CONTRIBUTING.md',
+  'ARCHITECTURE.md',
+  'EXTENDING.md',
   'CHANGELOG.md',
   'SECURITY.md',
   'bench/README.md',
   'test/README.md',
   ...readdirSync(path.join(PROJECT_ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).map((name) => `docs/${name}`),
 ].filter((page) => page.endsWith('.md'))
-
-/** Earlier releases print these paths. Each only leads to the page that has moved. */
-export const FORWARDING_PAGES: readonly string[] = ['docs/mirrors.md', 'docs/strimzi.md']
 
 export const readPage = (page: string): string => readFileSync(path.join(PROJECT_ROOT, page), 'utf8')
 

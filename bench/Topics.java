@@ -1,6 +1,6 @@
 // Creates topics as `kafka-topics --create` does, one after another, but in one JVM: a thousand starts of Java would be measured otherwise.
 // It ends when every partition has a leader that answers, and its records.
-// java Topics BOOTSTRAP RECORDS NAME:PARTITIONS:REPLICAS ...
+// java Topics BOOTSTRAP RECORDS NAME:PARTITIONS:REPLICAS ...; without REPLICAS, the topic exists and only gets the records.
 import java.util.*;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
@@ -32,7 +32,7 @@ public class Topics {
     Exit.setExitProcedure((status, message) -> { if (status != 0) Runtime.getRuntime().halt(status); });
     for (String each : Arrays.asList(args).subList(2, args.length)) {
       String[] topic = each.split(":");
-      TopicCommand.main("--bootstrap-server", args[0], "--create", "--topic", topic[0], "--partitions", topic[1], "--replication-factor", topic[2]);
+      if (topic.length > 2) TopicCommand.main("--bootstrap-server", args[0], "--create", "--topic", topic[0], "--partitions", topic[1], "--replication-factor", topic[2]);
       for (int partition = 0; partition < Integer.parseInt(topic[1]); partition++) all.add(new TopicPartition(topic[0], partition));
     }
     Map<String, Object> client = Map.of("bootstrap.servers", args[0], "default.api.timeout.ms", 600_000, "linger.ms", 20);

@@ -13,8 +13,18 @@ export const emptyTopic = (lab, name) =>
   lab.tool('kafka-topics', '--create', '--topic', name, '--replica-assignment', LEADERS.join())
 
 /** With Kafka's own benchmark of producers. */
-export const produce = (lab, topic, codec, { records = RECORDS, size = 1024, batch = 16_384 } = {}) => {
-  const load = ['--topic', topic, '--num-records', `${records}`, '--record-size', `${size}`, '--throughput', '-1']
+export const produce = (lab, topic, codec, options = {}) => {
+  const { records = RECORDS, size = 1024, batch = 16_384, throughput = -1 } = options
+  const load = [
+    '--topic',
+    topic,
+    '--num-records',
+    `${records}`,
+    '--record-size',
+    `${size}`,
+    '--throughput',
+    `${throughput}`,
+  ]
   return lab.java(
     `${TOOLS}.ProducerPerformance`,
     ...load,

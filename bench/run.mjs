@@ -14,6 +14,7 @@ import { openMachine } from './machine.mjs'
 import { BASELINE_TARGET, stopped } from './measure.mjs'
 import { backup, keyBackup } from './parts/backup.mjs'
 import { brokerStarts } from './parts/broker-starts.mjs'
+import { busyStore } from './parts/busy-store.mjs'
 import { comparison } from './parts/comparison.mjs'
 import { corpus } from './parts/corpus.mjs'
 import { delay } from './parts/delay.mjs'
@@ -71,12 +72,13 @@ const PARTS = {
   manifest,
   comparison,
   week: () => week,
+  'busy-store': busyStore,
 }
 const CODECS = ['none', 'lz4', 'zstd']
 
 const usage = (words) => {
   console.error(
-    `${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--shapes ${SHAPE_NAMES.join()}] [--terabytes 100] [--minutes 60] [--rounds 3] [--scale 10] [--baseline FOLDER]`,
+    `${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--shapes ${SHAPE_NAMES.join()}] [--terabytes 100] [--minutes 60] [--rounds 3] [--scale 10] [--backups 259200] [--baseline FOLDER]`,
   )
   process.exit(2)
 }
@@ -91,7 +93,7 @@ const readKeyOptions = (values) => {
   if (folder !== undefined && !existsSync(path.join(folder, 'dist', 'cli', 'main.js')))
     throw new Error(`--baseline ${folder}: name a clone of kdr after npm ci`)
   const baseline = folder && path.resolve(folder, 'bin', 'kdr.js')
-  return { rounds: readCount('rounds', 1), scale: readCount('scale', 2), baseline }
+  return { rounds: readCount('rounds', 1), scale: readCount('scale', 2), backups: readCount('backups', 2), baseline }
 }
 
 const read = () => {
@@ -103,6 +105,7 @@ const read = () => {
     minutes: { type: 'string', default: '3' },
     rounds: { type: 'string', default: '3' },
     scale: { type: 'string', default: '10' },
+    backups: { type: 'string', default: '259200' },
     baseline: { type: 'string' },
   }
   const { values, positionals } = parseArgs({ options, allowPositionals: true })

@@ -1,20 +1,14 @@
-// Writes the parts of the manual that come from the source: commands, configuration keys, exit codes, guards, the
-// glossary and the steps of each scenario. A page marks the place of each with `<!-- generated: NAME -->`.
+// Writes the parts of the manual that come from the source: commands, configuration keys, exit codes, guards and
+// the glossary. A page marks the place of each with `<!-- generated: NAME -->`.
 import { type Command, Help, type Option } from 'commander'
 import { findVariant, loadCommandTree } from '../../src/cli/command-loader.ts'
 import { GLOSSARY } from '../../src/cli/commands/help.ts'
 import { buildCommandTree } from '../../src/cli/tree.ts'
 import { groupBy } from '../../src/collections.ts'
 import { buildConfigJsonSchema, type SchemaNode } from '../../src/config/json-schema.ts'
-import { toOutline } from '../../src/engine/outline.ts'
-import type { Outline } from '../../src/engine/step.ts'
 import { EXIT_CODES } from '../../src/errors.ts'
 import { GUARDS } from '../../src/model/guards.ts'
-import { writePairPage } from '../../src/scenarios/failover/page.ts'
-import { listPairSteps } from '../../src/scenarios/failover/steps.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
-import { ANY_SITE } from '../../src/scenarios/shared/by-hand/site.ts'
-import type { PageTexts } from '../../src/scenarios/shared/by-hand/text.ts'
 
 const code = (text: string): string => `\`${text}\``
 const capitalize = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1)
@@ -166,20 +160,6 @@ const formatConfigKeys = (): string => {
     .join('\n\n')
 }
 
-const formatSteps = (outline: Outline, texts: Partial<PageTexts>): string =>
-  formatTable(
-    ['Step', 'Title', 'Why'],
-    outline.map(({ number, id, title }) => [String(number), title, capitalize(texts[id]?.why ?? '')]),
-  )
-
-const toSide = (cluster: string) => ({ cluster, kafka: ANY_SITE.kafka })
-
-const MOVES = [
-  ['failover', 'the primary', 'the standby'],
-  ['failover-planned', 'the primary', 'the standby'],
-  ['failback', 'the standby', 'the primary'],
-] as const
-
 type Generator = () => string | Promise<string>
 
 export const GENERATORS: ReadonlyMap<string, Generator> = new Map<string, Generator>([
@@ -209,14 +189,4 @@ export const GENERATORS: ReadonlyMap<string, Generator> = new Map<string, Genera
         GLOSSARY.map(([[word = ''], meaning]) => [word, meaning]),
       ),
   ],
-  ...ALL_SCENARIOS.map(
-    ({ id, outline, page }) => [`steps-${id}`, async () => formatSteps(outline, (await page())(ANY_SITE))] as const,
-  ),
-  ...MOVES.map(
-    ([kind, source, target]) =>
-      [
-        `steps-${kind}`,
-        () => formatSteps(toOutline(listPairSteps(kind, target)), writePairPage(kind, toSide(source), toSide(target))),
-      ] as const,
-  ),
 ])

@@ -1,6 +1,6 @@
 // Defines what `kdr diagnose` reads about clients: the consumer groups and the brokers' response times. Recoveries
-// never read this, so it cannot delay or fail them.
-import type { Instant, Millis } from '../units.ts'
+// never read the groups, so those cannot delay or fail them.
+import { type Instant, type Millis, seconds } from '../units.ts'
 import type { BrokerSetting } from './client-limits.ts'
 import { type ClientQuota, OFFSETS_TOPIC } from './contents.ts'
 import type { ProgressSample, WatchedPosition } from './group-progress.ts'
@@ -39,6 +39,9 @@ export interface GroupSample extends ProgressSample {
   readonly unlisted: readonly { readonly broker: number; readonly why: string }[]
 }
 
+/** A broker must still be slow after this time before it changes the verdict. A pause ends sooner. */
+export const LASTING_SLOWNESS_MS = seconds(30)
+
 export interface SlowBroker {
   readonly broker: number
   /** The broker's longest response time, and the usual one of the other brokers at that moment. */
@@ -48,7 +51,14 @@ export interface SlowBroker {
   readonly timedOut: boolean
   /** The number of requests that it has not answered in that time. */
   readonly unanswered: number
+  /** When kdr first saw it slow. */
+  readonly since: Instant
+  /** It keeps timing out, and was still slow after `LASTING_SLOWNESS_MS`. */
+  readonly isLasting: boolean
 }
+
+/** One unanswered request is not enough: the first also opens the connection, which takes long for a distant broker. */
+export const isUnresponsive = ({ unanswered }: SlowBroker): boolean => unanswered >= 2
 
 /** The topic in which records show that the clients work under a limit with this excuse. */
 export const COORDINATOR_TOPIC_BY_EXCUSE = { groups: OFFSETS_TOPIC, transactions: '__transaction_state' } as const

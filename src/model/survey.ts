@@ -577,6 +577,8 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly where?: Whereabouts
   /** Set if the verdict is `unknown` only because of `storedData`. */
   readonly isStoreVerdict?: true
+  /** Set if the verdict is `at-risk` because `brokers` keep answering slowly. */
+  readonly isSlowVerdict?: true
   /** Set if the disk of a broker is full. */
   readonly fullDisks?: {
     readonly brokers: readonly number[]

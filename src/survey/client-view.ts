@@ -12,9 +12,11 @@ import {
   COORDINATOR_TOPICS,
   type GroupSample,
   SHARE_STATE_TOPIC,
+  type SlowBroker,
   UNREAD_LIMITS,
 } from '../model/client-view.ts'
 import { OFFSETS_TOPIC } from '../model/contents.ts'
+import { hasFacts } from '../model/facts.ts'
 import {
   isOutsideLog,
   isStalled,
@@ -30,7 +32,7 @@ import { createSharedSignal, suppressUnhandledRejection } from '../ports/async.t
 import type { ReadPorts } from '../ports/world.ts'
 import type { Millis } from '../units.ts'
 import { findAbortedTails } from './aborted-tails.ts'
-import { findSlowBrokers } from './broker-latency.ts'
+import { confirmSlowBrokers, listSlowBrokers, listSuspects, pingInRounds } from './broker-latency.ts'
 import { readClientLimits } from './client-limits.ts'
 import { type GroupSampleScope, readGroupSample } from './group-sample.ts'
 import { readKnown, unknownNotAsked } from './requests.ts'
@@ -44,8 +46,10 @@ export interface ClientViewOptions {
   readonly timeout: Millis
   /** The diagnosis of the servers from the same survey. */
   readonly diagnosing: Promise<Diagnosis>
-  /** Whether the diagnosis may take the seconds that a second sample of a group needs. */
+  /** Whether the diagnosis may take the seconds that a second sample of a group, or a slow broker, needs. */
   readonly mayWait: boolean
+  /** Called before kdr waits to see whether these brokers stay slow. */
+  readonly onWait?: ((brokers: readonly number[]) => void) | undefined
   readonly isIgnored: (group: string) => boolean
   /** The result of the previous round of `kdr diagnose --watch`. */
   readonly previous?: ClientView | undefined
@@ -166,6 +170,32 @@ const readSampledGroups = async (
 }
 
 /**
+ * Finds the slow brokers, and watches the suspects if that can change the verdict. The rounds of `--watch` add up, so a
+ * later one only looks whether a broker is still slow.
+ */
+const readSlowBrokers = async (
+  scope: ClientViewScope,
+  surveyed: Promise<Survey>,
+  surveyEnded: AbortSignal,
+  { timeout, diagnosing, mayWait, previous, onWait }: ClientViewOptions,
+): Promise<readonly SlowBroker[]> => {
+  const [rounds, survey, { verdict }] = await Promise.all([
+    pingInRounds(scope, timeout, surveyEnded),
+    surveyed,
+    diagnosing,
+  ])
+  if (!mayWait || !['healthy', 'at-risk', 'unknown'].includes(verdict) || !hasFacts(survey, 'brokers', 'partitions'))
+    return listSlowBrokers(rounds)
+  const suspects = [
+    ...(previous?.slowBrokers.filter(({ isLasting }) => isLasting) ?? []),
+    ...listSuspects(survey, rounds),
+  ]
+  if (suspects.length === 0) return listSlowBrokers(rounds)
+  onWait?.(suspects.map(({ broker }) => broker))
+  return confirmSlowBrokers(scope, survey, suspects)
+}
+
+/**
  * Reads the view of the clients. Call it as soon as the survey has begun. Throws only if the survey or the diagnosis
  * fails, or if `signal` is aborted.
  */
@@ -189,7 +219,7 @@ export const readClientView = async (
   const reading = suppressUnhandledRejection(
     Promise.all([
       readSampledGroups(scope, surveyed, options),
-      findSlowBrokers(scope, options.timeout, surveyEnded.signal),
+      readSlowBrokers(scope, surveyed, surveyEnded.signal, options),
     ]),
   )
   const limits = suppressUnhandledRejection(surveyed.then((survey) => readClientLimits(scope, survey)))

@@ -7,7 +7,7 @@ import { compact, groupBy, unique } from '../../collections.ts'
 import { advise, joinAdvice, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
-import { type ClientView, COORDINATOR_TOPICS, type GroupSample } from '../../model/client-view.ts'
+import { type ClientView, COORDINATOR_TOPICS, type GroupSample, isUnresponsive } from '../../model/client-view.ts'
 import { isGroupRunning, OFFSETS_TOPIC } from '../../model/contents.ts'
 import { hasFacts, type SurveyWith } from '../../model/facts.ts'
 import {
@@ -87,11 +87,6 @@ const MAX_NAMES_PER_FINDING = 3
 /** The most partitions in an advised reset. More would not fit the screen, and the next diagnosis names the rest. */
 const MAX_RESET_PARTITIONS = 20
 const LONG_TRANSACTION_MS = minutes(1)
-/**
- * How many unanswered requests make a broker count as unresponsive. One is not enough, because the first request also
- * opens the connection, and that may time out for a distant broker.
- */
-const MIN_UNANSWERED_REQUESTS = 2
 
 const formatRoundedDuration = (length: Millis): string => formatDuration(Math.round(length / 1000) * 1000)
 
@@ -435,11 +430,11 @@ const findUnnamedTransactions = ({ transactions, takenAt }: SurveyWith<'transact
  */
 const findSlowBroker = (
   survey: Survey,
-  { verdict }: Diagnosis,
+  { verdict, isSlowVerdict }: Diagnosis,
   { slowBrokers }: ClientView,
   hasPlatform: boolean,
 ): ClientFinding | null => {
-  const silent = slowBrokers.filter(({ unanswered }) => unanswered >= MIN_UNANSWERED_REQUESTS)
+  const silent = slowBrokers.filter(isUnresponsive)
   const reported = silent.length > 0 ? silent : slowBrokers
   const [slowest] = reported.toSorted((a, b) => b.time - a.time)
   if (slowest === undefined) return null
@@ -453,6 +448,7 @@ const findSlowBroker = (
       : `${subject} ${ids.length === 1 ? 'answers' : 'answer'} much more slowly than the others ` +
         `(${slowest.timedOut ? 'over' : 'up to'} ${time}, against ${othersTime})`
   const finding = { kind: silent.length > 0 ? 'unresponsive-broker' : 'slow-broker', names: ids.map(String) } as const
+  if (isSlowVerdict) return { ...finding, text: observation, advice: null, command: null }
 
   const reachable = findBrokerById(survey, slowest.broker)?.reachable
   if (silent.length > 0 && (reachable === undefined || !isKnownTrue(reachable))) {

@@ -1,15 +1,17 @@
 // The operation `diagnose`: judges the servers, their data and their clients. Every command gets its verdict here, so
 // that no two disagree. Only the tasks of a run call the pure `diagnoseCluster` themselves.
 import { EMPTY_CLIENT_REPORT, judgeClients } from '../../judgement/diagnosis/client-findings.ts'
+import { addSlowBrokers } from '../../judgement/diagnosis/slow-brokers.ts'
 import { addWhereabouts, seesNoBrokerRun } from '../../judgement/diagnosis/whereabouts.ts'
-import type { ClientView } from '../../model/client-view.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
+import { type ClientView, LASTING_SLOWNESS_MS } from '../../model/client-view.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { type Diagnosis, isKafkaFailing, type Survey } from '../../model/survey.ts'
 import type { WriteTest } from '../../model/write-test.ts'
 import { type ClusterFindings, diagnoseCluster } from '../../scenarios/shared/diagnose.ts'
 import { findTrimmedBrokers } from '../../steps/checks/old-records.ts'
 import { readClientView } from '../../survey/client-view.ts'
-import { type Millis, seconds } from '../../units.ts'
+import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { DiagnosisPorts } from '../ports.ts'
 import type { World } from '../world.ts'
 import { compareWithStore, surveyForDiagnosis } from './evidence.ts'
@@ -27,6 +29,8 @@ export interface DiagnosisRequest {
   readonly needsStore?: boolean
   /** What the last diagnosis of `--watch` has read about clients. */
   readonly previous?: ClientView | undefined
+  /** Shows why the diagnosis takes longer than usual. */
+  readonly onWait?: (reason: string) => void
 }
 
 /** The wait for the store if the registry is down. A restart without its schemas lets new ones take their ids. */
@@ -74,7 +78,12 @@ const observeClients = (request: DiagnosisRequest, surveying: Promise<Survey>, d
   const { world, previous, signal } = request
   const { ports, surveyTimeout } = world
   const [isIgnored, mayWait] = [createIgnoredGroupTest(world), mayWaitForGroups(world)]
-  return readClientView(ports, surveying, { timeout: surveyTimeout, diagnosing, mayWait, isIgnored, previous }, signal)
+  const onWait = (brokers: readonly number[]) =>
+    request.onWait?.(
+      `watching for ${formatDuration(LASTING_SLOWNESS_MS)} whether ${nameBrokers(brokers, 'stays', 'stay')} slow`,
+    )
+  const options = { timeout: surveyTimeout, diagnosing, mayWait, onWait, isIgnored, previous }
+  return readClientView(ports, surveying, options, signal)
 }
 
 export const diagnose = async (request: DiagnosisRequest, ports: DiagnosisPorts): Promise<ClusterFindings> => {
@@ -87,6 +96,7 @@ export const diagnose = async (request: DiagnosisRequest, ports: DiagnosisPorts)
   const [servers, clientView] = await Promise.all([judging, observeClients(request, surveying, diagnosing)])
   const platform = { commands: world.ports.platform.commands, hasPlatform: world.settings.platform.kind !== 'none' }
   const deletions = servers.store?.topics.known ? servers.store.topics.value.deletions : undefined
-  const clients = judgeClients(servers.survey, servers.diagnosis, clientView, { ...platform, deletions })
-  return { ...servers, clientView, clients }
+  const diagnosis = addSlowBrokers(servers.diagnosis, servers.survey, clientView.slowBrokers)
+  const clients = judgeClients(servers.survey, diagnosis, clientView, { ...platform, deletions })
+  return { ...servers, diagnosis, clientView, clients }
 }

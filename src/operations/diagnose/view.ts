@@ -138,7 +138,9 @@ export const buildDiagnosisView = (
     ...spellCommands(texts, selection),
     survey,
     action: runAdvice === null ? serverDiagnosis.recovery : runAdvice.action,
-    verdictFinding: findVerdictFinding(serverDiagnosis, clients)?.kind ?? null,
+    verdictFinding: serverDiagnosis.isSlowVerdict
+      ? 'unresponsive-broker'
+      : (findVerdictFinding(serverDiagnosis, clients)?.kind ?? null),
     openRun: runAdvice?.run ?? null,
     advice: repair === null ? null : toAdviceRecord(repair),
     adviceLayout: repair === null ? [] : listLayoutParts(repair),

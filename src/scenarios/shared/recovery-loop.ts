@@ -179,9 +179,15 @@ const chooseRecovery = (state: DiagnosedState, takeOver: string | null): Recover
 }
 
 /** Tells whether waiting may help: an election may be under way, or replicas may be catching up by themselves. */
-const maySettle = ({ survey, diagnosis: { verdict, isStoreVerdict }, action, openRun }: DiagnosedState): boolean =>
+const maySettle = ({
+  survey,
+  diagnosis: { verdict, isStoreVerdict, isSlowVerdict },
+  action,
+  openRun,
+}: DiagnosedState): boolean =>
   action === null &&
   isStoreVerdict !== true &&
+  isSlowVerdict !== true &&
   openRun?.mayWork !== true &&
   listRunningNodeNames(survey).length > 0 &&
   (verdict === 'unknown' || (verdict === 'at-risk' && countMissingReplicas(survey) !== 0))

@@ -5,7 +5,7 @@ import { appendLog } from '../../../src/adapters/simulated/lifecycle.ts'
 import { getDiagnosisExit, toDiagnosisJson } from '../../../src/cli/commands/diagnose/diagnose.ts'
 import { toDiagnosedState } from '../../../src/cli/commands/recover/loop.ts'
 import { sumBy } from '../../../src/collections.ts'
-import { known, mapKnown, unknown } from '../../../src/model/known.ts'
+import { known, mapKnown, unknown, unknownBecause } from '../../../src/model/known.ts'
 import { DIAGNOSIS_ASPECTS, type OpenTransaction, type Survey } from '../../../src/model/survey.ts'
 import { diagnoseAndAdvise } from '../../../src/operations/diagnose/advise.ts'
 import { buildDiagnosisView, type DiagnosisView } from '../../../src/operations/diagnose/view.ts'
@@ -344,12 +344,75 @@ describe('an open transaction', () => {
 
 describe('a slow broker', () => {
   it.each([
-    [300, 'slow-broker'],
-    [seconds(4), 'unresponsive-broker'],
-  ])('is named by the diagnosis if every answer takes %s ms', async (delay, kind) => {
+    [300, 'healthy', 'slow-broker'],
+    [900, 'healthy', 'slow-broker'],
+    [seconds(4), 'at-risk', 'unresponsive-broker'],
+  ])('is named by the diagnosis if every answer takes %s ms, and the verdict is %s', async (delay, verdict, kind) => {
     const simulation = await openCluster()
     const view = await diagnose(simulation, { kafka: delayPings(simulation, (id) => (id === 2 ? delay : 0)) })
-    expect(summarize(view)).toEqual(['healthy', `${kind}: 2`])
+    expect(summarize(view)).toEqual([verdict, `${kind}: 2`])
+  })
+
+  /** Diagnoses with pings that take as long as `getDelay` says, given the time since the diagnosis began. */
+  const diagnoseDelayed = async (
+    getDelay: (broker: number, elapsed: Millis) => Millis,
+    options: DiagnoseOptions = {},
+    opened?: Simulation,
+  ) => {
+    const simulation = opened ?? (await openCluster())
+    const began = simulation.clock.now()
+    const kafka = delayPings(simulation, (id) => getDelay(id, simulation.clock.now() - began))
+    const view = await diagnose(simulation, { ...options, kafka })
+    return { view, simulation, took: simulation.clock.now() - began }
+  }
+  const delayBroker2 = (id: number) => (id === 2 ? seconds(4) : 0)
+
+  it('decides the verdict after 30 s, and only a suspicious diagnosis waits', async () => {
+    const { view, took } = await diagnoseDelayed(delayBroker2)
+    expect(view.diagnosis).toMatchObject({ brokers: [2], because: expect.stringMatching(/^broker 2 is slow/) })
+    expect(getDiagnosisExit(view, true)).toBe('failed')
+    expect(took).toBeGreaterThan(seconds(30))
+    expect(took).toBeLessThan(seconds(35))
+    expect((await diagnoseDelayed(() => 0)).took).toBeLessThan(seconds(1))
+  })
+
+  it('decides the verdict if only every third request times out', async () => {
+    let count = 0
+    const { view } = await diagnoseDelayed((id) => (id === 2 && count++ % 3 === 0 ? seconds(4) : 0))
+    expect(view.diagnosis).toMatchObject({ verdict: 'at-risk', brokers: [2] })
+  })
+
+  it.each([5, 15, 28])('leaves the verdict alone if it only pauses for %i s', async (length) => {
+    const { view } = await diagnoseDelayed((id, elapsed) => (id === 2 ? Math.max(0, seconds(length) - elapsed) : 0))
+    expect(view.diagnosis.verdict).toBe('healthy')
+  })
+
+  it("leaves the verdict alone if kdr's link loses requests to every broker in turn", async () => {
+    const counts = [0, 0, 0, 0]
+    const { view } = await diagnoseDelayed((id) => (counts[id]!++ % 3 === id - 1 ? seconds(4) : 0))
+    expect(summarize(view)).toEqual(['healthy'])
+  })
+
+  it('replaces the verdict unknown that its own timeouts have caused, and keeps the doubt', async () => {
+    const changeSurvey = (survey: Survey) =>
+      changeBroker(survey, 2, { logDirs: unknownBecause('timeout', 'no answer', 'DescribeLogDirs') })
+    expect((await diagnoseDelayed(() => 0, { changeSurvey })).view.diagnosis.verdict).toBe('unknown')
+    const { diagnosis } = (await diagnoseDelayed(delayBroker2, { changeSurvey })).view
+    expect(diagnosis).toMatchObject({ verdict: 'at-risk', brokers: [2] })
+    expect(diagnosis.notSeen.join()).toContain('the log directories of broker 2')
+  })
+
+  it('is not watched for another 30 s in each round of --watch', async () => {
+    const { view: previous, simulation } = await diagnoseDelayed(delayBroker2)
+    const { view, took } = await diagnoseDelayed(delayBroker2, { previous }, simulation)
+    expect(view.diagnosis.verdict).toBe('at-risk')
+    expect(took).toBeLessThan(seconds(8))
+    expect(summarize((await diagnoseDelayed(() => 0, { previous: view }, simulation)).view)).toEqual(['healthy'])
+  })
+
+  it('gets no repair if a second broker is slow too', async () => {
+    const { view } = await diagnoseDelayed((id) => (id === 1 ? 0 : seconds(4)))
+    expect(view).toMatchObject({ diagnosis: { verdict: 'at-risk', brokers: [2, 3] }, next: [] })
   })
 
   it('is not reported as slow, and no restart is advised, if it has never answered kdr', async () => {

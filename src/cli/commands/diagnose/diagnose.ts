@@ -157,7 +157,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
 }
 
 /**
- * kdr answers within 10 s, even if servers hang. The survey gets the time that is left after kdr's own start, which is
+ * kdr answers within 10 s, even if servers hang, unless it watches a slow broker. The survey gets the time that is left after kdr's own start, which is
  * slow on a busy machine. A platform that is reached through tunnels keeps its longer time.
  */
 const RESPONSE_BUDGET_MS: Millis = seconds(9)
@@ -200,7 +200,8 @@ const showDiagnosis = async (
 
   const poll = async (signal: AbortSignal): Promise<DiagnosisView> => {
     const request = { world, signal, previous, selection: terminal.selection }
-    const diagnosed = await diagnoseAndAdvise(request, ports)
+    const onWait = (reason: string) => previous === undefined && !terminal.quiet && terminal.err(`kdr is ${reason}.`)
+    const diagnosed = await diagnoseAndAdvise({ ...request, onWait }, ports)
     previous = diagnosed.clientView
     await endDiagnosedIncident(invocation, diagnosed)
     const { runs, openRun, survey } = diagnosed

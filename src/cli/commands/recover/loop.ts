@@ -112,6 +112,7 @@ const diagnoseReopenedCluster = async (
     const request = {
       world,
       writeTest,
+      onWait: busy.update,
       signal: invocation.interruption.signal,
       selection: invocation.terminal.selection,
     }
@@ -234,10 +235,10 @@ const hasClientFindings = ({ end, state }: RecoveryLoopResult<ViewedState>): boo
   end === 'healthy' && state.view.clients.findings.length > 0
 
 const describeLoopEnd = (result: RecoveryLoopResult<ViewedState>): string => {
-  const { storedData, isStoreVerdict, verdict } = result.state.diagnosis
-  // A slow broker needs a repair, although it does not change the verdict.
+  const { storedData, isStoreVerdict, isSlowVerdict, verdict } = result.state.diagnosis
+  // A slow broker needs a repair, even if kdr has not watched it for long enough to change the verdict.
   const slow = result.state.view.clients.findings.find(({ kind }) => kind === 'unresponsive-broker')
-  if (result.end === 'by-hand' && verdict === 'healthy' && slow !== undefined)
+  if (result.end === 'by-hand' && (verdict === 'healthy' || isSlowVerdict) && slow !== undefined)
     return `DEGRADED: ${nameBrokers(slow.names, 'answers', 'answer')} far more slowly than the others`
   if (result.end === 'unknown' && isStoreVerdict)
     return `NOT RECOVERED: ${storedData === 'unread' ? UNREAD_STORE_WARNING : 'the cluster may have lost its data'}`

@@ -11,25 +11,24 @@ export interface ClientLimit {
   readonly advised?: number
   /** What fails otherwise. */
   readonly effect: string
-  /**
-   * What shows that the clients of a cluster are set up for such a value: working `groups` or `transactions`. With
-   * `nothing`, no ordinary client can be. With `assumed`, many clusters work with such a value.
-   */
-  readonly excuse: 'groups' | 'transactions' | 'nothing' | 'assumed'
+  /** The least value under which any client can work, if there is one. */
+  readonly usable?: number
   /** Set if the value can keep kdr itself from reading the broker's settings. */
   readonly locksOut?: true
 }
 
 /** The default of batch.size in Java. */
 export const BATCH_BYTES = 16_384
+/** A batch has a header of 61 bytes, and an empty record takes 7. */
+export const SMALLEST_BATCH_BYTES = 68
 /** Few batches are smaller, and not those of Kafka's own coordinators. */
-export const SMALLEST_USUAL_BATCH_BYTES = 1024
+const SMALLEST_USUAL_BATCH_BYTES = 1024
 /** The default of max.request.size in Java, and about that of message.max.bytes in librdkafka. */
 const REQUEST_BYTES = 1_000_000
 const CONSUMER_SESSION_TIMEOUT_MS = 45_000
 const CLIENT_TRANSACTION_TIMEOUT_MS = 60_000
 /** A consumer in a group opens three connections, and a few clients may share a machine. */
-export const MIN_CONNECTIONS = 10
+const MIN_CONNECTIONS = 10
 /** A request between two servers may well take this long. */
 const ROUND_TRIP_MS = 100
 
@@ -46,30 +45,30 @@ const REFUSED_TOPIC = 'no topic can be created with the default'
 /** Of several rows with one key, the first that a value violates counts. */
 // biome-ignore format: a table
 export const CLIENT_LIMITS: readonly ClientLimit[] = [
-  { key: 'socket.request.max.bytes', min: BATCH_BYTES, excuse: 'nothing', locksOut: true, effect: ENDED_CONNECTION },
-  { key: 'socket.request.max.bytes', min: REQUEST_BYTES, excuse: 'assumed', effect: ENDED_CONNECTION },
+  { key: 'socket.request.max.bytes', min: BATCH_BYTES, locksOut: true, effect: ENDED_CONNECTION },
+  { key: 'socket.request.max.bytes', min: REQUEST_BYTES, effect: ENDED_CONNECTION },
   // A topic shows these two only as the broker has them that kdr has asked for its settings.
-  { key: 'message.max.bytes', min: SMALLEST_USUAL_BATCH_BYTES + 1, advised: BATCH_BYTES, excuse: 'nothing', effect: REFUSED_BATCH },
-  { key: 'log.segment.bytes', min: SMALLEST_USUAL_BATCH_BYTES + 1, advised: BATCH_BYTES, excuse: 'nothing', effect: REFUSED_BATCH },
-  { key: 'max.connections', min: MIN_CONNECTIONS, excuse: 'groups', locksOut: true, effect: REFUSED_CONNECTION },
-  { key: PER_ADDRESS_LIMIT_KEY, min: MIN_CONNECTIONS, excuse: 'groups', locksOut: true, effect: REFUSED_CONNECTION },
-  { key: 'max.connection.creation.rate', min: 3, excuse: 'groups', locksOut: true, effect: 'new connections wait for seconds' },
-  { key: 'connections.max.idle.ms', min: 1000, excuse: 'groups', locksOut: true, effect: 'a connection is closed between two requests' },
-  { key: 'request.timeout.ms', min: ROUND_TRIP_MS, excuse: 'nothing', locksOut: true, effect: 'its requests to other servers time out' },
-  { key: 'controller.socket.timeout.ms', min: ROUND_TRIP_MS, excuse: 'nothing', locksOut: true, effect: 'requests between the controller and brokers time out' },
-  { key: 'group.max.session.timeout.ms', min: CONSUMER_SESSION_TIMEOUT_MS, excuse: 'groups', effect: REFUSED_JOIN },
-  { key: 'group.min.session.timeout.ms', max: CONSUMER_SESSION_TIMEOUT_MS, excuse: 'groups', effect: REFUSED_JOIN },
-  { key: 'group.initial.rebalance.delay.ms', max: CONSUMER_SESSION_TIMEOUT_MS, excuse: 'groups', effect: 'the first member of a group waits that long for partitions' },
-  { key: 'group.coordinator.append.linger.ms', max: 1000, excuse: 'groups', effect: 'joins and commits wait that long, and may time out' },
-  { key: 'offsets.commit.timeout.ms', min: ROUND_TRIP_MS, excuse: 'groups', effect: 'joins and commits time out' },
-  { key: 'offset.metadata.max.bytes', min: 0, excuse: 'nothing', effect: 'every commit is refused' },
-  { key: 'group.max.size', min: 2, excuse: 'assumed', effect: 'no group can have a second member' },
-  { key: 'group.consumer.max.size', min: 2, excuse: 'assumed', effect: 'no group of the consumer protocol can have a second member' },
-  { key: 'transaction.max.timeout.ms', min: CLIENT_TRANSACTION_TIMEOUT_MS, excuse: 'transactions', effect: REFUSED_TRANSACTION },
-  { key: 'transactional.id.expiration.ms', min: CLIENT_TRANSACTION_TIMEOUT_MS, excuse: 'assumed', effect: 'a producer that pauses loses its transactional id' },
-  { key: 'default.replication.factor', min: 1, max: 'brokers', excuse: 'nothing', effect: `${REFUSED_TOPIC} replicas` },
+  { key: 'message.max.bytes', min: SMALLEST_USUAL_BATCH_BYTES + 1, advised: BATCH_BYTES, usable: SMALLEST_BATCH_BYTES, effect: REFUSED_BATCH },
+  { key: 'log.segment.bytes', min: SMALLEST_USUAL_BATCH_BYTES + 1, advised: BATCH_BYTES, usable: SMALLEST_BATCH_BYTES, effect: REFUSED_BATCH },
+  { key: 'max.connections', min: MIN_CONNECTIONS, usable: 1, locksOut: true, effect: REFUSED_CONNECTION },
+  { key: PER_ADDRESS_LIMIT_KEY, min: MIN_CONNECTIONS, locksOut: true, effect: REFUSED_CONNECTION },
+  { key: 'max.connection.creation.rate', min: 3, locksOut: true, effect: 'new connections wait for seconds' },
+  { key: 'connections.max.idle.ms', min: 1000, locksOut: true, effect: 'a connection is closed between two requests' },
+  { key: 'request.timeout.ms', min: ROUND_TRIP_MS, locksOut: true, effect: 'its requests to other servers time out' },
+  { key: 'controller.socket.timeout.ms', min: ROUND_TRIP_MS, locksOut: true, effect: 'requests between the controller and brokers time out' },
+  { key: 'group.max.session.timeout.ms', min: CONSUMER_SESSION_TIMEOUT_MS, effect: REFUSED_JOIN },
+  { key: 'group.min.session.timeout.ms', max: CONSUMER_SESSION_TIMEOUT_MS, effect: REFUSED_JOIN },
+  { key: 'group.initial.rebalance.delay.ms', max: CONSUMER_SESSION_TIMEOUT_MS, effect: 'the first member of a group waits that long for partitions' },
+  { key: 'group.coordinator.append.linger.ms', max: 1000, effect: 'joins and commits wait that long, and may time out' },
+  { key: 'offsets.commit.timeout.ms', min: ROUND_TRIP_MS, effect: 'joins and commits time out' },
+  { key: 'offset.metadata.max.bytes', min: 0, usable: 0, effect: 'every commit is refused' },
+  { key: 'group.max.size', min: 2, effect: 'no group can have a second member' },
+  { key: 'group.consumer.max.size', min: 2, effect: 'no group of the consumer protocol can have a second member' },
+  { key: 'transaction.max.timeout.ms', min: CLIENT_TRANSACTION_TIMEOUT_MS, effect: REFUSED_TRANSACTION },
+  { key: 'transactional.id.expiration.ms', min: CLIENT_TRANSACTION_TIMEOUT_MS, effect: 'a producer that pauses loses its transactional id' },
+  { key: 'default.replication.factor', min: 1, max: 'brokers', effect: `${REFUSED_TOPIC} replicas` },
   // KRaft writes at most 10,000 records for one request.
-  { key: 'num.partitions', max: 10_000, excuse: 'nothing', effect: `${REFUSED_TOPIC} partitions` },
+  { key: 'num.partitions', max: 10_000, effect: `${REFUSED_TOPIC} partitions` },
 ]
 
 /** A listener can have its own value of these, as in listener.name.client.max.connections. */
@@ -99,6 +98,14 @@ export const collectBatchLimits = (settings: ReadonlyMap<string, string | null>)
     if (settings.get(key) != null) fields[field] = Number(settings.get(key))
   return fields
 }
+
+/** Lists the limits of these topics that refuse the full batch of a default client, the smallest first. */
+export const listTightTopics = (
+  topics: readonly ({ readonly name: string } & ReturnType<typeof collectBatchLimits>)[],
+) =>
+  TOPIC_BATCH_LIMITS.flatMap(({ key, field }) =>
+    topics.flatMap(({ name, [field]: bytes = BATCH_BYTES }) => (bytes < BATCH_BYTES ? [{ name, key, bytes }] : [])),
+  ).sort((a, b) => a.bytes - b.bytes)
 
 /** The settings of a broker from which a topic takes a setting that it lacks. */
 export const BROKER_KEY_BY_TOPIC_KEY: Readonly<Record<string, string>> = {
@@ -131,6 +138,11 @@ export interface BrokerSetting {
   readonly broker: number
   readonly key: string
   readonly value: string
+  /**
+   * Where the value was set, if kdr knows: in the broker's `file`, or at run time. A value from run time wins. It is that
+   * of one `broker` or of the `cluster`; the broker's log shows only that it is `dynamic`.
+   */
+  readonly source?: 'file' | 'broker' | 'cluster' | 'dynamic'
 }
 
 /** Returns the row that this setting violates, with a number as its `max`. */

@@ -60,27 +60,24 @@ export interface SlowBroker {
 /** One unanswered request is not enough: the first also opens the connection, which takes long for a distant broker. */
 export const isUnresponsive = ({ unanswered }: SlowBroker): boolean => unanswered >= 2
 
-/** The topic in which records show that the clients work under a limit with this excuse. */
-export const COORDINATOR_TOPIC_BY_EXCUSE = { groups: OFFSETS_TOPIC, transactions: '__transaction_state' } as const
-
-/** The settings that can refuse clients, and the signs that clients work under them, as far as kdr could read them. */
+/** The settings and quotas that can refuse clients, as far as kdr could read them. */
 export interface LimitView {
   readonly brokerSettings: readonly BrokerSetting[]
   /** The settings of the topics whose records a broker keeps refusing. */
   readonly topicSettings: readonly { readonly name: string; readonly key: string; readonly value: string }[]
   readonly quotas: readonly ClientQuota[]
-  /** The size of the newest batch in each topic with a small limit for batches. */
-  readonly newestBatchBytes: ReadonlyMap<string, number>
-  /** The partitions of suspect topics with a record from after the first refusal, or after the brokers' start. */
-  readonly written: readonly PartitionMapKey[]
+  /** The partitions of those topics that have got no record since the first refusal. */
+  readonly unwritten: readonly PartitionMapKey[]
+  /** Set if a topic has a size limit of 0, and the cluster's record of its pair says that it is the active side. */
+  readonly isActiveSide: boolean
 }
 
 export const UNREAD_LIMITS: LimitView = {
   brokerSettings: [],
   topicSettings: [],
   quotas: [],
-  newestBatchBytes: new Map(),
-  written: [],
+  unwritten: [],
+  isActiveSide: false,
 }
 
 export interface ClientView {

@@ -284,6 +284,16 @@ export interface RepeatedError {
   readonly leader: number | null
 }
 
+/** A warning or an error that a running server repeats, with what a choice among several needs. */
+export interface RepeatedLine extends RepeatedError {
+  /** The two parts of `text`: the logged words, and the root cause in their stack trace. */
+  readonly message: string
+  readonly exception: string | null
+  readonly count: number
+  /** Whether its level is ERROR or FATAL. */
+  readonly isSevere: boolean
+}
+
 /** An error about a file in the folder of a partition. */
 export interface PartitionFileError {
   readonly partition: string
@@ -483,9 +493,10 @@ export interface ClusterNode {
   readonly refusals?: readonly LoggedRefusal[]
   /** The limits that were set on a running broker at run time, as far as its log shows them. */
   readonly dynamicSettings?: NodeSettings
-  /** What a serving broker has logged as ERROR: the errors that it repeats now, and the last of all. */
+  /** What a serving broker, a running controller or ZooKeeper server repeats now. It is only shown, and decides nothing. */
+  readonly repeatedLines?: readonly RepeatedLine[]
+  /** The errors of a serving broker that can explain why its partitions fail. */
   readonly servingErrors?: {
-    readonly repeated: readonly string[]
     readonly last: string
     /** The error with which one of its replica fetchers keeps failing. */
     readonly fetcher?: string
@@ -789,3 +800,7 @@ export const CLEAN_EXIT_CODES: readonly (number | null)[] = [0, 143]
 
 /** The fewest restarts that count as a crash loop. A single restart may be a kill or a reboot. */
 export const MIN_LOOP_RESTARTS = 2
+
+/** Whether the node is a ZooKeeper server, or a controller that is no broker. */
+export const isQuorumOnly = ({ roles }: ClusterNode): boolean =>
+  !roles.includes('broker') && (roles.includes('controller') || roles.includes('zookeeper'))

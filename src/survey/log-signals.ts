@@ -1,14 +1,14 @@
 // Reads the logs of nodes, and picks out their signals.
 //
 // The caller names the parts of the survey that it needs (`wants`). `signals` reads the logs of the nodes that do not
-// serve, `all-signals` also those of serving brokers, and `stalls` those of brokers whose replicas do not catch up. The
-// other nodes keep their signals from the previous survey (`base`).
+// serve, `all-signals` also those of serving brokers and of the quorum, and `stalls` those of brokers whose replicas do
+// not catch up. The other nodes keep their signals from the previous survey (`base`).
 import { compact, groupBy, omitUndefined } from '../collections.ts'
 import { hasDamageSignature } from '../model/damaged-files/table.ts'
 import { FAILURE_CAUSES, findFailureCause, OPEN_FILES_PATTERN } from '../model/failure-causes.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
 import { isKnownAs, isKnownTrue, type Known, listKnownValues, mapKnown, valueOrSafeChoice } from '../model/known.ts'
-import { type ClusterNode, getFullLine, isNodeDown, type LogSignal } from '../model/node.ts'
+import { type ClusterNode, getFullLine, isNodeDown, isQuorumOnly, type LogSignal } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { type Instant, type Millis, minutes, parseInstant, seconds } from '../units.ts'
@@ -18,13 +18,14 @@ import {
   CAUSE_PATTERN,
   findFinalError,
   findFirstErrors,
-  findRepeatedErrors,
+  findPartitionErrors,
+  findRepeatedLines,
   findRoot,
-  findServingErrors,
+  omitAllRefusals,
   RETRY_WINDOW_MS,
 } from './logged-errors.ts'
 import { findLoggedRefusals } from './logged-refusals.ts'
-import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
+import { noteIfUnread, readInWave, readKnown, type SurveyContext } from './requests.ts'
 import { mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
 
 type LogSignalKind = LogSignal['kind']
@@ -228,14 +229,14 @@ export const listRecentLines = (
   return firstRecentIndex < 0 ? [] : lines.slice(firstRecentIndex)
 }
 
-/** Lists the errors that the running process repeats. `readAt` is the time at which kdr asked for the lines. */
+/** Lists the repeated errors that can be why a running node fails. `readAt` is when kdr asked for the lines. */
 export const listRepeatedErrors = (lines: readonly string[], node: ClusterNode, readAt: Instant) => {
   const zone = findLogZone(lines, readAt)
-  return findRepeatedErrors(listRecentLines(lines, node, readAt), {
+  return findRepeatedLines(omitAllRefusals(listRecentLines(lines, node, readAt)), {
     readAt,
     startedAt: valueOrSafeChoice(node.startedAt, null),
     parseTime: (line) => parseLogTime(line, zone),
-  })
+  }).map(({ text, leader }) => ({ text, leader }))
 }
 
 const findRecentErrors = (lines: readonly string[], node: ClusterNode, readAt: Instant) => {
@@ -255,13 +256,29 @@ const computeErrorWindow = (nodes: readonly ClusterNode[], now: Instant): Millis
   return Math.max(RETRY_WINDOW_MS, Math.min(REPEAT_WINDOW_MS, ...ages.map((age) => age - RETRY_WINDOW_MS)))
 }
 
-const readServingErrors = (all: readonly string[], node: ClusterNode, nodes: readonly ClusterNode[], now: Instant) => {
-  // No window is longer, so the older lines are searched only once.
-  const candidates = listRecentLines(all, node, now)
-  const listSince = (window: Millis) => listRecentLines(candidates, node, now, window)
-  const tails = [1, 2, 3].map((count) => listSince(count * FETCH_PERIOD_MS))
-  return findServingErrors(
-    { all, recent: listSince(computeErrorWindow(nodes, now)), newest: listSince(RETRY_WINDOW_MS) },
+/** Finds what a server that does its work has repeated since the latest start of a server. */
+const readRepeatedLines = (
+  all: readonly string[],
+  node: ClusterNode,
+  nodes: readonly ClusterNode[],
+  readAt: Instant,
+) => {
+  const zone = findLogZone(all, readAt)
+  const lines = listRecentLines(all, node, readAt, computeErrorWindow(nodes, readAt))
+  const repeatedLines = findRepeatedLines(lines, {
+    readAt,
+    startedAt: null,
+    parseTime: (line) => parseLogTime(line, zone),
+  })
+  return repeatedLines.length === 0 ? {} : { repeatedLines }
+}
+
+const readServingErrors = (all: readonly string[], node: ClusterNode, now: Instant) => {
+  // No period is older, so the other lines are searched only once.
+  const candidates = listRecentLines(all, node, now, 3 * FETCH_PERIOD_MS)
+  const tails = [1, 2, 3].map((count) => listRecentLines(candidates, node, now, count * FETCH_PERIOD_MS))
+  return findPartitionErrors(
+    all,
     tails.map((lines, at) => lines.slice(0, lines.length - (tails[at - 1]?.length ?? 0))),
   )
 }
@@ -361,6 +378,7 @@ const withoutLoggedErrors = (node: ClusterNode): ClusterNode => {
     errorSubjects: _h,
     refusals: _i,
     dynamicSettings: _j,
+    repeatedLines: _k,
     ...rest
   } = node
   return rest
@@ -378,6 +396,22 @@ const FAILED_START_TAIL_LINES = 50_000
 
 /** How many lines are searched for a serving broker. It logs only once that it has stopped fetching a partition. */
 const SERVING_TAIL_LINES = 3000
+
+/** How many lines are searched for a running controller or ZooKeeper server, and how long a survey waits for them. */
+const QUORUM_TAIL_LINES = 500
+const QUORUM_LOG_TIMEOUT_MS = seconds(2)
+
+const isRunningQuorumNode = (node: ClusterNode): boolean => isQuorumOnly(node) && isKnownAs(node.state, 'running')
+
+/** These lines are only shown, so a log that kdr cannot read leaves no question open. */
+const readQuorumLog = async (context: SurveyContext, node: ClusterNode, nodes: readonly ClusterNode[]) => {
+  const readAt = context.clock.now()
+  const timeout = Math.min(QUORUM_LOG_TIMEOUT_MS, context.timeLeft('last'))
+  const lines = await readKnown(context, timeout, `log of ${node.name}`, (signal) =>
+    context.ports.platform.logs(node.name, { tail: QUORUM_TAIL_LINES, previous: false }, signal),
+  )
+  return lines.known ? readRepeatedLines(lines.value, node, nodes, readAt) : {}
+}
 
 const isExitedServer = (node: ClusterNode): boolean =>
   node.roles.some((role) => ['controller', 'zookeeper', 'schema-registry'].includes(role)) && isNodeDown(node)
@@ -410,8 +444,11 @@ export const readLogSignals = async (
     const withKeptSignals = wants('signals', 'all-signals')
       ? node
       : { ...node, signals: findPrevious(node)?.signals ?? node.signals }
-    // Only the logs of brokers, of other servers that are down, and of pods that cannot start in a rollout are read.
-    if (!node.roles.includes('broker') && !isExitedServer(node) && node.rollout === undefined) return withKeptSignals
+    // Only the logs of brokers, of other servers that are down, and of pods that cannot start in a rollout have signals.
+    if (!node.roles.includes('broker') && !isExitedServer(node) && node.rollout === undefined)
+      return wants('all-signals') && isRunningQuorumNode(node)
+        ? { ...withoutLoggedErrors(node), ...(await readQuorumLog(context, node, nodes.value)) }
+        : withKeptSignals
 
     const broker = findServing(node)
     if (broker === undefined) {
@@ -452,12 +489,21 @@ export const readLogSignals = async (
       cleanerLines.known ? mergeCleanerLog(currentLines, cleanerLines.value, hasStart) : currentLines,
     )
     const errors = (await isStalled(broker.id)) ? findRecentErrors(currentLines, node, readAt) : earlierErrors
-    const servingErrors = readServingErrors(currentLines, node, nodes.value, context.clock.now())
-    const limits = findLoggedLimits(currentLines, node, context.clock.now())
-    return { ...withoutOldErrors, signals, replicaEvents, ...errors, ...limits, ...omitUndefined({ servingErrors }) }
+    const servingErrors = readServingErrors(currentLines, node, context.clock.now())
+    return {
+      ...withoutOldErrors,
+      signals,
+      replicaEvents,
+      ...errors,
+      ...findLoggedLimits(currentLines, node, context.clock.now()),
+      ...readRepeatedLines(currentLines, node, nodes.value, readAt),
+      ...omitUndefined({ servingErrors }),
+    }
   }
 
-  const queues = [...groupBy(nodes.value, (node) => findServing(node) === undefined).values()]
+  const queues = [
+    ...groupBy(nodes.value, (node) => findServing(node) === undefined && !isRunningQuorumNode(node)).values(),
+  ]
   const readQueues = await Promise.all(queues.map((queue) => mapConcurrently(queue, 8, readNode)))
   const byName = new Map(readQueues.flat().map((node) => [node.name, node]))
   return mapKnown(nodes, (all) => all.map((node) => byName.get(node.name) ?? node))

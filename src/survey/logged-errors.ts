@@ -1,9 +1,9 @@
 // Finds errors in a log for which kdr has no specific pattern, so that it can at least quote them. These are the errors
-// that a running broker repeats, the first ones of a failed start, and the one at the end of a dead node's log. Secrets
+// that a running server repeats, the first ones of a failed start, and the one at the end of a dead node's log. Secrets
 // have already been removed from the lines.
 import { compact, groupBy, omitUndefined, unique } from '../collections.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
-import type { ClusterNode, LoggedError, PartitionFileError, RepeatedError } from '../model/node.ts'
+import type { ClusterNode, LoggedError, PartitionFileError, RepeatedLine } from '../model/node.ts'
 import { KDR_CLIENT_ID } from '../model/quotas.ts'
 import { type Instant, type Millis, minutes, seconds } from '../units.ts'
 import { findException, HEADER_PATTERN, TRACE_PATTERN } from './stalls.ts'
@@ -81,6 +81,9 @@ const omitRefusals = (lines: readonly string[], isOmitted: (client: string) => b
 /** kdr asks for more than some logins may read. What it provokes that way says nothing about the node. */
 const omitRefusalsOfKdr = (lines: readonly string[]) => omitRefusals(lines, (client) => client === KDR_CLIENT_ID)
 
+/** A node that refuses the request of a client works, so that cannot be why it fails. */
+export const omitAllRefusals = (lines: readonly string[]) => omitRefusals(lines, () => true)
+
 /** Lists the errors in these lines, each with the last exception of the stack trace that follows it. */
 const listErrorEntries = (lines: readonly string[]): readonly ErrorEntry[] => {
   const entries: ErrorEntry[] = []
@@ -122,23 +125,6 @@ const toErrorKey = (entry: ErrorEntry): string =>
 const quoteEntry = ({ message, exception }: ErrorEntry): string =>
   exception === null ? summarizeMessage(message) : `${summarizeMessage(message).replace(/[.:]$/, '')}: ${exception}`
 
-/**
- * Finds the errors that occur several times among these entries, each in its latest form. Errors between nodes of the
- * cluster come first, because clients cause many of the others. Then the most frequent comes first.
- */
-const listRepeated = (entries: readonly ErrorEntry[]): readonly RepeatedError[] => {
-  const repeated = [...groupBy(entries, toErrorKey).values()].flatMap((same) => {
-    const latest = same.at(-1)
-    return latest === undefined || same.length < MIN_REPEATS ? [] : [{ latest, count: same.length }]
-  })
-
-  const rank = ({ message }: ErrorEntry): number => Number(CLUSTER_COMPONENT_PATTERN.test(message))
-  return repeated
-    .sort((a, b) => rank(b.latest) - rank(a.latest) || b.count - a.count)
-    .slice(0, MAX_REPEATED_ERRORS)
-    .map(({ latest }) => ({ text: quoteEntry(latest), leader: findLeader(latest) }))
-}
-
 const isBetweenNodes = ({ message }: ErrorEntry): boolean =>
   CLUSTER_COMPONENT_PATTERN.test(message) || ZOOKEEPER_CLIENT_PATTERN.test(message)
 
@@ -151,7 +137,7 @@ const START_WARNINGS_MS = minutes(2)
 interface LogTiming {
   /** When kdr asked for the log. */
   readonly readAt: Instant
-  /** When the process started, or null if that is not known. */
+  /** When the process started, or null if that is not known, or if the lines begin after its start. */
   readonly startedAt: Instant | null
   readonly parseTime: (line: string) => Instant | null
 }
@@ -163,20 +149,35 @@ const hasStopped = (times: readonly Instant[], readAt: Instant): boolean => {
 }
 
 /**
- * Whether these entries of one error can be why a running node fails now. An error between nodes recurs until the peer
- * answers again. Another warning must also have outlasted the start. Any other error may have done lasting harm.
+ * Whether these entries of one error still matter. An error between nodes recurs until the peer answers again. Another
+ * warning must also have outlasted the start. Any other error may have done lasting harm.
  */
-const canBeCause = (same: readonly ErrorEntry[], { readAt, startedAt, parseTime }: LogTiming): boolean => {
+const isCurrent = (same: readonly ErrorEntry[], { readAt, startedAt, parseTime }: LogTiming): boolean => {
   const times = same.flatMap(({ header }) => parseTime(header) ?? [])
   if (same.some(isBetweenNodes)) return !hasStopped(times, readAt)
   if (same.some(({ isSevere }) => isSevere)) return true
   return !hasStopped(times, readAt) && (startedAt === null || (times.at(-1) ?? readAt) > startedAt + START_WARNINGS_MS)
 }
 
-/** Finds the repeated errors that can explain why a running node fails. Its refusal of a client's request cannot. */
-export const findRepeatedErrors = (lines: readonly string[], timing: LogTiming): readonly RepeatedError[] => {
-  const errors = groupBy(listErrorEntries(omitRefusals(lines, () => true)), toErrorKey)
-  return listRepeated([...errors.values()].filter((same) => canBeCause(same, timing)).flat())
+/**
+ * Finds the warnings and errors that a running node repeats, each in its latest form. Those between nodes of the cluster
+ * come first, because clients cause many of the others. Then the most frequent comes first.
+ */
+export const findRepeatedLines = (lines: readonly string[], timing: LogTiming): readonly RepeatedLine[] => {
+  const rank = ({ message }: ErrorEntry): number => Number(CLUSTER_COMPONENT_PATTERN.test(message))
+  return [...groupBy(listErrorEntries(omitRefusalsOfKdr(lines)), toErrorKey).values()]
+    .filter((same) => same.length >= MIN_REPEATS && isCurrent(same, timing))
+    .flatMap((same) => same.slice(-1).map((latest) => ({ latest, count: same.length })))
+    .sort((a, b) => rank(b.latest) - rank(a.latest) || b.count - a.count)
+    .slice(0, MAX_REPEATED_ERRORS)
+    .map(({ latest, count }) => ({
+      text: quoteEntry(latest),
+      message: summarizeMessage(latest.message),
+      exception: latest.exception,
+      leader: findLeader(latest),
+      count,
+      isSevere: latest.isSevere,
+    }))
 }
 
 /** A fetcher gets these answers whenever a topic is created or deleted. */
@@ -211,30 +212,20 @@ const listFileErrors = (entries: readonly ErrorEntry[]): readonly PartitionFileE
 }
 
 /**
- * Finds the errors of a broker that serves. Warnings do not count, because a healthy broker logs many. An error between
- * nodes counts only if it is also among the `newest` lines, because every outage leaves some behind. `periods` are
- * the lines of the last seconds, in which a fetcher's warnings count too.
+ * Finds the errors of a serving broker that can explain why its partitions fail. `periods` are the lines of the last
+ * seconds, in which a fetcher's warnings count too.
  */
-export const findServingErrors = (
-  lines: Readonly<Record<'all' | 'recent' | 'newest', readonly string[]>>,
+export const findPartitionErrors = (
+  lines: readonly string[],
   periods: readonly (readonly string[])[] = [],
 ): ClusterNode['servingErrors'] => {
-  const listSevere = (some: readonly string[]) =>
-    listErrorEntries(omitRefusalsOfKdr(some)).filter(({ isSevere }) => isSevere)
   const fetcher = findFailingFetcher(periods)
-  const severe = listSevere(lines.all)
+  const severe = listErrorEntries(omitRefusalsOfKdr(lines)).filter(({ isSevere }) => isSevere)
   const [last = fetcher] = severe.slice(-1).map(quoteEntry)
   if (last === undefined) return undefined
 
-  const ongoing = new Set(listSevere(lines.newest).map(toErrorKey))
-  const current = listSevere(lines.recent).filter((entry) => !isBetweenNodes(entry) || ongoing.has(toErrorKey(entry)))
   const files = listFileErrors(severe)
-  return {
-    repeated: listRepeated(current).map(({ text }) => text),
-    last,
-    ...omitUndefined({ fetcher }),
-    ...(files.length > 0 && { files }),
-  }
+  return { last, ...omitUndefined({ fetcher }), ...(files.length > 0 && { files }) }
 }
 
 /** Matches the lines after a fatal line, which name its cause. The root cause is last. */

@@ -45,7 +45,7 @@ const EVENT_PATTERNS = (
 ).map(([kind, text]) => [kind, new RegExp(String.raw`^(?:\[[\w-]+\] )?${text}`)] as const)
 /** Matches a log line up to its level, and then its thread and logger if the layout has them next. */
 export const HEADER_PATTERN =
-  /^.{0,120}?\b(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\]?:? +(?:(?:\[[^\]]*\] +)?[\w.$:]+ +- )?/
+  /^.{0,120}?\b(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\]?:? +(?:(?:\[[^\]]*\] +)?[\w.$:]+ +- |\[.{1,200}?@\d+\] - )?/
 const EXCEPTION_PATTERN = /\b([A-Z]\w*(?:Exception|Error))\b(?:: (.{1,120}))?/
 /** Matches a line of the stack trace that follows an event. */
 export const TRACE_PATTERN = /^(?:\s|Caused by: |(?:[a-z][\w$]*\.)+[A-Z])/

@@ -164,7 +164,7 @@ describe('diagnosis of client problems on three brokers', () => {
     )
     expect(text).toMatch(/job-1 has been open for \d+ min.* consumers of payments-0. It expires in 1\d min/)
     expect(text).toContain('some clients may not work')
-    expect(text).not.toMatch(/The cluster is healthy|Impact: +none|nothing to repair/)
+    expect(text).not.toMatch(/The cluster is healthy|Impact: +all|nothing to repair/)
     expect(await clients.kafka.transactions(newDeadline())).toMatchObject([
       { transactionalId: 'job-1', state: 'Ongoing' },
     ])

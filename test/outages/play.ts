@@ -156,8 +156,8 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
       await waitForStarts(play.cluster.nodes, seconds(10))
     }
     tried.add(args.join(' '))
-    // Clients have failed before this verdict. It is false only if they still fail after it.
-    const claimsHealth = verdict === 'healthy' && !state.saidHealthy
+    // Clients have failed before this verdict. It is false only if they still fail after it, and kdr names no cause.
+    const claimsHealth = verdict === 'healthy' && !state.saidHealthy && quoteNaming(text, made) === undefined
     if (changesCluster(args) || claimsHealth) await check()
     if (claimsHealth && judge.doClientsFail()) state.saidHealthy = true
     await runPrinted(text, false)

@@ -62,7 +62,7 @@ const observeWithProblems = async <T>(
 const reportFalseClaim = (claim: string, problems: readonly string[]): readonly string[] =>
   problems.length === 0 ? [] : [`false claim "${claim}": ${problems.join(', ')}`]
 
-/** `healthy` and `Impact: none` of `kdr diagnose`. */
+/** `healthy` and the level `no impact` of `kdr diagnose`. */
 export const checkDiagnosisClaims = async (simulation: Simulation): Promise<readonly string[]> => {
   const degraded = listDegradedPartitions(simulation)
   const [{ survey, diagnosis }, problems] = await observeWithProblems(
@@ -73,7 +73,7 @@ export const checkDiagnosisClaims = async (simulation: Simulation): Promise<read
     ...(diagnosis.verdict === 'healthy' ? reportFalseClaim('healthy', problems) : []),
     ...(computeClientImpact(survey, diagnosis).level === 'no impact'
       ? reportFalseClaim(
-          'Impact: none',
+          'no impact',
           problems.filter((each) => degraded.includes(each)),
         )
       : []),

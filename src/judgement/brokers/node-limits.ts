@@ -1,6 +1,6 @@
 // Finds the limits of a broker that can lock kdr out as well. They come from its file and its log, because such a broker
 // may not answer a request for its settings.
-import { advise, kdr } from '../../model/advice.ts'
+import { advise, kdr, type Message } from '../../model/advice.ts'
 import {
   type BrokerSetting,
   findViolatedLimit,
@@ -18,7 +18,10 @@ export const listNodeLimits = (survey: Survey, broker: number): readonly BrokerS
   // With overrides, a low limit for all other addresses is an allow list.
   return Object.entries(settings)
     .filter(([key]) => key !== PER_ADDRESS_LIMIT_KEY || !settings[PER_ADDRESS_OVERRIDES_KEY])
-    .map(([key, value]) => ({ broker, key, value }))
+    .map(
+      ([key, value]) =>
+        ({ broker, key, value, source: dynamicSettings?.[key] === undefined ? 'file' : 'dynamic' }) as const,
+    )
     .filter((setting) => findViolatedLimit(setting)?.locksOut)
 }
 
@@ -29,18 +32,24 @@ export const adviseOnLimit = (
   { min, max, advised = min }: { min: number; max: number; advised?: number },
 ): string => `${key} to ${Number(value) < min ? `at least ${advised}` : `at most ${max}`}`
 
+/** Says where to make a correction. A value from run time wins over the file, also after a restart. */
+export const adviseWhereToSet = ({ broker, source }: Pick<BrokerSetting, 'broker' | 'source'>): Message => {
+  const inFile = advise`in its file, and restart it: ${kdr('recover', 'single-broker', '--broker', broker)}`
+  if (source === 'file') return inFile
+  if (source === undefined) return advise`with kafka-configs if it was set at run time, or else ${inFile}`
+  if (source === 'dynamic') return 'with kafka-configs, through a listener that still answers'
+  const entity = source === 'cluster' ? '--entity-default' : `--entity-name ${broker}`
+  return `with kafka-configs (--entity-type brokers ${entity}). It was set at run time, so a restart does not help`
+}
+
 const explainTightLimit = (survey: Survey, broker: number) => {
   const [setting] = listNodeLimits(survey, broker)
   const limit = setting && findViolatedLimit(setting)
   if (setting === undefined || limit === undefined) return null
   const { key, value } = setting
-  const correction = `set ${adviseOnLimit(key, value, limit)}`
   return {
     because: `${key} is ${value}, so ${limit.effect}`,
-    advice:
-      findBrokerNode(survey, broker)?.dynamicSettings?.[key] === undefined
-        ? advise`${correction} in its file, and restart it: ${kdr('recover', 'single-broker', '--broker', broker)}`
-        : `${correction} with kafka-configs, through a listener that still answers`,
+    advice: advise`set ${adviseOnLimit(key, value, limit)} ${adviseWhereToSet(setting)}`,
   }
 }
 

@@ -39,8 +39,8 @@ import {
 import { evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import { hasLoadedGroups } from './coordinators.ts'
 import { listHangingTransactions } from './hanging-transactions.ts'
+import { isNotice, type NoticeKind, noticeDisks, noticeRepeatedLines } from './notices.ts'
 import { refusesWrites } from './rules.ts'
-import { describeServingErrors } from './serving-errors.ts'
 import { describeStuckDeletions } from './stuck-deletions.ts'
 import { judgeLimits } from './tight-limits.ts'
 import { NO_USELESS_RESTART } from './warnings.ts'
@@ -51,7 +51,6 @@ type ClientFindingKind =
   | 'group-outside-log'
   | 'unresponsive-broker'
   | 'slow-broker'
-  | 'broker-errors'
   | 'coordinator-loading'
   | 'open-transaction'
   | 'group-stalled'
@@ -59,7 +58,7 @@ type ClientFindingKind =
   | 'idle-group-outside-log'
   | 'internal-topic-not-creatable'
   | 'deletion-stuck'
-  | 'tight-limit'
+  | NoticeKind
 
 export interface ClientFinding {
   readonly kind: ClientFindingKind
@@ -75,11 +74,13 @@ export interface ClientFinding {
 export interface ClientReport {
   /** The findings, the most urgent first. */
   readonly findings: readonly ClientFinding[]
+  /** The unusual facts that kdr does not judge. `broker-errors` and `tight-limit` are among the findings too. */
+  readonly noticed: readonly ClientFinding[]
   /** What kdr could not read or has left out. These texts are appended to the diagnosis's own list `notSeen`. */
   readonly notSeen: readonly string[]
 }
 
-export const EMPTY_CLIENT_REPORT: ClientReport = { findings: [], notSeen: [] }
+export const EMPTY_CLIENT_REPORT: ClientReport = { findings: [], noticed: [], notSeen: [] }
 
 type KafkaCommands = Pick<PlatformCommands, 'kafka'>
 
@@ -470,17 +471,14 @@ const findStuckDeletions = (survey: Survey): ClientFinding | null => {
   return stuck && { kind: 'deletion-stuck', ...stuck, command: null }
 }
 
-const findBrokerErrors = (survey: SurveyWith<'brokers'>, { because }: Diagnosis): ClientFinding | null => {
-  const errors = describeServingErrors(survey, spellCommands(because))
-  if (errors === null) return null
-  const advice = 'kdr cannot tell whether clients suffer from that. Read the log of the broker.'
-  return { kind: 'broker-errors', names: errors.brokers.map(String), text: errors.text, advice, command: null }
-}
-
 interface ClientContext {
   readonly commands: KafkaCommands
   readonly hasPlatform: boolean
   readonly deletions?: TopicDeletions | undefined
+  /** The used share from which a disk is noticed. */
+  readonly diskUsed: number
+  /** Set if the cluster is in a pair whose write block is a size limit of 0. */
+  readonly blocksBySize: boolean
 }
 
 /**
@@ -491,16 +489,21 @@ export const judgeClients = (
   survey: Survey,
   diagnosis: Diagnosis,
   view: ClientView,
-  { commands, hasPlatform, deletions = NO_DELETIONS }: ClientContext,
+  { commands, hasPlatform, deletions = NO_DELETIONS, diskUsed, blocksBySize }: ClientContext,
 ): ClientReport => {
   // The diagnosis of the servers names the facts of the survey that are unread, and `listUnseenGroups` the others.
   const offline = hasFacts(survey, 'partitions') ? findOfflineTopics(survey) : []
   const uncreatable = hasFacts(survey, 'brokers') ? findUncreatableTopics(survey, view) : []
-  if (isKafkaFailing(diagnosis)) return { findings: [...offline, ...uncreatable], notSeen: [] }
+  const limits = judgeLimits({ survey, limits: view.limits, commands, blocksBySize })
+  const noticed = compact<ClientFinding>([
+    ...noticeRepeatedLines(survey, spellCommands(diagnosis.because)),
+    ...limits.filter(isNotice),
+    noticeDisks(survey, diskUsed, diagnosis.fullDisks?.brokers),
+  ])
+  if (isKafkaFailing(diagnosis)) return { findings: [...offline, ...uncreatable], noticed, notSeen: [] }
 
   const sample = view.groups.known && view.groups.value
   const outside = sample && splitOutsidePositions(sample, view)
-  const limits = judgeLimits({ ...view, survey, commands })
   const findings = compact([
     ...offline,
     ...limits.filter(({ kind }) => kind === 'refusing-setting'),
@@ -508,7 +511,6 @@ export const judgeClients = (
     outside && withDeletedTopics(findStuckGroups(outside.stuck, commands), outside.stuck, diagnosis, deletions),
     findSlowBroker(survey, diagnosis, view, hasPlatform),
     sample && findLoadingCoordinators(sample.loading.filter((id) => !hasLoadedGroups(survey, id))),
-    hasFacts(survey, 'brokers') && findBrokerErrors(survey, diagnosis),
     hasFacts(survey, 'transactions') && findLongTransactions(survey, commands),
     hasFacts(survey, 'transactions') && findUnnamedTransactions(survey),
     view.watched.known && findStalledGroups(view.watched.value, view, commands),
@@ -517,9 +519,9 @@ export const judgeClients = (
     outside && withDeletedTopics(findIdleGroups(outside.idle, commands), outside.idle, diagnosis, deletions),
     ...uncreatable.filter(({ kind }) => kind !== 'refusing-setting'),
     findStuckDeletions(survey),
-    ...limits.filter(({ kind }) => kind !== 'refusing-setting'),
+    ...noticed.filter(({ kind }) => kind === 'broker-errors' || kind === 'tight-limit'),
   ])
-  return { findings, notSeen: diagnosis.verdict === 'unknown' ? [] : listUnseenGroups(survey, view) }
+  return { findings, noticed, notSeen: diagnosis.verdict === 'unknown' ? [] : listUnseenGroups(survey, view) }
 }
 
 /** The kinds of finding that fail a cluster whose servers are healthy, each with the source of its evidence. */

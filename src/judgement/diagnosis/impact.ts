@@ -22,6 +22,7 @@ import {
 import { joinTruncated } from '../findings.ts'
 import { isMisadvertised } from '../survey-views.ts'
 import type { ClientFinding } from './client-findings.ts'
+import { isNotice } from './notices.ts'
 import { doesBrokerAnswer } from './rules.ts'
 
 export interface ClientImpact {
@@ -125,20 +126,19 @@ type DiagnosisSummary = Pick<Diagnosis, 'verdict' | 'incidents' | 'where'>
 
 /** Findings that may affect no client, because kdr cannot tell whether a client needs what has failed. */
 const POSSIBLY_HARMLESS: ReadonlySet<ClientFinding['kind']> = new Set([
-  'broker-errors',
   'group-may-reset',
   'idle-group-outside-log',
   'internal-topic-not-creatable',
   'deletion-stuck',
-  'tight-limit',
 ])
 
 /** Describes the impact when no partition lacks a leader or a replica. */
 const describeNoImpact = (
   partitions: number,
   diagnosis: DiagnosisSummary,
-  [finding]: readonly ClientFinding[],
+  findings: readonly ClientFinding[],
 ): Pick<ClientImpact, 'level' | 'text' | 'isClientFinding'> => {
+  const finding = findings.find((each) => !isNotice(each))
   if (finding !== undefined)
     return {
       level: POSSIBLY_HARMLESS.has(finding.kind) ? 'unknown' : 'affected',
@@ -148,14 +148,15 @@ const describeNoImpact = (
 
   const evidence = toEvidence(partitions, 'partition')
   if (evidence === null)
-    return isHarmless(diagnosis)
+    return isHarmless(diagnosis) && findings.length === 0
       ? { level: 'not checked', text: 'not checked: the cluster has no partitions' }
       : { level: 'unknown', text: 'not known: kdr found no partition' }
   const allComplete =
     partitions === 1
       ? 'the partition has a leader and every replica'
       : `all ${describeEvidence(evidence)} have a leader and every replica`
-  if (isHarmless(diagnosis)) return { level: claimGoodNews('no impact', evidence), text: `none: ${allComplete}` }
+  if (isHarmless(diagnosis))
+    return { level: findings.length === 0 ? claimGoodNews('no impact', evidence) : 'unknown', text: allComplete }
   return { level: 'unknown', text: `not known: ${allComplete}, but that does not show that clients work` }
 }
 

@@ -1,34 +1,12 @@
-// Describes what goes wrong on brokers that serve: errors that they keep logging, and partitions that they deny.
+// Describes the partitions that a serving broker denies, with what its log says about them.
 
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import { listFileDamages } from '../../model/damaged-files/table.ts'
-import type { SurveyWith } from '../../model/facts.ts'
 import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import type { PartitionFileError } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { findLoggedCause } from '../brokers/exit-cause.ts'
 import { getKraftView } from '../survey-views.ts'
-
-/** Quotes an error that a serving broker repeats, unless it is in `quoted`, and names the other brokers with one. */
-export const describeServingErrors = (survey: SurveyWith<'brokers'>, quoted: string) => {
-  const logging = survey.brokers.value.flatMap(({ id }) => {
-    const { servingErrors, refusals = [] } = findBrokerNode(survey, id) ?? {}
-    // tight-limits.ts reports refused records, with their setting.
-    const isRefusal = (text: string) =>
-      text.includes('append operation') && refusals.some((each) => 'topic' in each && text.includes(`${each.topic}-`))
-    const repeated = (servingErrors?.repeated ?? []).filter((text) => !isRefusal(text))
-    const [error, ...more] = repeated.filter((text) => !quoted.includes(text))
-    return error === undefined ? [] : [{ id, error, hasMore: more.length > 0 }]
-  })
-  const [first, ...others] = logging
-  if (first === undefined) return null
-
-  const text = compact([
-    `broker ${first.id} keeps logging "${first.error}"${first.hasMore ? ', and other errors' : ''}`,
-    others.length > 0 && `Errors also repeat on broker ${joinTruncated(others.map(({ id }) => id))}`,
-  ]).join('. ')
-  return { brokers: logging.map(({ id }) => id), text }
-}
 
 /** Explains an error about a file of a partition. `repair` is undefined if kdr knows no cure for that error. */
 const explainFileError = (survey: Survey, { partition, file, text, topicId }: PartitionFileError) => {

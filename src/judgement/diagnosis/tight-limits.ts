@@ -1,71 +1,68 @@
 // Judges the settings and quotas that can refuse clients (src/model/client-limits.ts). Each becomes one of two findings:
 //
-// - `refusing-setting` fails the cluster. The value refuses default clients, or a broker keeps logging refusals, and
-//   nothing shows that the clients of this cluster work all the same.
-// - `tight-limit` is a note, because the clients may be set up for the value.
+// - `refusing-setting` fails the cluster. No client can work under the value, or a broker keeps logging refusals for it
+//   and no record gets through.
+// - `tight-limit` is only noticed, because kdr cannot see whether the clients are set up for the value.
 //
-// A usual choice, such as a compacted topic, is no finding until a broker logs refusals.
-import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
-import { kdr, type Message } from '../../model/advice.ts'
+// A usual choice, such as a compacted topic, is no finding until a broker logs refusals. Usual quotas share one `quota`.
+import { compact, groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { advise, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { isManagedService } from '../../model/capabilities.ts'
 import {
   BATCH_BYTES,
   BROKER_KEY_BY_TOPIC_KEY,
   type BrokerSetting,
-  type ClientLimit,
   findViolatedLimit,
   type LoggedRefusal,
-  MIN_CONNECTIONS,
+  listTightTopics,
   MIN_QUOTAS,
   PER_ADDRESS_LIMIT_KEY,
   PER_ADDRESS_OVERRIDES_KEY,
   REFUSED_BATCH,
-  SMALLEST_USUAL_BATCH_BYTES,
-  TOPIC_BATCH_LIMITS,
+  SMALLEST_BATCH_BYTES,
   WRITE_REFUSALS,
 } from '../../model/client-limits.ts'
-import { type ClientView, COORDINATOR_TOPIC_BY_EXCUSE, COORDINATOR_TOPICS } from '../../model/client-view.ts'
-import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents.ts'
+import { COORDINATOR_TOPICS, type LimitView } from '../../model/client-view.ts'
+import type { ClientQuota } from '../../model/contents.ts'
+import { escapeControlChars } from '../../model/escaping.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
-import { isDenied, valueForDisplay } from '../../model/known.ts'
-import type { PartitionMapKey, TopicInfo } from '../../model/partitions.ts'
-import { buildQuotaArgs, describeQuota, splitQuotas } from '../../model/quotas.ts'
+import { valueForDisplay } from '../../model/known.ts'
+import { PAIR_RECORD_TOPIC } from '../../model/pair/pair.ts'
+import { buildQuotaArgs, describeQuota, formatQuotaEntity, splitQuotas } from '../../model/quotas.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
-import { KIB, minutes } from '../../units.ts'
-import { adviseOnLimit, listNodeLimits } from '../brokers/node-limits.ts'
+import { KIB } from '../../units.ts'
+import { adviseOnLimit, adviseWhereToSet, listNodeLimits } from '../brokers/node-limits.ts'
 import { isBrokerUp } from '../brokers/status.ts'
 
 interface LimitFinding {
-  readonly kind: 'refusing-setting' | 'tight-limit'
+  readonly kind: 'refusing-setting' | 'tight-limit' | 'quota'
   /** The setting that the finding is about. */
   readonly key: string
   readonly names: readonly string[]
   readonly text: string
-  readonly advice: Message
+  readonly advice: Message | null
   readonly command: Message | null
 }
 
-interface LimitFacts extends Pick<ClientView, 'groups' | 'limits'> {
+interface LimitFacts {
   readonly survey: Survey
+  readonly limits: LimitView
   readonly commands: Pick<PlatformCommands, 'kafka'>
+  /** Set if the cluster is in a pair whose write block is a size limit of 0. */
+  readonly blocksBySize?: boolean
 }
 
-/** After a broker's start, the members from before stay in their groups until their sessions expire. */
-const OLD_SESSIONS_MS = minutes(1)
+const MAX_NAMED_QUOTAS = 3
+
 /** Kafka's value for "no limit" of a timestamp is the largest 64-bit number. */
 const NO_TIME_LIMIT_MS = Number.MAX_SAFE_INTEGER
-
-/** The header of a batch takes 61 bytes, which leaves hardly any room for a record. */
-const NO_ROOM_BATCH_BYTES = 128
-
-const RESTART_NOTE = 'A change in the file of a broker needs its restart:'
 
 /** kdr cannot always tell its own write block from another limit of 0, so it prints no command for any of them. */
 const WRITE_BLOCK_ADVICE =
   'If a failover has closed this cluster, leave the limit: without it, both clusters take writes. ' +
   'Raise it only if no failover has set it.'
+const ZERO_LIMIT_ADVICE = 'To Kafka, 0 does not mean "no limit". Raise it, unless a failover has closed this cluster.'
 
 /** These records are wrong, and the setting that refuses them protects the others. So no command changes it. */
 const PRODUCER_ADVICE = {
@@ -82,45 +79,14 @@ const toKind = (isRefusing: boolean): LimitFinding['kind'] => (isRefusing ? 'ref
 const pickWorst = (findings: readonly LimitFinding[]): readonly LimitFinding[] =>
   compact([findings.find(({ kind }) => kind === 'refusing-setting') ?? findings[0]])
 
-const adviseRestartOf = (broker: number): Message => kdr('recover', 'single-broker', '--broker', broker)
-
 const listBrokerIds = ({ brokers }: Survey): readonly number[] => valueForDisplay(brokers, []).map(({ id }) => id)
 
-/** The brokers of a cluster may differ in a setting, so only what these brokers lead says anything about theirs. */
-const isLedBy = ({ partitions }: Survey, at: PartitionMapKey, brokers: readonly number[]): boolean =>
-  partitions.known && brokers.includes(partitions.value.find(at)?.leader ?? -1)
+const noteRunTime = ({ source = 'file' }: Pick<BrokerSetting, 'source'> = {}): string =>
+  source === 'file' ? '' : ' (set at run time)'
 
-const isWrittenOn = ({ survey, limits }: LimitFacts, topic: string, brokers: readonly number[]): boolean =>
-  limits.written.some((at) => at.topic === topic && isLedBy(survey, at, brokers))
-
-/** Whether these brokers coordinate a group with members that have joined or committed since their start. */
-const doGroupsWork = (facts: LimitFacts, brokers: readonly number[], partitionCount: number): boolean => {
-  const { survey, groups } = facts
-  const hasRunLong = (broker: number): boolean => {
-    const startedAt = findBrokerNode(survey, broker)?.startedAt
-    return survey.takenAt - ((startedAt && valueForDisplay(startedAt, 0)) ?? 0) > OLD_SESSIONS_MS
-  }
-  const isCoordinated = (group: string) =>
-    isLedBy(survey, { topic: OFFSETS_TOPIC, partition: computeCoordinatorPartition(group, partitionCount) }, brokers)
-  const hasStableGroup =
-    groups.known && groups.value.groups.some(({ group, state }) => state === 'Stable' && isCoordinated(group))
-  return hasStableGroup && (brokers.some(hasRunLong) || isWrittenOn(facts, OFFSETS_TOPIC, brokers))
-}
-
-const isExcused = (facts: LimitFacts, { key, excuse, locksOut }: ClientLimit, brokers: readonly number[]): boolean => {
-  // A managed service may show fewer brokers than it has, and places the replicas by its own rules.
-  if (key === 'default.replication.factor' && isManagedService(facts.survey)) return true
-  if (excuse === 'assumed' || excuse === 'nothing') return excuse === 'assumed'
-  // Groups that kdr has not read may well work, unless this very limit can have kept kdr from reading them.
-  if (excuse === 'groups' && !facts.groups.known && (!locksOut || isDenied(facts.groups))) return true
-  const { partitions } = facts.survey
-  if (!partitions.known) return false
-  const topic = COORDINATOR_TOPIC_BY_EXCUSE[excuse]
-  const rows = [...partitions.value.rowsOf(topic)]
-  // Kafka creates the topic at the first attempt of a client, even if it then refuses that client.
-  if (!locksOut && rows.length === 0) return true
-  return excuse === 'groups' ? doGroupsWork(facts, brokers, rows.length) : isWrittenOn(facts, topic, brokers)
-}
+/** Names a setting with its value and its place, as in "max.connections is 2 on broker 1 (set at run time)". */
+const placeSetting = (setting: BrokerSetting, same: readonly BrokerSetting[]): string =>
+  `${setting.key} is ${setting.value} on ${nameBrokers(same.map(({ broker }) => broker))}${noteRunTime(setting)}`
 
 /** Adds to what the brokers have answered the limits of their listeners, and those of a broker that has not answered. */
 const listBrokerLimitSettings = ({ survey, limits: { brokerSettings } }: LimitFacts): readonly BrokerSetting[] => {
@@ -139,20 +105,21 @@ const judgeBrokerLimits = (facts: LimitFacts): readonly LimitFinding[] => {
     const limit = findViolatedLimit(setting, brokerCount)
     return limit === undefined || (hasAllowList && limit.key === PER_ADDRESS_LIMIT_KEY) ? [] : [{ ...setting, limit }]
   })
-  return [...groupBy(violations, ({ key, value }) => `${key}=${value}`).values()].flatMap((same) => {
-    const brokers = same.map(({ broker }) => broker)
-    return same.slice(0, 1).map(({ broker, key, value, limit }) => {
-      const isRefusing = !isExcused(facts, limit, brokers)
+  return [...groupBy(violations, ({ key, value }) => `${key}=${value}`).values()].flatMap((same) =>
+    same.slice(0, 1).map((first) => {
+      const { key, value, limit } = first
+      const isRefusing = limit.usable !== undefined && Number(value) < limit.usable
+      const verb = isRefusing ? 'Set' : 'Unless that is intended, set'
       return {
         kind: toKind(isRefusing),
         key,
-        names: brokers.map(String),
-        text: `${key} is ${value} on ${nameBrokers(brokers)}, so ${limit.effect}`,
-        advice: `${isRefusing ? 'Set' : 'Unless that is intended, set'} ${adviseOnLimit(key, value, limit)}. ${RESTART_NOTE}`,
-        command: adviseRestartOf(broker),
+        names: same.map(({ broker }) => String(broker)),
+        text: `${placeSetting(first, same)}, so ${limit.effect}`,
+        advice: advise`${verb} ${adviseOnLimit(key, value, limit)} ${adviseWhereToSet(first)}`,
+        command: null,
       }
-    })
-  })
+    }),
+  )
 }
 
 /** Names a setting of topics where it was made. A topic that has the same value as a broker is taken to have it from there. */
@@ -161,8 +128,8 @@ const traceTopicSetting = ({ limits }: LimitFacts, topics: readonly string[], ke
     (each) => each.key === BROKER_KEY_BY_TOPIC_KEY[key] && each.value === value,
   )
   const [origin] = origins
-  const where = origin ? `on ${nameBrokers(origins.map(({ broker }) => broker))}` : `for ${joinTruncated(topics)}`
-  return { key: origin?.key ?? key, setting: `${origin?.key ?? key} is ${value} ${where}`, origin }
+  const setting = origin ? placeSetting(origin, origins) : `${key} is ${value} for ${joinTruncated(topics)}`
+  return { key: origin?.key ?? key, setting, origin }
 }
 
 /** Returns the lowest default among the brokers of a topic's replicas, or null if kdr has not read that of each. */
@@ -179,7 +146,7 @@ const findLowestDefault = ({ survey, limits }: LimitFacts, topic: string, key: s
 const adviseLargerSize = (facts: LimitFacts, topic: string, key: string, value: string) => {
   const { origin } = traceTopicSetting(facts, [topic], key, value)
   if (origin !== undefined)
-    return { advice: `correct ${origin.key} of the brokers. ${RESTART_NOTE}`, command: adviseRestartOf(origin.broker) }
+    return { advice: advise`raise ${origin.key} of broker ${origin.broker} ${adviseWhereToSet(origin)}`, command: null }
 
   const inherited = findLowestDefault(facts, topic, key)
   if (inherited === null || inherited <= Number(value)) return { advice: `raise ${key} of ${topic}.`, command: null }
@@ -189,46 +156,37 @@ const adviseLargerSize = (facts: LimitFacts, topic: string, key: string, value: 
   }
 }
 
-const isCoordinatorTopic = (name: string): boolean => COORDINATOR_TOPICS.some(({ topic }) => topic === name)
-
-const refusesOwnBatches = ({ limits }: LimitFacts, { name }: TopicInfo, key: string, bytes: number): boolean => {
-  if (isCoordinatorTopic(name) && bytes <= SMALLEST_USUAL_BATCH_BYTES) return true
-  // A limit of 0 is a deliberate write block, such as that of a failover.
-  if (bytes === 0) return false
-  const newest = limits.newestBatchBytes.get(name)
-  if (newest !== undefined) return newest > bytes
-  // The topic is empty, or kdr may not read it. A limit of its own may have been chosen for small records.
-  const isInherited = limits.brokerSettings.some(
-    (each) => each.key === BROKER_KEY_BY_TOPIC_KEY[key] && Number(each.value) === bytes,
-  )
-  return bytes < (isInherited ? SMALLEST_USUAL_BATCH_BYTES : NO_ROOM_BATCH_BYTES)
+/**
+ * Whether this limit may be the write block of a failover. A cluster that was down during the failover may have no
+ * record of it, so the configuration of the pair counts then.
+ */
+const mayBeWriteBlock = ({ survey, limits, blocksBySize }: LimitFacts, name: string, bytes: number): boolean => {
+  if (bytes !== 0 || COORDINATOR_TOPICS.some(({ topic }) => topic === name)) return false
+  const hasRecord = valueForDisplay(survey.partitions, null)?.topic(PAIR_RECORD_TOPIC) !== undefined
+  return hasRecord ? !limits.isActiveSide : blocksBySize === true
 }
 
-const judgeBatchLimits = (facts: LimitFacts): readonly LimitFinding[] =>
-  TOPIC_BATCH_LIMITS.flatMap(({ key, field }) => {
-    const tight = (valueForDisplay(facts.survey.partitions, null)?.topics ?? []).flatMap((topic) => {
-      const bytes = topic[field] ?? BATCH_BYTES
-      return bytes < BATCH_BYTES
-        ? [{ name: topic.name, bytes, isRefusing: refusesOwnBatches(facts, topic, key, bytes) }]
-        : []
-    })
-    const first = tight.find(({ isRefusing }) => isRefusing) ?? tight[0]
-    if (first === undefined) return []
+const judgeBatchLimits = (facts: LimitFacts): readonly LimitFinding[] => {
+  const tight = listTightTopics(valueForDisplay(facts.survey.partitions, null)?.topics ?? [])
+  const groups = groupBy(tight, ({ name, key, bytes }) => `${key}=${bytes} ${mayBeWriteBlock(facts, name, bytes)}`)
+  return [...groups.values()].flatMap((same) =>
+    same.slice(0, 1).map(({ name, key, bytes }): LimitFinding => {
+      const names = same.map((each) => each.name)
+      const traced = traceTopicSetting(facts, names, key, String(bytes))
+      const isClosed = bytes < SMALLEST_BATCH_BYTES
+      const text = `${traced.setting}, so ${isClosed ? 'every write is refused' : REFUSED_BATCH}`
+      const finding = { kind: toKind(isClosed), key: traced.key, names, text, command: null }
+      if (traced.origin === undefined && bytes === 0)
+        return mayBeWriteBlock(facts, name, bytes)
+          ? { ...finding, kind: 'tight-limit', advice: WRITE_BLOCK_ADVICE }
+          : { ...finding, advice: ZERO_LIMIT_ADVICE }
 
-    const same = tight.filter(({ bytes }) => bytes === first.bytes).map(({ name }) => name)
-    const names = unique([first.name, ...same])
-    const traced = traceTopicSetting(facts, names, key, String(first.bytes))
-    const text = `${traced.setting}, so ${REFUSED_BATCH}`
-    const finding = { kind: toKind(first.isRefusing), key: traced.key, names, text }
-    if (first.bytes === 0 && !isCoordinatorTopic(first.name))
-      return [{ ...finding, advice: WRITE_BLOCK_ADVICE, command: null }]
-
-    const { advice, command } = adviseLargerSize(facts, first.name, key, String(first.bytes))
-    const condition = first.isRefusing
-      ? `A default producer needs ${BATCH_BYTES} bytes, so`
-      : 'Unless that is intended,'
-    return [{ ...finding, advice: `${condition} ${advice}`, command }]
-  })
+      const { advice, command } = adviseLargerSize(facts, name, key, String(bytes))
+      const condition = isClosed ? `A default producer needs ${BATCH_BYTES} bytes, so` : 'Unless that is intended,'
+      return { ...finding, advice: advise`${condition} ${advice}`, command }
+    }),
+  )
+}
 
 /** Whether the setting has a value that can refuse a record. */
 const canRefuseRecords = (key: string, value: string): boolean => {
@@ -248,6 +206,15 @@ const listPossibleValues = ({ limits }: LimitFacts, broker: number, topic: strin
 
 type BrokerRefusal = LoggedRefusal & { readonly broker: number }
 
+/** Whether every partition of the topic that this broker leads is known to have got no record since the refusals began. */
+const takesNoRecords = ({ survey, limits }: LimitFacts, topic: string, broker: number): boolean => {
+  const led = [...(valueForDisplay(survey.partitions, null)?.rowsOf(topic) ?? [])].filter(
+    (row) => row.leader === broker,
+  )
+  const unwritten = new Set(limits.unwritten.flatMap((at) => (at.topic === topic ? [at.partition] : [])))
+  return led.length > 0 && led.every(({ partition }) => unwritten.has(partition))
+}
+
 const judgeRefusedRecords = (facts: LimitFacts, refusal: Exclude<BrokerRefusal, { kind: 'connection' }>) => {
   const { broker, topic } = refusal
   const { keys, what } = WRITE_REFUSALS[refusal.kind]
@@ -259,35 +226,31 @@ const judgeRefusedRecords = (facts: LimitFacts, refusal: Exclude<BrokerRefusal, 
   if (cause === undefined) return null
 
   const { key, setting } = traceTopicSetting(facts, [topic], cause.key, cause.value)
-  const isRefusing = !isWrittenOn(facts, topic, [broker])
-  const outcome = isRefusing ? 'kdr sees no newer record there' : 'Other records still arrive'
-  const text = `broker ${broker} keeps refusing ${what} in ${topic}: ${setting}. ${outcome}`
-  const finding = { kind: toKind(isRefusing), key, names: [topic], text }
+  const isSilent = takesNoRecords(facts, topic, broker)
+  const outcome = isSilent ? '. kdr sees no newer record there' : ''
+  const text = `broker ${broker} keeps refusing ${what} in ${topic}: ${setting}${outcome}`
+  const finding = { kind: toKind(isSilent && refusal.kind === 'index'), key, names: [topic], text }
   if (refusal.kind !== 'index') return { ...finding, advice: PRODUCER_ADVICE[refusal.kind], command: null }
   const { advice, command } = adviseLargerSize(facts, topic, cause.key, cause.value)
-  return { ...finding, advice: `To accept them, ${advice}`, command }
+  return { ...finding, advice: advise`To accept them, ${advice}`, command }
 }
 
+/** The broker serves kdr, so some connections get through. The diagnosis of the servers names a limit that lets none in. */
 const judgeRefusedConnections = (facts: LimitFacts, refusal: Extract<BrokerRefusal, { kind: 'connection' }>) => {
   const { broker, address, limit } = refusal
   const own = facts.limits.brokerSettings.filter((each) => each.broker === broker)
-  const getValue = (key: string) => own.find((each) => each.key === key)?.value
-  const overrides = getValue(PER_ADDRESS_OVERRIDES_KEY)
-  const key = overrides ? PER_ADDRESS_OVERRIDES_KEY : PER_ADDRESS_LIMIT_KEY
-  if (key === PER_ADDRESS_LIMIT_KEY && Number(getValue(key) ?? limit) > limit) return null
-
-  // A limit of the usual size is there to stop a client that leaks connections, and one of 0 to ban an address.
-  // With overrides, the limit of all other addresses is an allow list. Unread settings may have one too.
-  const isAllowList = Boolean(overrides) && Number(getValue(PER_ADDRESS_LIMIT_KEY)) === limit
-  const mayBeBan = limit === 0 && (Boolean(overrides) || own.length === 0)
-  const isRefusing = limit < MIN_CONNECTIONS && !isAllowList && !mayBeBan
+  const overrides = own.find(({ key, value }) => key === PER_ADDRESS_OVERRIDES_KEY && value !== '')
+  const setting = overrides ?? own.find(({ key }) => key === PER_ADDRESS_LIMIT_KEY)
+  const key = setting?.key ?? PER_ADDRESS_LIMIT_KEY
+  // The limit has been raised since.
+  if (overrides === undefined && Number(setting?.value) > limit) return null
   return {
-    kind: toKind(isRefusing),
+    kind: toKind(false),
     key,
     names: [String(broker)],
-    text: `broker ${broker} keeps refusing connections from ${address}: ${key} allows ${limit}`,
-    advice: `Unless a client there leaks connections, raise ${key}. ${RESTART_NOTE}`,
-    command: adviseRestartOf(broker),
+    text: `broker ${broker} keeps refusing connections from ${address}: ${key} allows ${limit}${noteRunTime(setting)}`,
+    advice: advise`Unless a client there leaks connections, raise ${key} ${adviseWhereToSet(setting ?? { broker })}`,
+    command: null,
   }
 }
 
@@ -306,25 +269,40 @@ const judgeLoggedRefusals = (facts: LimitFacts): readonly LimitFinding[] => {
   })
 }
 
-/** A tiny quota for one client is there to stop it. So is a tiny default, if other clients have their own quotas. */
+const describeQuotaValue = (quota: ClientQuota): string =>
+  `${describeQuota(quota)} is ${Object.values(quota.values).join()}`
+
+/** Compares a quota for one limit with the least usual value. A result below 1 is tiny. */
+const rateQuota = ({ values }: ClientQuota): number =>
+  sumBy(Object.entries(values), ([key, value]) => value / (MIN_QUOTAS[key] ?? 1))
+
+/**
+ * Names the quotas, the tightest first. kdr cannot see whether a client reaches one. Only a tiny default gets advice,
+ * because a tiny quota for one client is there to stop it.
+ */
 const judgeQuotas = ({ limits, commands }: LimitFacts): readonly LimitFinding[] => {
-  const quotas = splitQuotas(limits.quotas)
-  return Object.entries(MIN_QUOTAS).flatMap(([key, min]) => {
-    const same = quotas.filter(({ values }) => key in values)
-    const isTiny = ({ values }: (typeof quotas)[number]) => (values[key] ?? min) < min
-    const quota = same.find((each) => isTiny(each) && each.entity.every(({ name }) => name === null))
-    if (quota === undefined) return []
+  const quotas = splitQuotas(limits.quotas).toSorted((a, b) => rateQuota(a) - rateQuota(b))
+  const isTinyDefault = (quota: ClientQuota) => rateQuota(quota) < 1 && quota.entity.every(({ name }) => name === null)
+  const tiny = quotas.filter(isTinyDefault).map((quota): LimitFinding => {
     // Without this quota, a client may fall under another one.
-    const isLowest = same.every(({ values }) => (values[key] ?? 0) >= (quota.values[key] ?? 0))
+    const isLowest = Object.entries(quota.values).every(([key, value]) =>
+      quotas.every(({ values }) => (values[key] ?? value) >= value),
+    )
     return {
-      kind: toKind(same.every(isTiny)),
-      key,
+      kind: 'tight-limit',
+      key: describeQuota(quota),
       names: [],
-      text: `the quota ${describeQuota(quota)} is ${quota.values[key]}, so clients without a quota of their own stall`,
+      text: `the quota ${describeQuotaValue(quota)}, which can stall clients without a quota of their own`,
       advice: `Unless that is intended, raise the quota${isLowest ? ' or remove it:' : '.'}`,
       command: isLowest ? commands.kafka('kafka-configs', buildQuotaArgs(quota, 'remove')) : null,
     }
   })
+
+  const others = quotas.filter((quota) => !isTinyDefault(quota))
+  if (others.length === 0) return tiny
+  const text = escapeControlChars(`quotas: ${joinTruncated(others.map(describeQuotaValue), MAX_NAMED_QUOTAS)}`)
+  const names = unique(others.map(formatQuotaEntity))
+  return [...tiny, { kind: 'quota', key: 'quotas', names, text, advice: null, command: null }]
 }
 
 /** Returns one finding for each setting. Of several, that is the first that fails the cluster. */

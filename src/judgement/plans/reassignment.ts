@@ -196,7 +196,7 @@ interface DiskCapacity {
  * Returns the sizes of a broker's disks by path, as the platform measures them or else as the broker reports them.
  * Returns null if one of them could not be read.
  */
-const getDiskCapacities = (now: Survey, broker: number): ReadonlyMap<string, DiskCapacity> | null => {
+export const getDiskCapacities = (now: Survey, broker: number): ReadonlyMap<string, DiskCapacity> | null => {
   const volumes = listVolumeSizes(findBrokerNode(now, broker))
   const disks = volumes.length > 0 && volumes.every(isMeasured) ? volumes : listLogDirSizes(findBrokerById(now, broker))
   return disks.length > 0 && disks.every(isMeasured) ? new Map(disks.map((disk) => [disk.path, disk])) : null

@@ -3,6 +3,7 @@
 import { EMPTY_CLIENT_REPORT, judgeClients } from '../../judgement/diagnosis/client-findings.ts'
 import { addSlowBrokers } from '../../judgement/diagnosis/slow-brokers.ts'
 import { addWhereabouts, seesNoBrokerRun } from '../../judgement/diagnosis/whereabouts.ts'
+import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { type ClientView, LASTING_SLOWNESS_MS } from '../../model/client-view.ts'
 import { hasFacts } from '../../model/facts.ts'
@@ -93,10 +94,19 @@ export const diagnose = async (request: DiagnosisRequest, ports: DiagnosisPorts)
   if (request.skipsClients) return { ...(await judging), clients: EMPTY_CLIENT_REPORT }
 
   const diagnosing = judging.then(({ diagnosis }) => diagnosis)
-  const [servers, clientView] = await Promise.all([judging, observeClients(request, surveying, diagnosing)])
+  const [servers, clientView, pair] = await Promise.all([
+    judging,
+    observeClients(request, surveying, diagnosing),
+    ports.findPair(world.name),
+  ])
   const platform = { commands: world.ports.platform.commands, hasPlatform: world.settings.platform.kind !== 'none' }
   const deletions = servers.store?.topics.known ? servers.store.topics.value.deletions : undefined
   const diagnosis = addSlowBrokers(servers.diagnosis, servers.survey, clientView.slowBrokers)
-  const clients = judgeClients(servers.survey, diagnosis, clientView, { ...platform, deletions })
+  const clients = judgeClients(servers.survey, diagnosis, clientView, {
+    ...platform,
+    deletions,
+    diskUsed: world.settings.thresholds.diskUsed ?? DEFAULT_HEALTH_THRESHOLDS.diskUsed,
+    blocksBySize: pair?.writeBlock.kind === 'size',
+  })
   return { ...servers, diagnosis, clientView, clients }
 }

@@ -7,6 +7,7 @@ import { compact, parseJsonObject } from '../../collections.ts'
 import { MIRROR_POLICIES, PAIR_RECORD_TOPIC, type PairRecord } from '../../model/pair/pair.ts'
 import type { PairSide } from '../../ports/pair.ts'
 import { readCompactedTopic } from '../mirror/mirror-topics.ts'
+import type { MirrorSide } from '../mirror/records.ts'
 
 const OffsetSchema = v.pipe(
   v.string(),
@@ -86,6 +87,12 @@ export const readPairRecord = async (
   const { active, movingTo, userDenials } = parsed.output
   const blocked = [side.alias, other.alias].filter((alias) => movingTo !== null || alias !== active)
   return { ...parsed.output, userDenials: userDenials ?? Object.fromEntries(blocked.map((alias) => [alias, []])) }
+}
+
+/** Reads the records of all pairs from one cluster. Throws if it does not answer, or if a record is damaged. */
+export const listPairRecords = async (side: MirrorSide, signal: AbortSignal) => {
+  const values = (await readCompactedTopic(side, PAIR_RECORD_TOPIC, signal))?.values() ?? []
+  return compact([...values]).map((value) => v.parse(PairRecordSchema, parseJsonObject(value)))
 }
 
 /** Picks the newest record. A side that was down during a move has an old one, which may have the same revision. */

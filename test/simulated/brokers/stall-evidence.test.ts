@@ -7,7 +7,7 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import { classifyFailure } from '../../../src/judgement/brokers/classify-failure.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { listAllPartitions } from '../../../src/model/facts.ts'
-import { DIAGNOSIS_ASPECTS, type Survey } from '../../../src/model/survey.ts'
+import { DIAGNOSIS_ASPECTS, findBrokerNode, type Survey } from '../../../src/model/survey.ts'
 import { buildDiagnosisView } from '../../../src/operations/diagnose/view.ts'
 import type { BrokerPing } from '../../../src/ports/kafka.ts'
 import { partitionsScenario } from '../../../src/scenarios/partitions/index.ts'
@@ -129,14 +129,13 @@ describe('a follower that logs the same error repeatedly', () => {
   })
 })
 
-it('does not look for repeated errors in a healthy cluster', async () => {
+it('takes no repeated error of a healthy cluster for a cause, and only notices it', async () => {
   const simulation = await openCluster()
   logTwice(simulation, 2, formatFetchError(DISCONNECTED))
   const now = await survey(simulation)
   expect(diagnoseCluster(now).verdict).toBe('healthy')
-  expect(JSON.stringify(now.members, (_, value) => (typeof value === 'bigint' ? 0 : value))).not.toContain(
-    'disconnected',
-  )
+  const node = findBrokerNode(now, 2)
+  expect([node?.repeatedErrors, node?.repeatedLines?.length]).toEqual([undefined, 1])
 })
 
 describe('a broker that no controller has reached', () => {

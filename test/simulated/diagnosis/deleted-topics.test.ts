@@ -52,7 +52,7 @@ describe('a deleted topic that no consumer misses', () => {
     const { text } = await run(0, 'diagnose --check')
     expect(text).toMatch(`Deleted: 2 topics were deleted at about ${at}`)
     expect(text).toMatch(
-      /Verdict: healthy.*clients recreated 1.* kdr recover topic payments people .*nothing to repair/,
+      /Verdict: healthy.*clients recreated 1.* kdr recover topic payments people .*Next: see Noticed above/,
     )
     expect((await run(0, 'readiness --format prometheus')).out).toContain('kdr_lost_records{cluster="prod"} 0')
     await clock.sleep(hours(22))

@@ -120,7 +120,7 @@ describe('diagnosis of consumer groups', () => {
     expect(simulation.clock.now() - began).toBeLessThan(seconds(1))
     expect(summarize(view)).toEqual(['healthy'])
     expect(await readScreen(view)).toMatch(
-      /Impact: none.*nothing to repair. No write was tested; to test: kdr recover$/,
+      /Impact: all 4 partitions have a leader and every replica Next: nothing to repair. No write was tested; to test: kdr recover$/,
     )
   })
 
@@ -216,7 +216,7 @@ describe('diagnosis of consumer groups', () => {
     expect(screen).toContain(
       'the offsets of 200 of 1201 consumer groups: kdr reads at most 1000 groups without members',
     )
-    expect(screen).not.toMatch(/Impact: none|nothing to repair/)
+    expect(screen).not.toMatch(/Impact: all|nothing to repair/)
   })
 
   it('still reports healthy, with a note, if kdr may not describe the groups', async () => {
@@ -530,7 +530,7 @@ describe('a broker that answers', () => {
     const view = await diagnose(simulation)
     expect(summarize(view)).toEqual(isShown ? ['healthy', 'broker-errors: 2'] : ['healthy'])
     const screen = await readScreen(view)
-    expect(screen.includes('Impact: none')).toBe(!isShown)
+    expect(view.impact.level).toBe(isShown ? 'unknown' : 'no impact')
     expect(screen.includes('broker 2 keeps logging "Error processing append')).toBe(isShown)
   })
 

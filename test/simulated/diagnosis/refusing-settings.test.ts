@@ -1,12 +1,13 @@
-// Which settings fail a cluster whose brokers are up, and which stay a note because its clients work.
+// Which settings fail a cluster whose brokers are up, and which are only noticed.
 import { expect, it } from 'vitest'
 import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
 import { appendLog } from '../../../src/adapters/simulated/lifecycle.ts'
 import { needsRepair } from '../../../src/judgement/diagnosis/client-findings.ts'
 import { judgeLimits } from '../../../src/judgement/diagnosis/tight-limits.ts'
+import { spellCommands } from '../../../src/model/advice.ts'
 import { UNREAD_LIMITS } from '../../../src/model/client-view.ts'
-import { known, unknown } from '../../../src/model/known.ts'
-import { minutes, seconds } from '../../../src/units.ts'
+import { PAIR_RECORD_TOPIC } from '../../../src/model/pair/pair.ts'
+import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
 import { openSimulation } from '../harness.ts'
@@ -34,11 +35,11 @@ const setOnBroker = ({ state }: Simulation, key: string, value: string, broker =
 const log = ({ state }: Simulation, ...lines: readonly string[]) =>
   appendLog(state, getSimNode(state, state.broker(2)?.name ?? ''), lines)
 
-/** Returns the verdict with its reason, or the notes of a healthy cluster. */
+/** Returns the verdict with its reason, or the notices of a healthy cluster. */
 const judge = async (simulation: Simulation): Promise<string> => {
   const { diagnosis, clients } = await readDiagnosisView(simulation)
   expect(clients.findings.some(needsRepair)).toBe(diagnosis.verdict !== 'healthy')
-  const texts = diagnosis.verdict === 'healthy' ? clients.findings.map(({ text }) => text) : [diagnosis.because]
+  const texts = diagnosis.verdict === 'healthy' ? clients.noticed.map(({ text }) => text) : [diagnosis.because]
   return [diagnosis.verdict, ...texts].join(': ')
 }
 
@@ -47,35 +48,34 @@ it.each([
   ['default.replication.factor', '3', /^healthy$/],
   ['connections.max.idle.ms', '-1', /^healthy$/],
   ['socket.request.max.bytes', '500000', /^healthy: socket.request.max.bytes is 500000/],
-  ['socket.request.max.bytes', '1000', /^at-risk: socket.request.max.bytes is 1000 on broker 2/],
-  ['message.max.bytes', '300', /^at-risk: message.max.bytes is 300 on broker 2/],
-  ['default.replication.factor', '4', /^at-risk: .* no topic can be created/],
-  ['transaction.max.timeout.ms', '900', /^at-risk: .* cannot begin a transaction/],
-  ['group.min.session.timeout.ms', '60000', /^at-risk: .* cannot join a group/],
+  ['socket.request.max.bytes', '1000', /^healthy: socket.request.max.bytes is 1000 on broker 2/],
+  ['message.max.bytes', '300', /^healthy: message.max.bytes is 300 on broker 2/],
+  ['message.max.bytes', '60', /^at-risk: message.max.bytes is 60 on broker 2/],
+  ['offset.metadata.max.bytes', '-1', /^at-risk: .* every commit is refused/],
+  ['default.replication.factor', '4', /^healthy: .* no topic can be created/],
+  ['transaction.max.timeout.ms', '30000', /^healthy: .* cannot begin a transaction/],
+  ['group.min.session.timeout.ms', '60000', /^healthy: .* cannot join a group/],
 ])('judges %s=%s on a broker of an idle cluster', async (key, value, result) => {
   const simulation = openCluster()
   setOnBroker(simulation, key, value)
   expect(await judge(simulation)).toMatch(result)
 })
 
-it('only notes the limits under which groups and transactions work', async () => {
+it.each([
+  ['2', /with kafka-configs \(--entity-type brokers --entity-name 2\).* a restart does not help/],
+  ['', /with kafka-configs \(--entity-type brokers --entity-default\).* a restart does not help/],
+])('advises no restart for a limit that was set at run time for the broker "%s"', async (entity, advice) => {
   const simulation = openCluster()
-  setOnBroker(simulation, 'transaction.max.timeout.ms', '30000')
-  setOnBroker(simulation, 'group.max.session.timeout.ms', '30000')
-  await simulation.clock.sleep(minutes(2))
-  await write(simulation, '__transaction_state')
-  expect(await judge(simulation)).toMatch(/^at-risk: group.max/)
-  simulation.state.groups.set('billing', { protocolType: 'consumer', offsets: new Map(), state: 'Stable', topics: [] })
-  expect(await judge(simulation)).toMatch(/^healthy: group.max.*: transaction.max/)
-  // The clients of broker 2 say nothing about another value on broker 1.
-  setOnBroker(simulation, 'transaction.max.timeout.ms', '900', '1')
-  expect(await judge(simulation)).toMatch(/^at-risk: transaction.max.timeout.ms is 900 on broker 1/)
+  setOnBroker(simulation, 'message.max.bytes', '1000', entity)
+  expect(await judge(simulation)).toMatch(/^healthy: message.max.bytes is 1000 on .* \(set at run time\)/)
+  expect(await readAdvice(simulation)).toEqual([expect.stringMatching(advice), null])
 })
 
-it('only notes a limit of transactions if no client has ever tried one', async () => {
-  const simulation = openCluster(['orders'])
-  setOnBroker(simulation, 'transaction.max.timeout.ms', '900')
-  expect(await judge(simulation)).toMatch(/^healthy: transaction.max/)
+it('advises a restart for a limit from the file of a broker', async () => {
+  const { survey } = await readDiagnosisView(openCluster())
+  const brokerSettings = [{ broker: 2, key: 'message.max.bytes', value: '1000', source: 'file' }] as const
+  const [finding] = judgeLimits({ survey, limits: { ...UNREAD_LIMITS, brokerSettings }, commands: { kafka: () => '' } })
+  expect(spellCommands(finding?.advice)).toMatch(/in its file, and restart it: kdr recover single-broker --broker 2$/)
 })
 
 it('fails a cluster that cannot create its offsets topic', async () => {
@@ -85,35 +85,32 @@ it('fails a cluster that cannot create its offsets topic', async () => {
 })
 
 it.each([
-  ['orders', 'max.message.bytes', '500', 100, 'healthy'],
-  ['orders', 'max.message.bytes', '5000', 6000, 'at-risk'],
-  ['orders', 'segment.bytes', '1024', 2000, 'at-risk'],
-  ['orders', 'max.message.bytes', '5000', null, 'healthy'],
-  ['orders', 'max.message.bytes', '512', null, 'healthy'],
-  ['orders', 'max.message.bytes', '100', null, 'at-risk'],
-  ['orders', 'max.message.bytes', '0', 100, 'healthy'],
-  ['__transaction_state', 'max.message.bytes', '200', 10, 'at-risk'],
-])('judges %s with %s=%s and a last record of %s bytes as %s', async (topic, key, value, bytes, verdict) => {
+  ['orders', 'max.message.bytes', '5000', 'healthy'],
+  ['orders', 'segment.bytes', '1024', 'healthy'],
+  ['orders', 'max.message.bytes', '68', 'healthy'],
+  ['orders', 'max.message.bytes', '67', 'at-risk'],
+  ['orders', 'max.message.bytes', '0', 'at-risk'],
+  ['__transaction_state', 'max.message.bytes', '50', 'at-risk'],
+])('judges %s with %s=%s as %s', async (topic, key, value, verdict) => {
   const simulation = openCluster()
-  if (bytes !== null) await write(simulation, topic, bytes)
   setOnTopic(simulation, topic, key, value)
   expect(await judge(simulation)).toContain(`${verdict}: ${key} is ${value} for ${topic}`)
 })
 
 it("names the broker's setting that a topic has inherited, and shows a second setting beside the verdict", async () => {
   const simulation = openCluster()
-  setOnTopic(simulation, 'orders', 'segment.bytes', '500')
-  setOnBroker(simulation, 'log.segment.bytes', '500')
+  setOnTopic(simulation, 'orders', 'segment.bytes', '50')
+  setOnBroker(simulation, 'log.segment.bytes', '50')
   setOnBroker(simulation, 'default.replication.factor', '4')
   const screen = (await formatScreen(await readDiagnosisView(simulation))).join(' ').replace(/ +/g, ' ')
-  expect(screen).toMatch(/at-risk log.segment.bytes is 500 on broker 2.*By hand: .*correct log.segment.bytes/)
-  expect(screen).toContain('Clients: default.replication.factor is 4')
+  expect(screen).toMatch(/at-risk log.segment.bytes is 50 on broker 2.*By hand: .*raise log.segment.bytes/)
+  expect(screen).toContain('Noticed: default.replication.factor is 4')
 })
 
 it.each([
   ['cleanup.policy', 'compact', 'delete', 'InvalidRecordException: Compacted topic cannot accept message without key'],
   ['message.timestamp.before.max.ms', '1000', '9223372036854775807', 'errors.InvalidTimestampException: One or more'],
-])('fails %s=%s only while a broker refuses all records', async (key, value, corrected, exception) => {
+])('notices %s=%s only while a broker refuses records', async (key, value, corrected, exception) => {
   const simulation = openCluster()
   setOnTopic(simulation, 'orders', key, value)
   const error = 'ERROR [ReplicaManager broker=2] Error processing append operation on partition xuz9bRWi:orders-0 (x.Y)'
@@ -121,14 +118,14 @@ it.each([
   expect(await judge(simulation)).toBe('healthy')
 
   log(simulation, error, `org.apache.kafka.common.${exception}`)
-  expect(await judge(simulation)).toMatch(`at-risk: broker 2 keeps refusing records`)
+  expect(await judge(simulation)).toMatch(/^healthy: broker 2 keeps refusing records.* no newer record there$/)
   setOnTopic(simulation, 'orders', key, corrected)
   expect(await judge(simulation)).toBe('healthy')
 
   setOnTopic(simulation, 'orders', key, value)
   await simulation.clock.sleep(seconds(2))
   await write(simulation, 'orders')
-  expect(await judge(simulation)).toMatch(new RegExp(`^healthy: .* ${key} is ${value} for orders. Other records`))
+  expect(await judge(simulation)).toMatch(new RegExp(`^healthy: .* ${key} is ${value} for orders$`))
 })
 
 const NO_KEY = 'InvalidRecordException: Compacted topic cannot accept message without key'
@@ -137,6 +134,16 @@ const logRefusals = (simulation: Simulation, exception: string) => {
   const error = 'ERROR [ReplicaManager broker=2] Error processing append operation on partition orders-0 (x.Y)'
   log(simulation, error, `org.apache.kafka.common.${exception}`, error, `org.apache.kafka.common.${exception}`)
 }
+
+it('fails an index without room only while no record gets through', async () => {
+  const simulation = openCluster()
+  setOnTopic(simulation, 'orders', 'segment.index.bytes', '4')
+  logRefusals(simulation, 'IllegalArgumentException: Invalid max index size: 4')
+  expect(await judge(simulation)).toMatch(/^at-risk: broker 2 keeps refusing .* segment.index.bytes is 4/)
+  await simulation.clock.sleep(seconds(2))
+  await write(simulation, 'orders')
+  expect(await judge(simulation)).toMatch(/^healthy: broker 2 keeps refusing/)
+})
 
 const readAdvice = async (simulation: Simulation) => {
   const [finding] = (await readDiagnosisView(simulation)).clients.findings
@@ -182,11 +189,24 @@ it.each([
   )
 })
 
-it('prints no command that would remove the write block of a failover', async () => {
+it('prints no command for a limit of 0, because a failover may have set it', async () => {
   const simulation = openCluster()
   setOnBroker(simulation, 'message.max.bytes', '1048588', '')
   setOnTopic(simulation, 'orders', 'max.message.bytes', '0')
-  expect(await readAdvice(simulation)).toEqual([expect.stringMatching(/^If a failover .* leave the limit/), null])
+  expect(await readAdvice(simulation)).toEqual([expect.stringContaining('unless a failover has closed'), null])
+})
+
+it.each([
+  ['the idle side of a pair', [PAIR_RECORD_TOPIC], false, false, 'tight-limit'],
+  ['the active side of a pair', [PAIR_RECORD_TOPIC], true, true, 'refusing-setting'],
+  ['a side that has no record of its pair', [], false, true, 'tight-limit'],
+  ['a cluster without a pair', [], false, false, 'refusing-setting'],
+])('judges a limit of 0 on %s', async (_, topics, isActiveSide, blocksBySize, kind) => {
+  const simulation = openCluster([...TOPICS, ...topics])
+  setOnTopic(simulation, 'orders', 'max.message.bytes', '0')
+  const { survey } = await readDiagnosisView(simulation)
+  const facts = { survey, limits: { ...UNREAD_LIMITS, isActiveSide }, blocksBySize, commands: { kafka: () => '' } }
+  expect(judgeLimits(facts)).toMatchObject([{ kind, command: null }])
 })
 
 it.each([
@@ -207,58 +227,29 @@ it('names the default of the one broker that refuses records', async () => {
   setOnBroker(simulation, 'log.cleanup.policy', 'delete', '')
   setOnBroker(simulation, 'log.cleanup.policy', 'compact')
   logRefusals(simulation, NO_KEY)
-  expect(await judge(simulation)).toMatch(/^at-risk: .* in orders: log.cleanup.policy is compact on broker 2\./)
+  expect(await judge(simulation)).toMatch(/^healthy: .* in orders: log.cleanup.policy is compact on broker 2 /)
 })
 
 it.each([
-  [3, 'at-risk'],
-  [1000, 'healthy'],
-])('judges refused connections beyond a limit of %i as %s', async (limit, verdict) => {
+  ['max.connections.per.ip', '3', /^healthy: .* from 10.0.0.7: max.connections.per.ip allows 3 \(set at run time\)$/],
+  ['max.connections.per.ip.overrides', '10.0.0.7:3', /^healthy: .* max.connections.per.ip.overrides allows 3/],
+  ['max.connections.per.ip', '1000', /^healthy$/],
+])('notices refused connections while %s is %s', async (key, value, result) => {
   const simulation = openCluster()
-  const line = `INFO Rejected connection from /10.0.0.7, address already has the configured maximum of ${limit} connections.`
+  setOnBroker(simulation, key, value)
+  const line = 'INFO Rejected connection from /10.0.0.7, address already has the configured maximum of 3 connections.'
   log(simulation, line, line)
-  expect(await judge(simulation)).toBe(
-    `${verdict}: broker 2 keeps refusing connections from 10.0.0.7: max.connections.per.ip allows ${limit}`,
-  )
+  expect(await judge(simulation)).toMatch(result)
 })
 
 it.each([
-  ['an address outside an allow list', '2', '10.0.0.8:1000', 2, 'healthy'],
-  ['a banned address', '1000', '10.0.0.7:0', 0, 'healthy'],
-  ['an address with a tiny limit of its own', '1000', '10.0.0.7:2', 2, 'at-risk'],
-])('judges refused connections from %s', async (_, others, overrides, limit, verdict) => {
-  const simulation = openCluster()
-  setOnBroker(simulation, 'max.connections.per.ip', others)
-  setOnBroker(simulation, 'max.connections.per.ip.overrides', overrides)
-  const line = `INFO Rejected connection from /10.0.0.7, address already has the configured maximum of ${limit} connections.`
-  log(simulation, line, line)
-  expect(await judge(simulation)).toMatch(`${verdict}: broker 2 keeps refusing connections`)
-})
-
-it.each([
-  ['group.max.session.timeout.ms', '30000', 'tight-limit'],
-  ['max.connections', '2', 'refusing-setting'],
-])('judges %s=%s as a %s while the groups are unread', async (key, value, kind) => {
-  const { survey } = await readDiagnosisView(openCluster())
-  const limits = { ...UNREAD_LIMITS, brokerSettings: [{ broker: 2, key, value }] }
-  const groups = unknown<never>('ListGroups has failed', 'test')
-  expect(judgeLimits({ survey, limits, groups, commands: { kafka: () => '' } })).toMatchObject([{ kind }])
-})
-
-it('only notes a default replication factor beyond the brokers that a managed service shows', async () => {
-  const { survey } = await readDiagnosisView(openCluster())
-  const limits = { ...UNREAD_LIMITS, brokerSettings: [{ broker: 2, key: 'default.replication.factor', value: '4' }] }
-  const managed = { ...survey, capabilities: known({ isService: true, selfRun: false, lacking: {} }, 'test') }
-  const groups = unknown<never>('not asked', 'test')
-  const findings = judgeLimits({ survey: managed, limits, groups, commands: { kafka: () => '' } })
-  expect(findings).toMatchObject([{ kind: 'tight-limit' }])
-})
-
-it.each([
-  [{ default: 1_000_000, leaky: 1 }, /^healthy$/],
-  [{ default: 1, shop: 1_000_000 }, /^healthy: the quota/],
-  [{ default: 1 }, /^at-risk: the quota consumer_byte_rate of user <default> is 1,/],
-])('judges the quotas %j', async (rates, result) => {
+  [
+    { default: 1_000_000, leaky: 1 },
+    /^healthy: quotas: consumer_byte_rate of user leaky is 1, .*<default> is 1000000$/,
+  ],
+  [{ default: 1, shop: 1_000_000 }, /^healthy: the quota .*: quotas: consumer_byte_rate of user shop is 1000000$/],
+  [{ default: 1024 }, /^healthy: the quota consumer_byte_rate of user <default> is 1024,[^:]*$/],
+])('notices the quotas %j', async (rates, result) => {
   const simulation = openCluster()
   const quotas = Object.entries(rates).map(([name, rate]) => ({
     entity: [{ type: 'user', name: name === 'default' ? null : name }],

@@ -3,7 +3,12 @@ import { describe, expect, it } from 'vitest'
 import { known } from '../../../src/model/known.ts'
 import type { ClusterNode } from '../../../src/model/node.ts'
 import { listRepeatedErrors, parseLogSignals } from '../../../src/survey/log-signals.ts'
-import { findFinalError, findFirstErrors, findServingErrors } from '../../../src/survey/logged-errors.ts'
+import {
+  findFinalError,
+  findFirstErrors,
+  findPartitionErrors,
+  findRepeatedLines,
+} from '../../../src/survey/logged-errors.ts'
 import { minutes, parseInstant, seconds } from '../../../src/units.ts'
 
 const TIME = '[2026-01-15 03:00:00,000]'
@@ -62,6 +67,10 @@ describe('repeated errors in a broker log', () => {
   it.each([
     ["Kafka's layout", (text: string) => `${TIME} ERROR ${text} (com.example.Plugin)`],
     ['the thread at the end', (text: string) => `2026-01-15 03:00:00,000 ERROR ${text} (com.example.Plugin) [main]`],
+    [
+      "ZooKeeper's layout",
+      (text: string) => `2026-01-15 03:00:00,000 [myid:1] - ERROR [main:o.a.z.Plugin@42] - ${text}`,
+    ],
     ['the logger before the message', (text: string) => `2026-01-15 03:00:00 ERROR [main] Plugin:42 - ${text}`],
   ])('are found for an unknown message, with %s', (_, format) => {
     const lines = repeat(3, (at) => [format(`The key service refused orders-${at}`)])
@@ -133,19 +142,20 @@ describe('a line that cannot be the cause', () => {
       `org.apache.kafka.common.errors.${exception}: Request needs DESCRIBE permission.`,
       FRAME,
     ])
-  const findServing = (all: readonly string[]) => findServingErrors({ all, recent: all, newest: all })
+  const findServing = (lines: readonly string[]) =>
+    findRepeatedLines(lines, { readAt: 0, startedAt: null, parseTime: () => 0 })
 
   it("is the refusal of kdr's own request, whether the node hangs, serves or has died", () => {
     const forwarded = 'request Forwarded request: RequestHeader(apiKey=ENVELOPE, apiVersion=0, clientId=1, …) '
     const lines = [...answerWith('kdr'), ...answerWith('kdr').map((line) => line.replace('request ', forwarded))]
-    expect([findRepeatedErrors(lines), findServing(lines)]).toEqual([[], undefined])
+    expect([findRepeatedErrors(lines), findServing(lines), findPartitionErrors(lines)]).toEqual([[], [], undefined])
     expect(findFirstErrors(lines, () => false)).toEqual([])
     expect(findFinalError([atSecond(0, 'ERROR The disk has failed'), ...lines])).toContain('The disk has failed')
   })
 
   it("is the refusal of another client's request, which a serving broker still reports", () => {
     expect(findRepeatedErrors(answerWith('billing'))).toEqual([])
-    expect(findServing(answerWith('billing'))?.repeated).toHaveLength(1)
+    expect(findServing(answerWith('billing'))).toHaveLength(1)
   })
 
   it('is no request of kdr at which the node has failed', () => {

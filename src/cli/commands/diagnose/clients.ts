@@ -1,9 +1,10 @@
 // Lays out the findings about Kafka's clients, such as a stuck consumer group, on the screen of `kdr diagnose`. Each
-// finding has a text, and may have advice and a command.
-import { compact, sumBy } from '../../../collections.ts'
+// finding has a text, and may have advice and a command. So have the facts that kdr has only noticed.
+import { compact, groupBy, sumBy } from '../../../collections.ts'
 import type { ClientFinding } from '../../../judgement/diagnosis/client-findings.ts'
+import { NOTICE_SUBJECTS, type NoticeKind } from '../../../judgement/diagnosis/notices.ts'
 import type { Spelt } from '../../../model/advice.ts'
-import { fitTexts, type TextStyle, wrapText } from '../../output/text.ts'
+import { clipText, fitTexts, type TextStyle, wrapText } from '../../output/text.ts'
 
 /** A label and the lines beside it. */
 export type LabelledLines = readonly [label: string, lines: readonly string[]]
@@ -19,6 +20,38 @@ interface FindingsLayout {
 
 const MORE_ADVICE = '-v shows what to do about each of these'
 
+const formatAdvice = ({ advice, command }: Spelt<ClientFinding>, width: number): readonly string[] =>
+  advice === null ? [] : compact([...wrapText(advice, width), command])
+
+const MAX_NOTICES_PER_SUBJECT = 2
+/** A text that is cut to fewer rows says too little, so a second notice of a subject then stays out. */
+const MIN_ROWS_PER_NOTICE = 2
+const MAX_ROWS_PER_NOTICE = 3
+
+/** Lays out the notices within `rows`, with one label for each subject. Only without a limit do they get their advice. */
+export const layOutNotices = (
+  noticed: readonly Spelt<ClientFinding>[],
+  { width, rows }: Pick<FindingsLayout, 'width' | 'rows'>,
+  style: TextStyle,
+): readonly LabelledLines[] => {
+  if (rows === Number.POSITIVE_INFINITY)
+    return noticed.map((each) => ['Noticed:', [...wrapText(each.text, width), ...formatAdvice(each, width)]])
+
+  const subjects = [...groupBy(noticed, ({ kind }) => NOTICE_SUBJECTS[kind as NoticeKind]).values()]
+  const count = (same: readonly unknown[]) => Math.min(same.length, MAX_NOTICES_PER_SUBJECT)
+  const perSubject = sumBy(subjects, count) * MIN_ROWS_PER_NOTICE <= rows ? MAX_NOTICES_PER_SUBJECT : 1
+  const shown = subjects.slice(0, Math.max(0, rows)).flatMap((same) => {
+    const hasMore = same.length > perSubject || same.some(({ kind }) => kind === 'tight-limit')
+    return same.slice(0, perSubject).map(({ text }, at, { length }) => ({
+      label: at === 0 ? 'Noticed:' : '',
+      text: hasMore && at === length - 1 ? `${text} (-v says more)` : text,
+    }))
+  })
+  const texts = shown.map(({ text }) => text)
+  const fitted = fitTexts(texts, Math.min(rows, texts.length * MAX_ROWS_PER_NOTICE), width, style.busy)
+  return shown.map(({ label }, at) => [label, (fitted[at] ?? []).map((line) => clipText(line, width, style.busy))])
+}
+
 /**
  * Lays out the findings within `rows`. If they need more, the last findings lose their advice, and then the texts are
  * cut. A command is never wrapped or cut, so that it can be copied.
@@ -29,10 +62,8 @@ export const layOutClientFindings = (
   style: TextStyle,
 ): readonly LabelledLines[] => {
   const asVerdict = findings.find(({ kind }) => kind === verdictFinding)
-  const formatAdvice = ({ advice, command }: Spelt<ClientFinding>): readonly string[] =>
-    advice === null ? [] : compact([...wrapText(advice, width), command])
   const formatFinding = (finding: Spelt<ClientFinding>, withAdvice: boolean): LabelledLines => {
-    const advice = withAdvice ? formatAdvice(finding) : []
+    const advice = withAdvice ? formatAdvice(finding, width) : []
     return finding === asVerdict ? ['By hand:', advice] : ['Clients:', [...wrapText(finding.text, width), ...advice]]
   }
 

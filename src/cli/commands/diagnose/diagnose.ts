@@ -7,6 +7,7 @@ import { groupBrokersByVersion } from '../../../judgement/brokers/versions.ts'
 import { listNodeCauses } from '../../../judgement/diagnosis/causes.ts'
 import { needsRepair } from '../../../judgement/diagnosis/client-findings.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
+import { isNotice } from '../../../judgement/diagnosis/notices.ts'
 import { findUnfinishedRestore } from '../../../judgement/diagnosis/unfinished-restore.ts'
 import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import type { ClientView } from '../../../model/client-view.ts'
@@ -66,7 +67,7 @@ const computeDiagnosisKey = ({
     verdict,
     brokers,
     incidents.map((incident) => [incident.layer, incident.verdict, incident.brokers]),
-    clients.findings.map(({ kind, names }) => [kind, names]),
+    [...clients.findings, ...clients.noticed].map(({ kind, names }) => [kind, names]),
     storedData,
     lostRecords,
     deletions?.topics.map(({ name }) => name),
@@ -84,7 +85,8 @@ const formatDiagnosisLogLine = (view: DiagnosisView): string => {
     diagnosis.lostRecords && `lost: ${diagnosis.lostRecords}`,
     diagnosis.deletions?.text &&
       compact([`deleted: ${diagnosis.deletions.text}`, diagnosis.deletions.command]).join(' '),
-    ...clients.findings.map(({ kind, text }) => kind !== verdictFinding && text),
+    ...clients.findings.map((each) => each.kind !== verdictFinding && !isNotice(each) && each.text),
+    ...clients.noticed.map(({ text }) => `noticed: ${text}`),
     mirror && `mirror: ${mirror.text}`,
     run,
     ...(view.left ?? []).map((change) => `left: ${formatLeftChange(change)}`),
@@ -119,6 +121,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     versions: groupBrokersByVersion(survey),
     impact,
     clients: clients.findings,
+    noticed: clients.noticed,
     evidence,
     compound,
     incidents: incidents.map(({ recovery, ...rest }) => ({ ...rest, next: addSelection(rest.next, view.selection) })),

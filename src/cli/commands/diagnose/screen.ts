@@ -4,6 +4,7 @@
 
 import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
+import { isNotice } from '../../../judgement/diagnosis/notices.ts'
 import { formatWhereabouts } from '../../../judgement/diagnosis/whereabouts.ts'
 import { describeLargestTopics, MAKE_ROOM_ADVICE } from '../../../judgement/full-disks.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
@@ -35,7 +36,7 @@ import {
   type TextStyle,
   wrapText,
 } from '../../output/text.ts'
-import { layOutClientFindings } from './clients.ts'
+import { layOutClientFindings, layOutNotices } from './clients.ts'
 import { formatDetachedVolumes } from './detached-volumes.ts'
 import { describeIdentifiedNodes } from './nodes.ts'
 
@@ -44,6 +45,8 @@ const SCREEN_ROWS = 22
 const MAX_WARNINGS = 3
 /** The rows that each entry of the story keeps, however many findings about clients there are. */
 const STORY_ROWS_BESIDE_CLIENTS = 3
+/** The rows that the story gives up for notices if kdr has no recovery. Otherwise it gives up one. */
+const RESERVED_NOTICE_ROWS = 4
 const MAX_BROKER_IDS = 8
 const LABEL_COLUMNS = 9
 
@@ -245,7 +248,9 @@ const formatDeletedTopics = ({ diagnosis: { deletions } }: DiagnosisView, width:
 const describeNextForClients = ({ diagnosis, clients, survey, isVerified }: DiagnosisView): Message => {
   if (diagnosis.instead !== null) return advise`do the above, then run ${kdr('diagnose')}`
   if (diagnosis.storedData === 'unread') return adviseOnUnreadStore()
-  const state = clients.findings.length === 0 ? 'nothing to repair' : 'see Clients above'
+  const isRemarkable = clients.findings.length + clients.noticed.length > 0
+  const label = clients.findings.every(isNotice) ? 'Noticed' : 'Clients'
+  const state = isRemarkable ? `see ${label} above` : 'nothing to repair'
   if (survey.writeTest === undefined && !isVerified)
     return advise`${state}. No write was tested; to test: ${kdr('recover')}`
   return advise`${state}. To check the applications: ${kdr('verify', 'application')}`
@@ -323,19 +328,23 @@ export const formatDiagnosis = (
   const formatClients = (rows: number): readonly string[] => {
     const countRows = (line: string) => countScreenRows(' '.repeat(LABEL_COLUMNS) + line, columns)
     const layout = { width, rows, countRows, verdictFinding: view.verdictFinding }
-    return layOutClientFindings(view.clients.findings, layout, style).flatMap((block) => labelLines(...block))
+    const findings = view.clients.findings.filter((each) => !isNotice(each))
+    return layOutClientFindings(findings, layout, style).flatMap((block) => labelLines(...block))
   }
+  const formatNotices = (rows: number): readonly string[] =>
+    layOutNotices(view.clients.noticed, { width, rows }, style).flatMap((block) => labelLines(...block))
 
   if (verbose) {
     const formatWhole = (entry: ScreenEntry) => format(entry, wrapText(entry[1], width))
     const warnings = listWarningEntries(view).flatMap(formatWhole)
-    const clients = formatClients(Number.POSITIVE_INFINITY)
+    const clients = [...formatNotices(Number.POSITIVE_INFINITY), ...formatClients(Number.POSITIVE_INFINITY)]
     const ending = [...clients, ...extraLines, ...formatEnding(view, style, width, Number.POSITIVE_INFINITY)]
     return [...entries.flatMap(formatWhole), ...formatEvidence(view, columns), ...warnings, ...volumes, ...ending]
   }
 
   // Share out the rows. The advice comes first, but leaves one row for each entry of the story. The findings about
-  // clients come next, and leave up to `STORY_ROWS_BESIDE_CLIENTS` rows for each entry. The story gets the rest.
+  // clients come next, and leave up to `STORY_ROWS_BESIDE_CLIENTS` rows for each entry. The story gets the rest,
+  // but for a few rows of notices, which also take what it leaves.
   const storyEntries = [...entries, ...listWarningEntries(view, MAX_WARNINGS)]
   const countAllRows = (lines: readonly string[]) => sumBy(lines, (line) => countScreenRows(line, columns))
   const advice = [
@@ -353,12 +362,15 @@ export const formatDiagnosis = (
     unseen.length === 0 &&
     view.diagnosis.storedData === undefined &&
     view.diagnosis.lostRecords === undefined
-  const rows = isQuiet ? storyEntries.length : SCREEN_ROWS - countAllRows(ending)
+  const rowsLeft = SCREEN_ROWS - countAllRows(ending)
+  const reservedRows = formatNotices(view.command === null ? RESERVED_NOTICE_ROWS : 1).length
+  const rows = isQuiet ? storyEntries.length : rowsLeft - reservedRows
   const texts = storyEntries.map(([, text]) => text)
   const fitted = fitTexts(texts, rows, width, style.busy)
 
   // Cut a single word that is longer than a line. A command is not cut, so that it can be copied.
   const clip = (line: string): string =>
     line.includes(' ') && splitOutsideCommands(line).length === 1 ? line : clipText(line, width, style.busy)
-  return [...storyEntries.flatMap((entry, at) => format(entry, (fitted[at] ?? []).map(clip))), ...volumes, ...ending]
+  const story = storyEntries.flatMap((entry, at) => format(entry, (fitted[at] ?? []).map(clip)))
+  return [...story, ...formatNotices(rowsLeft - countAllRows(story)), ...volumes, ...ending]
 }

@@ -70,7 +70,7 @@ describe('the diagnosed impact on clients', () => {
 
   it('is none if one controller is down and the quorum remains', () => {
     expect(impactOf(changeNode(makeHealthySurvey('kraft'), 'ctl2', { state: asKnown('stopped') })).text).toBe(
-      'none: all 9 partitions have a leader and every replica',
+      'all 9 partitions have a leader and every replica',
     )
   })
 

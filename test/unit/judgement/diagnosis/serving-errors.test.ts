@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
-import { findServingErrors } from '../../../../src/survey/logged-errors.ts'
+import { findPartitionErrors } from '../../../../src/survey/logged-errors.ts'
 import { changeNode, makeHealthySurvey, makeRow, makeTable, makeTopic } from '../../../helpers/survey.ts'
 
 const toError = (message: string) => `[2026-01-15 03:00:00,000] ERROR ${message}`
@@ -13,7 +13,7 @@ const TOPIC_ID_ERROR =
 
 const diagnoseDenial = (error: string) => {
   const all = [toError(error), toError('Failed to report metrics')]
-  const servingErrors = findServingErrors({ all, recent: [], newest: [] })
+  const servingErrors = findPartitionErrors(all)
   const survey = changeNode(makeHealthySurvey('zookeeper', 1), 'kafka1', { ...(servingErrors && { servingErrors }) })
   return spellCommands(
     diagnoseCluster({

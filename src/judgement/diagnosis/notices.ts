@@ -1,0 +1,106 @@
+// Lists unusual facts without judging them: what the running servers keep logging, and nearly full disks. They are for
+// the outage that no rule knows, and change neither the verdict nor the exit code. tight-limits.ts adds limits and quotas.
+import { groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
+import { escapeControlChars } from '../../model/escaping.ts'
+import { omitDigits } from '../../model/formats/log-lines.ts'
+import { valueForDisplay } from '../../model/known.ts'
+import { type ClusterNode, isQuorumOnly, type RepeatedLine } from '../../model/node.ts'
+import type { Survey } from '../../model/survey.ts'
+import { getDiskCapacities } from '../plans/reassignment.ts'
+import { isMeasured, listBrokersOnNodes, listVolumeSizes } from '../survey-views.ts'
+
+/** The kinds of notice, each with its subject. The screen has one label for each subject. */
+export const NOTICE_SUBJECTS = {
+  'broker-errors': 'logs',
+  'repeated-log': 'logs',
+  'tight-limit': 'limits',
+  quota: 'limits',
+  'disk-usage': 'disks',
+} as const
+
+export type NoticeKind = keyof typeof NOTICE_SUBJECTS
+
+export const isNotice = ({ kind }: { readonly kind: string }): boolean => kind in NOTICE_SUBJECTS
+
+const MAX_NOTICED_LINES = 5
+const READ_THE_LOG = 'kdr cannot tell whether clients suffer from that. Read the log of the broker.'
+
+const buildNotice = (kind: NoticeKind, names: readonly string[], text: string, advice: string | null = null) => ({
+  kind,
+  names,
+  text: escapeControlChars(text),
+  advice,
+  command: null,
+})
+
+/** Returns the error and the warning that a node repeats most. tight-limits.ts reports refused records. */
+const pickLines = ({ repeatedLines = [], refusals = [] }: ClusterNode, quoted: string): readonly RepeatedLine[] => {
+  const isRefusal = (text: string) =>
+    text.includes('append operation') && refusals.some((each) => 'topic' in each && text.includes(`${each.topic}-`))
+  const lines = repeatedLines.filter(({ text }) => !isRefusal(text) && !omitDigits(quoted).includes(omitDigits(text)))
+  return [true, false].flatMap((isSevere) => lines.find((line) => line.isSevere === isSevere) ?? [])
+}
+
+/** The root cause comes first, because the screen may cut the end. */
+const quoteLine = ({ message, exception }: RepeatedLine): string =>
+  exception === null || message.includes(exception) ? `"${message}"` : `"${exception}" with "${message}"`
+
+/** Quotes what the servers repeat, unless it is in `quoted`. Errors come first, and then the most frequent line. */
+export const noticeRepeatedLines = (survey: Survey, quoted: string) => {
+  const all = valueForDisplay(survey.members, []).flatMap((node) => {
+    const [broker] = listBrokersOnNodes(survey, [node.name])
+    const server = { name: `${broker ?? node.name}`, isBroker: broker !== undefined }
+    return pickLines(node, quoted).map((line) => ({ ...line, ...server }))
+  })
+  return [...groupBy(all, ({ text, isBroker }) => `${isBroker} ${omitDigits(text)}`).values()]
+    .flatMap((same) =>
+      same.slice(0, 1).map((first) => ({
+        ...first,
+        names: unique(same.map(({ name }) => name)),
+        count: sumBy(same, ({ count }) => count),
+      })),
+    )
+    .sort((a, b) => Number(b.isSevere) - Number(a.isSevere) || b.count - a.count)
+    .slice(0, MAX_NOTICED_LINES)
+    .map((line) => {
+      const { names, isBroker, isSevere } = line
+      const servers = isBroker ? nameBrokers(names) : joinTruncated(names)
+      const text = `${servers} ${names.length === 1 ? 'keeps' : 'keep'} logging ${quoteLine(line)}`
+      return isBroker && isSevere
+        ? buildNotice('broker-errors', names, text, READ_THE_LOG)
+        : buildNotice('repeated-log', names, text)
+    })
+}
+
+/** Names the servers with a disk of which at least the share `diskUsed` is used, except for the `reported` brokers. */
+export const noticeDisks = (survey: Survey, diskUsed: number, reported: readonly number[] = []) => {
+  const ofBrokers = valueForDisplay(survey.brokers, [])
+    .filter(({ id }) => !reported.includes(id))
+    .flatMap(({ id }) =>
+      Array.from(getDiskCapacities(survey, id) ?? [], ([path, size]) => ({
+        ...size,
+        path,
+        name: `${id}`,
+        owner: `broker ${id}`,
+      })),
+    )
+  const ofQuorum = valueForDisplay(survey.members, [])
+    .filter(isQuorumOnly)
+    .flatMap((node) =>
+      listVolumeSizes(node)
+        .filter(isMeasured)
+        .map((disk) => ({ ...disk, name: node.name, owner: node.name })),
+    )
+  const disks = [...ofBrokers, ...ofQuorum]
+    .map((disk) => ({ ...disk, used: 1 - disk.usable / disk.total }))
+    .filter(({ used }) => used >= diskUsed)
+    .sort((a, b) => b.used - a.used)
+  const [fullest] = disks
+  if (fullest === undefined) return null
+
+  const others = unique(disks.map(({ owner }) => owner)).slice(1)
+  const more = others.length === 0 ? '' : `; also nearly full: ${joinTruncated(others)}`
+  const text = `a disk of ${fullest.owner} is ${Math.round(fullest.used * 100)} % full (${fullest.path})${more}`
+  return buildNotice('disk-usage', unique(disks.map(({ name }) => name)), text)
+}

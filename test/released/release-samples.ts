@@ -29,6 +29,7 @@ const SAMPLE_FOLDERS = {
   '0.9.0-new-formats': '0.9.0',
   '0.10.0': 'b60cd66',
   '0.10.0-new-formats': '0.10.0',
+  '0.10.0-open-topics': '0.10.0',
 } as const
 
 /** The releases whose samples include a configuration file and an unfinished run on a real cluster. */

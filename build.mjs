@@ -1,7 +1,8 @@
 // Builds dist: kdr with the packages that it uses, in few files. A short command spends most of its time on finding,
 // opening and linking files. Packages under `dependencies` have binaries, so npm installs those; all others become part
 // of dist.
-import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createHash } from 'node:crypto'
+import { copyFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { builtinModules } from 'node:module'
 import path from 'node:path'
 import { build } from 'esbuild'
@@ -211,6 +212,14 @@ const renderConfigSchema = async () => {
   return (await import(`data:text/javascript;base64,${code}`)).renderConfigJsonSchema()
 }
 
+/** Tells this build from others with the same version. */
+const digestSource = () => {
+  const hash = createHash('sha256')
+  for (const file of readdirSync('src', { recursive: true }).sort())
+    if (file.endsWith('.ts')) hash.update(readFileSync(path.join('src', file)))
+  return hash.digest('hex').slice(0, 8)
+}
+
 const options = {
   ...{ bundle: true, format: 'esm', platform: 'node', target: 'node20.19', external: Object.keys(dependencies) },
   ...{
@@ -235,7 +244,10 @@ const threadFile = Object.keys(thread.metafile.outputs).find((file) => file.ends
 const built = await Promise.all([
   build({
     ...options,
-    define: { REPACK_THREAD_FILE: JSON.stringify(path.posix.relative('dist/parts', threadFile)) },
+    define: {
+      REPACK_THREAD_FILE: JSON.stringify(path.posix.relative('dist/parts', threadFile)),
+      SOURCE_DIGEST: JSON.stringify(digestSource()),
+    },
     entryPoints: MAIN,
     splitting: true,
     chunkNames: 'parts/[name]-[hash]',

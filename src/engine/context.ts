@@ -23,6 +23,7 @@ import { DEFAULT_STALL_TIMEOUT_MS } from '../ports/retry.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
+import { BUILD_VERSION } from '../version.ts'
 import { AcceptedLosses } from './accepted-loss.ts'
 import { AnswerLog } from './answer-log.ts'
 import { listCutOffSets } from './cut-off-sets.ts'
@@ -169,6 +170,7 @@ export const buildRunStarted = (
 ): RunStarted => ({
   type: 'run.started',
   schema: 'kdr/events/1',
+  kdrVersion: BUILD_VERSION,
   run,
   scenario: scenario.id,
   title: scenario.title,

@@ -127,6 +127,8 @@ type DurableEntry<Word> =
   | {
       readonly type: 'run.started'
       readonly schema: 'kdr/events/1'
+      /** The `BUILD_VERSION` of the kdr that began the run. kdr 0.10.0 and older do not write it. */
+      readonly kdrVersion?: string
       readonly run: string
       readonly scenario: string
       readonly title: string
@@ -168,6 +170,7 @@ type DurableEntry<Word> =
     }
   | {
       readonly type: 'run.resumed'
+      readonly kdrVersion?: string
       readonly location?: PlatformLocation
       readonly pairLocations?: Readonly<Record<string, PlatformLocation>>
       readonly mode: RunMode

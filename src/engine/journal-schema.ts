@@ -64,6 +64,7 @@ const LOCATION_FIELDS = {
 
 const RUN_STARTED_FIELDS = {
   ...LOCATION_FIELDS,
+  kdrVersion: v.nullish(text),
   run: text,
   scenario: text,
   title: text,
@@ -109,6 +110,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], v.ObjectEntries>> = 
   'run.started': RUN_STARTED_FIELDS,
   'run.resumed': {
     ...LOCATION_FIELDS,
+    kdrVersion: v.nullish(text),
     mode: text,
     actor: actorSchema,
     fence: number,

@@ -27,6 +27,7 @@ export type JournalLine = StoredJournalEntry & {
 const RUN_NAME_FIELDS = [
   'type',
   'schema',
+  'kdrVersion',
   'run',
   'scenario',
   'cluster',

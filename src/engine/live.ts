@@ -58,7 +58,7 @@ import {
   findJournalledDecision,
   findSettledStep,
   restoreDecision,
-  retakeUnusableDecisions,
+  retakeUnusableDecision,
 } from './step-migration.ts'
 import { computeExtraTimeout, computeWorkTimeout, type StallTimeout, startStallTimeout } from './timeouts.ts'
 import { createProgressReporter, settleStep } from './wait.ts'
@@ -149,7 +149,7 @@ const readWithDecisions = async <T>(context: RunContext, read: () => Promise<T>)
     try {
       return await read()
     } catch (error) {
-      if (!(await retakeUnusableDecisions(context, error, (step, key) => runStep(context, step, key)))) throw error
+      if (!(await retakeUnusableDecision(context, error, (step, key) => runStep(context, step, key)))) throw error
     }
   }
 }
@@ -199,7 +199,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         heldBack.push(target)
         if (heldBack.filter((each) => isDeepStrictEqual(each, target)).length < MAX_QUOTA_WAITS) continue
       }
-      if (await retakeUnusableDecisions(context, error, (decision, itsKey) => runStep(context, decision, itsKey)))
+      if (await retakeUnusableDecision(context, error, (decision, itsKey) => runStep(context, decision, itsKey)))
         continue
 
       const stepFailure = toStepFailure(error, context.open.has(key), deps.selection)
@@ -324,7 +324,7 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
 
   if (step.recheckOnResume === undefined) return continueWithRest(context, step, key, settled.target)
   const now = await takeFullSurvey(context, step)
-  const progress = callWithJournalledTarget(key, settled.target, (target) => step.done(now, target))
+  const progress = callWithJournalledTarget(context, step, key, settled.target, (target) => step.done(now, target))
   if (progress?.state === 'done' || progress?.state === 'under-way') return
   const why =
     progress === undefined
@@ -365,7 +365,9 @@ const resumeOpenIntent = async (
 ): Promise<void> => {
   const target = context.open.get(key)
   const progress = await askForOutcome(context, step, (now) =>
-    callWithJournalledTarget(key, target, (each) => spellCommands(step.done(now, each), context.deps.selection)),
+    callWithJournalledTarget(context, step, key, target, (each) =>
+      spellCommands(step.done(now, each), context.deps.selection),
+    ),
   )
 
   if (progress === undefined) {

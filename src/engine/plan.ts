@@ -7,7 +7,6 @@
 // 2. The changes that the rehearsal would ask about become the plan.
 // 3. While each question is the next change of the plan, kdr keeps the plan. Otherwise it rehearses again, and shows
 //    the new plan if that differs.
-import { isPlainObject } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import type { FollowUp } from '../model/verdict.ts'
 import { formatDuration, type Millis, minutes } from '../units.ts'
@@ -17,7 +16,7 @@ import type { ChangePlan, PlannedChange } from './interaction.ts'
 import { withoutStepNumber, withStepNumber } from './outline.ts'
 import { type RehearsalState, rehearse, toPlanEvent } from './rehearsal.ts'
 import { isHarmlessEffect, isWriteStep, type Step } from './step.ts'
-import { findJournalledDecision, findSettledStep } from './step-migration.ts'
+import { findJournalledDecision, findSettledStep, migrateTarget } from './step-migration.ts'
 import { ItemPostponed, type StepInterpreter } from './walk.ts'
 
 /** The time limit of one rehearsal. Planning must not hold up the recovery. */
@@ -31,8 +30,7 @@ const repeatDecision = (context: RunContext, step: Step, key: string): boolean =
   }
   const settled = findJournalledDecision(context, step, key)
   if (settled === undefined) return context.passed.has(key)
-  const value =
-    step.migrate !== undefined && isPlainObject(settled.target) ? step.migrate(settled.target) : settled.target
+  const value = migrateTarget(context, step, settled.target)
   step.onDecided?.(value, true)
   return !step.isProvisional?.(value)
 }

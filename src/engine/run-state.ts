@@ -12,6 +12,7 @@ import type { RecoveryObjectives } from '../model/objectives.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import type { Opening, StepFindings } from '../model/verdict.ts'
 import { type Instant, parseInstant } from '../units.ts'
+import { BUILD_VERSION } from '../version.ts'
 import { AcceptedLosses, changesCluster } from './accepted-loss.ts'
 import type { Gate, RunStarted } from './events.ts'
 import type { JournalLine } from './journal.ts'
@@ -53,6 +54,11 @@ export interface RunState
   readonly findings: ReadonlyMap<string, StepFindings>
   readonly opened: readonly Opening[]
   readonly isResumed: boolean
+  /**
+   * True if another version of kdr has begun or resumed the run. Any journalled value may then have that version's
+   * shape, because later steps copy from earlier ones.
+   */
+  readonly hasOtherVersion: boolean
   /** The ids of the steps at which the run was blocked and then ended, so that the operator has seen their reason. */
   readonly stoppedAt: ReadonlySet<string>
   /** The id of the branch that the run has taken, by the id of each choice. */
@@ -159,6 +165,9 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     opened: listOpenings(lines),
     lossAccepted: acceptedLosses.partitions,
     isResumed: lines.some(({ type }) => type === 'run.resumed'),
+    hasOtherVersion: lines.some(
+      (line) => (line.type === 'run.started' || line.type === 'run.resumed') && line.kdrVersion !== BUILD_VERSION,
+    ),
     passed: new Set([...settled, ...lines.filter((line) => line.type === 'step.nothing')].map(({ key }) => key)),
     findings: new Map(
       settled.map((line) => [

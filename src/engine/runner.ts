@@ -25,6 +25,7 @@ import type { Survey } from '../model/survey.ts'
 import { callWithin, raceAbort } from '../ports/async.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import { formatDuration, type Millis, seconds } from '../units.ts'
+import { BUILD_VERSION } from '../version.ts'
 import { findAbandonment, runAbandonedError } from './abandonment.ts'
 import { adviseAfterRun, concludeAdvice } from './advice.ts'
 import { ApprovalMissingError } from './approval.ts'
@@ -155,8 +156,8 @@ const saveBaselineSurvey = async ({ deps, world, journal }: RunContext): Promise
 }
 
 /**
- * Computes a hash of the ids, effects and titles of the steps, in order. If it differs at a resume, another version of
- * kdr began the run. kdr then says so, and matches the steps by their ids.
+ * Computes a hash of the ids, effects and titles of the steps, in order. A resume tells the operator if the
+ * version that began the run had other steps.
  */
 const computePlanDigest = (parts: readonly RunbookPart[]): string => {
   const shape = (part: RunbookPart): unknown => {
@@ -303,6 +304,7 @@ const resumeRun = async <Options>(
     const earlier = findEarlierRuns(deps, target, run)
     journal.record({
       type: 'run.resumed',
+      kdrVersion: BUILD_VERSION,
       ...omitUndefined({ location: target.location, pairLocations: target.pairLocations }),
       mode: deps.mode,
       actor: deps.actor,
@@ -315,7 +317,7 @@ const resumeRun = async <Options>(
 
     if (copy?.complete === false)
       journal.note(`the journal may lack the last steps of ${copy.by}: kdr checks each step before it acts`)
-    if (computePlanDigest(parts) !== past.planDigest)
+    if (past.hasOtherVersion && computePlanDigest(parts) !== past.planDigest)
       journal.note('another version of kdr began this run: kdr runs new steps and skips removed ones')
     for (const note of notes) journal.note(note)
 

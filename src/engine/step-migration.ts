@@ -1,5 +1,6 @@
-// Resumes a run that another version of kdr began. Steps are matched by their ids: new steps run, and removed ones are
-// skipped. Journalled decisions are restored, and are taken again if the current steps cannot read them.
+// Hands the journal of a run to the steps that resume it. Steps are matched by their ids: new steps run, and removed
+// ones are skipped. Journalled decisions are restored. Only if the journal names another version of kdr are they
+// migrated, and taken again if the current steps cannot read them.
 //
 // An intent is open as long as the journal has no result for it. A step's key is its id, followed by the item if the
 // step is inside a loop.
@@ -28,6 +29,30 @@ export const findJournalledDecision = (context: RunContext, step: Step, key: str
   return step.isProvisional !== undefined && hasFailedSince ? past : findSettledStep(context, step, key)
 }
 
+/** Returns a journalled target in the shape that this version of kdr writes. Only decisions have a migration. */
+export const migrateTarget = (context: RunContext, { migrate }: Step, target: unknown): unknown =>
+  context.past.hasOtherVersion && migrate !== undefined && isPlainObject(target) ? migrate(target) : target
+
+/**
+ * Calls `read`, which does no I/O, with a journalled target of this step. Returns undefined if another version of kdr
+ * has worked on the run, and the step cannot read the target.
+ */
+export const callWithJournalledTarget = <T>(
+  context: RunContext,
+  step: Step,
+  key: string,
+  target: unknown,
+  read: (target: unknown) => T,
+): T | undefined => {
+  if (!context.past.hasOtherVersion) return read(target)
+  try {
+    return read(throwOnMissingField(migrateTarget(context, step, target), key))
+  } catch (error) {
+    if (error instanceof MissingFieldError && error.key !== key) throw error
+    return undefined
+  }
+}
+
 /**
  * Hands a journalled decision to the steps that read it. Returns false if this version of kdr cannot read the value.
  */
@@ -37,24 +62,17 @@ export const restoreDecision = async (
   key: string,
   past: PastStep,
 ): Promise<boolean> => {
-  const { target: journalled } = past
   const now = context.surveyMemory.last ?? (await context.world.survey())
-  try {
-    const value = throwOnMissingField(
-      step.migrate !== undefined && isPlainObject(journalled) ? step.migrate(journalled) : journalled,
-      key,
-    )
+  const isRestored = callWithJournalledTarget(context, step, key, past.target, (value) => {
     // Reads every field that the step itself uses. A value that does not fit fails here, before any step relies on it.
     step.preview(value, context.deps.ports.platform.commands)
     step.done(now, value)
     publishDecision(context, step, key, value, past)
-  } catch (error) {
-    if (error instanceof MissingFieldError && error.key !== key) throw error
-    discardDecision(context, step, key)
-    return false
-  }
-  context.restoredDecisions.set(key, step)
-  return true
+    return true
+  })
+  if (isRestored) context.restoredDecisions.set(key, step)
+  else discardDecision(context, step, key)
+  return isRestored === true
 }
 
 /** Forgets a journalled decision, so that its step runs again. */
@@ -121,35 +139,21 @@ export const checkProofValidity = (context: RunContext): void => {
       : `${key} was decided after the take-over, when the cluster may have been changed already`
 }
 
-/** Tells whether an error comes from a value of an unexpected type. A TypeError of the network has a `cause`. */
-const isShapeError = (error: unknown): boolean => error instanceof TypeError && error.cause === undefined
-
 /**
- * Lists the keys of the journalled decisions that may have caused this error. A missing field points to one decision. A
- * value of an unexpected type could come from any of them.
+ * Takes a decision of another version again, through `run`, if `error` says that a later step misses one of its fields.
+ * Returns false for any other error, which says nothing about a decision.
  */
-const listUnusableDecisions = ({ restoredDecisions: all }: RunContext, error: unknown): readonly string[] => {
-  if (error instanceof MissingFieldError) return all.has(error.key) ? [error.key] : []
-  return isShapeError(error) ? [...all.keys()] : []
-}
-
-/**
- * Runs the steps of the decisions that caused `error` again, through `run`. Returns false if the error has another
- * cause.
- */
-export const retakeUnusableDecisions = async (
+export const retakeUnusableDecision = async (
   context: RunContext,
   error: unknown,
   run: (step: Step, key: string) => Promise<void>,
 ): Promise<boolean> => {
-  const keys = listUnusableDecisions(context, error)
-  for (const key of keys) {
-    const step = context.restoredDecisions.get(key)
-    if (step === undefined) continue
-    discardDecision(context, step, key)
-    await run(step, key)
-  }
-  return keys.length > 0
+  if (!(error instanceof MissingFieldError)) return false
+  const step = context.restoredDecisions.get(error.key)
+  if (step === undefined) return false
+  discardDecision(context, step, error.key)
+  await run(step, error.key)
+  return true
 }
 
 const isForEachKey = (key: string): boolean => key.includes('[')
@@ -199,19 +203,5 @@ export const noteOpenIntents = (context: RunContext): void => {
     context.journal.note(
       `${what} was begun before the resume, and its end is not recorded; nothing is left to do for it`,
     )
-  }
-}
-
-/** Calls `callback` with a journalled target. Returns undefined if the target lacks a field or has another shape. */
-export const callWithJournalledTarget = <T>(
-  key: string,
-  target: unknown,
-  callback: (target: unknown) => T,
-): T | undefined => {
-  try {
-    return callback(throwOnMissingField(target, key))
-  } catch (error) {
-    if ((error instanceof MissingFieldError && error.key === key) || isShapeError(error)) return undefined
-    throw error
   }
 }

@@ -44,6 +44,8 @@ export interface Simulation extends Readonly<Omit<ReturnType<typeof startProcess
   readonly world: SimInspector
   /** The simulated state itself, which tests damage in ways that no lab can. */
   readonly state: SimCluster
+  /** The run folders as they are stored. */
+  readonly runs: SimWorld['runs']
   /**
    * Kills this life right after its nth journal line is durable: `append` throws `ProcessKilledError`, and so does
    * every later call.
@@ -98,6 +100,7 @@ const startTestLife = (shared: SimWorld, world: SimInspector): Simulation => {
     store: withCrashPoint(started.store, shared, life, crash),
     world,
     state: shared.cluster,
+    runs: shared.runs,
     crashAfterLine: (line) => Object.assign(crash, { line, torn: false }),
     crashBeforeLine: (line) => Object.assign(crash, { line, torn: true }),
     kill: () => life.kill(),

@@ -1,6 +1,7 @@
 // Writes the journal of a command that changes something but is not a recovery: pruning backups, running a Kubernetes
 // Job, or calling people. The journal makes the command appear in `kdr runs list`. Such a command takes no lock on a
 // cluster, and has no RTO or RPO.
+
 import type { EventSink, JournalOutcome } from '../../engine/events.ts'
 import { Journal } from '../../engine/journal.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
@@ -10,6 +11,7 @@ import { buildVerdict } from '../../model/verdict.ts'
 import type { LocalState } from '../../operations/world.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { formatInstant, type Instant, plural } from '../../units.ts'
+import { BUILD_VERSION } from '../../version.ts'
 import type { RunEventOfType } from '../output/run-messages.ts'
 import type { Terminal } from '../terminal.ts'
 
@@ -60,6 +62,7 @@ export const openCommandJournal = (
   journal.record({
     type: 'run.started',
     schema: 'kdr/events/1',
+    kdrVersion: BUILD_VERSION,
     run,
     scenario,
     title,

@@ -127,7 +127,8 @@ export class UndecidedError extends Error {
  * Makes a decision: a step that only reads, and whose target later steps get from `value()`.
  *
  * A resume restores the decision from the journal, even if another version of kdr wrote it. If a field is missing
- * there, the decision is taken again. So a field that keeps its name but changes its meaning needs a new step id.
+ * there, the decision is taken again. So a field that keeps its name but changes its type needs `migrate`, and one
+ * that changes its meaning needs a new step id.
  */
 export const decide = <T>(spec: DecideSpec<T> & NoOptionalFields<T>): JournalledDecision<T> => {
   let taken: { readonly value: T; readonly isRestored: boolean } | null = null

@@ -1,9 +1,11 @@
 // A run goes on with the steps of another kdr than the one that began it: by their ids, and never by what cannot be
 // read.
 import { describe, expect, it } from 'vitest'
+import { hashJournalLine } from '../../../src/engine/journal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { choose, type Decision, decide, phase, type RunbookPart, type Step } from '../../../src/engine/step.ts'
 import { buildLossFinding } from '../../../src/model/loss.ts'
+import { BUILD_VERSION, VERSION } from '../../../src/version.ts'
 import {
   createRoom,
   type LampRoom,
@@ -13,6 +15,7 @@ import {
   switchOn,
   verifyLight,
 } from '../../helpers/lamps.ts'
+import type { Simulation } from '../../simulated/simulation.ts'
 
 interface Plan {
   readonly lamp: string
@@ -20,9 +23,9 @@ interface Plan {
 }
 
 /** Which lamp; `value` is what this kdr makes of it. */
-const which = <T>(value: T, seen: T[] = [], id = 'which'): Decision<T> =>
+const which = <T>(value: T, seen: T[] = [], more: object = {}): Decision<T> =>
   decide<{ readonly value: T }>({
-    id,
+    id: 'which',
     title: 'Decide which lamp',
     why: 'One of them is out',
     effect: 'read',
@@ -35,6 +38,7 @@ const which = <T>(value: T, seen: T[] = [], id = 'which'): Decision<T> =>
     preview: () => ({ sentence: 'a lamp', changes: [], commands: [] }),
     expect: (now: never) => now,
     done: () => ({ state: 'done', detail: 'decided' }),
+    ...more,
   } as never) as unknown as Decision<T>
 
 /** Reads the decision as a later step does, and throws its switch. */
@@ -47,12 +51,31 @@ const switchAs = (room: LampRoom, read: () => string, lamp = 'hall'): Step => {
   return { ...step, resolve } as unknown as Step
 }
 
-/** One life with `first`, killed after `line` lines and a sample, and the next with `second`. */
-const lives = async (room: LampRoom, first: readonly RunbookPart[], line: number, second: readonly RunbookPart[]) => {
+/** Rewrites the journal as if kdr of these versions had begun and resumed the run. null: it wrote no version. */
+const setVersions = ({ runs }: Simulation, ...versions: (string | null)[]): void => {
+  const { lines } = [...runs.values()][0]!
+  for (const [index, text] of lines.entries()) {
+    const line = JSON.parse(text)
+    if ('kdrVersion' in line) line.kdrVersion = versions.shift() ?? undefined
+    if (index > 0) line.prev = hashJournalLine(lines[index - 1]!)
+    lines[index] = JSON.stringify(line)
+  }
+}
+
+/** A life of kdr `version` with `first`, killed after `line` lines and a sample, and the next with `second`. */
+const lives = async (
+  room: LampRoom,
+  first: readonly RunbookPart[],
+  line: number,
+  second: readonly RunbookPart[],
+  version: string | null = null,
+) => {
   const at = prepareLampRun(room, makeLampRunbook(...first))
   at.simulation.crashAfterLine(line + 1)
   await expect(executeRun(at.deps)).rejects.toThrow('killed')
-  return goOn(room, at.simulation.reboot(), second)
+  const simulation = at.simulation.reboot()
+  setVersions(simulation, version)
+  return goOn(room, simulation, second)
 }
 
 const goOn = async (
@@ -160,8 +183,6 @@ describe('a decision that a different kdr version wrote to the journal', () => {
   it.each([
     ['lacks a field', { lamp: 'old' }],
     ['lacks a nested field', { lamp: 'old', room: {} }],
-    ['is null', null],
-    ['is a string instead of an object', 'old'],
     ['is an array instead of an object', ['old']],
   ])('is made again if it %s', async (_, value) => {
     const room = createRoom('hall')
@@ -176,6 +197,25 @@ describe('a decision that a different kdr version wrote to the journal', () => {
     )
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(new Set(read)).toEqual(new Set(['true']))
+    expect(notes.at(-1)).toContain('another version of kdr took this decision')
+  })
+
+  it.each([null, 'old'])('is made again if its own step cannot read it, because it is %j', async (value) => {
+    const room = createRoom('hall')
+    const taken: Plan[] = []
+    const done = (_: unknown, plan: Plan) => ({ state: 'done', detail: `floor ${plan.room.floor}` })
+    const { result, notes } = await lives(
+      room,
+      [which<unknown>(value).step, switchOn(room, 'hall')],
+      killedBeforeTheSwitch,
+      [
+        which<Plan>({ lamp: 'new', room: { floor: 2 } }, taken, { done }).step,
+        switchOn(room, 'hall'),
+        verifyLight('hall'),
+      ],
+    )
+    expect(result).toMatchObject({ outcome: 'recovered' })
+    expect(taken).toHaveLength(1)
     expect(notes.at(-1)).toContain('another version of kdr took this decision')
   })
 
@@ -210,6 +250,7 @@ describe('a decision that a different kdr version wrote to the journal', () => {
     at.simulation.crashAfterLine(8)
     await expect(executeRun(at.deps)).rejects.toThrow('killed')
     const second = at.simulation.reboot()
+    setVersions(second, null)
     // run.resumed, a sample, two notes, and the decision that was taken again.
     second.crashAfterLine(5)
     const parts = [now.step, switchOn(room, 'hall'), proof]
@@ -239,5 +280,53 @@ describe('a decision that a different kdr version wrote to the journal', () => {
     )
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(room.switched).toEqual(['hall'])
+  })
+})
+
+describe('the versions in a journal', () => {
+  const OTHER_BUILD = `${VERSION}+3fa9c1d2`
+
+  it.each([
+    [[BUILD_VERSION, BUILD_VERSION], 'as journalled'],
+    [[null, BUILD_VERSION], 'migrated'],
+    [[OTHER_BUILD, OTHER_BUILD], 'migrated'],
+    [[OTHER_BUILD, BUILD_VERSION], 'migrated'],
+    [[BUILD_VERSION, null], 'migrated'],
+    [[BUILD_VERSION, '99.0.0+3fa9c1d2'], 'migrated'],
+  ])('are %j, so a decision is restored %s', async (versions, lamp) => {
+    const room = createRoom('hall')
+    const decision = which({ lamp: 'as journalled' }, [], { migrate: () => ({ lamp: 'migrated' }) })
+    const parts = [decision.step, switchOn(room, 'hall'), verifyLight('hall')]
+    const first = prepareLampRun(room, makeLampRunbook(...parts))
+    first.simulation.crashAfterLine(3)
+    await expect(executeRun(first.deps)).rejects.toThrow('killed')
+    const second = first.simulation.reboot()
+    second.crashAfterLine(1)
+    await expect(goOn(room, second, parts)).rejects.toThrow('killed')
+    const third = second.reboot()
+    setVersions(third, ...versions)
+
+    expect((await goOn(room, third, parts)).result).toMatchObject({ outcome: 'recovered' })
+    expect(decision.value().lamp).toBe(lamp)
+  })
+
+  it.each([BUILD_VERSION, null])('lets no TypeError of a later step discard a decision of kdr %s', async (version) => {
+    const room = createRoom('hall', 'stairs')
+    const taken: Plan[] = []
+    const now = which<Plan>({ lamp: 'hall', room: { floor: 2 } }, taken)
+    const proof = { ...verifyLight('hall'), loss: () => buildLossFinding('leaders', now.value().lamp) } as Step
+    const listParts = (read: () => string) => [now.step, switchOn(room, 'hall'), switchAs(room, read, 'stairs'), proof]
+    const sound = listParts(() => now.value().lamp)
+    const faulty = listParts(() => {
+      throw new TypeError('a fault of the step')
+    })
+
+    const failed = await lives(room, sound, 7, faulty, version)
+    expect(failed.result).toMatchObject({ outcome: 'failed', why: expect.stringContaining('a fault of the step') })
+
+    const { result, notes } = await goOn(room, failed.again.simulation.reboot(), sound)
+    expect(result).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(taken).toHaveLength(1)
+    expect(notes).toEqual([])
   })
 })

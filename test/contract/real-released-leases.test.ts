@@ -13,8 +13,7 @@ it('respects a backup store lease that an older kdr (0.3.0) still holds, and acq
   onTestFinished(() => server.stop().then(samples.remove))
   const bucket = await server.bucket('leases')
   const objects: Record<string, string> = JSON.parse(readFileSync(join(samples.folder, 'leases.json'), 'utf8'))
-  // Without the lock for still older versions, which would hide a lease that is not read.
-  for (const [Key, Body] of Object.entries(objects).filter(([name]) => name.startsWith('.kdr-leases/')))
+  for (const [Key, Body] of Object.entries(objects))
     await server.client.send(new PutObjectCommand({ Bucket: bucket, Key, Body }))
   const store = openS3Store({ bucket, region: 'us-east-1', endpoint: server.endpoint })
   onTestFinished(() => store.close())

@@ -1,6 +1,6 @@
-// The contract of buckets on an S3 server, with Object Lock and with the lock that earlier versions of kdr know.
+// The contract of buckets on an S3 server, with Object Lock.
 import * as sdk from '@aws-sdk/client-s3'
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { S3StoreOptions } from '../../src/adapters/s3/client.ts'
 import { openS3Store } from '../../src/adapters/s3/open-s3.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
@@ -12,13 +12,10 @@ import { findReadinessIssues, makeReadyFacts } from '../helpers/readiness.ts'
 import { writeSampleArchive } from '../helpers/sample-archive.ts'
 import { type FaultProxy, startFaultProxy } from '../lab/fault-proxy.ts'
 import type { S3Server } from '../lab/s3.ts'
-import { listObjectNames, toSource } from './backup-store.contract.ts'
-import { describeBucketContract, isDeletion } from './bucket.contract.ts'
-import { captureErrorCode } from './subject.ts'
+import { listObjectNames } from './backup-store.contract.ts'
+import { describeBucketContract } from './bucket.contract.ts'
 
 const signal = new AbortController().signal
-/** As kdr 0.2.0 writes it. */
-const EARLIER_OWNER = { id: '0011', holder: 'an earlier kdr', user: 'ann', host: 'far', pid: 1, since: 0, renewed: 0 }
 
 export const describeS3Contract = (name: string, start: () => Promise<S3Server>): void => {
   let server: S3Server
@@ -54,25 +51,10 @@ export const describeS3Contract = (name: string, start: () => Promise<S3Server>)
       count += 1
       proxy.heal()
     })
-    afterEach(() => void vi.restoreAllMocks())
     const open = (change: Partial<S3StoreOptions> = {}) => {
       const store = openS3Store({ bucket: 'backups', prefix: `s3-${count}`, endpoint: proxy.endpoint, ...change })
       onTestFinished(() => store.close())
       return store
-    }
-    const lockObject = () => ({ Bucket: 'backups', Key: `s3-${count}/.kdr-chain.lock` })
-    const lockAsEarlierKdr = (more = {}) => {
-      const Body = JSON.stringify({ ...EARLIER_OWNER, ...more })
-      return server.client.send(new sdk.PutObjectCommand({ ...lockObject(), Body, IfNoneMatch: '*' }))
-    }
-    const readLock = async () =>
-      JSON.parse(
-        `${await (await server.client.send(new sdk.GetObjectCommand(lockObject()))).Body?.transformToString()}`,
-      )
-    /** For this process only: the server's clock goes on as it was. */
-    const passMinutes = (minutes: number) => {
-      const now = performance.now.bind(performance)
-      vi.spyOn(performance, 'now').mockImplementation(() => now() + minutes * 60_000)
     }
 
     it('shows kdr readiness the enabled lifecycle rules that expire current archives', async () => {
@@ -110,47 +92,6 @@ export const describeS3Contract = (name: string, start: () => Promise<S3Server>)
           'the lifecycle rule week expires archives after 7 days; ' +
           'the lifecycle rule dated expires archives from 2099-01-01 on, although later backups may still need them',
       })
-    })
-
-    it("blocks an older kdr version while this version holds the store's lock, and respects the older version's lock", async () => {
-      const store = open()
-      const lock = await store.lock('chain', 'bob', signal)
-      await expect(lockAsEarlierKdr()).rejects.toMatchObject({ $metadata: { httpStatusCode: 412 } })
-      expect(Object.keys(await readLock())).toEqual(expect.arrayContaining(Object.keys(EARLIER_OWNER)))
-      await lock.release()
-      await lockAsEarlierKdr()
-      for (const each of [store, open()])
-        await expect(each.lock('chain', 'bob', signal)).rejects.toThrow('locked by an earlier kdr')
-    })
-
-    it("takes over an older kdr's expired lock, and releases it by marking it expired if deleting objects is forbidden", async () => {
-      await lockAsEarlierKdr({ lease: 1000 })
-      proxy.break(isDeletion, { kind: 'answer', status: 403 })
-      const lock = await open().lock('chain', 'bob', signal)
-      expect(await readLock()).toMatchObject({ holder: 'bob' })
-      await lock.release()
-      expect((await readLock()).lease).toBeLessThan(0)
-    })
-
-    it('reports its lease as lost if an older kdr took and released the lock meanwhile', async () => {
-      const lease = await open().lease('chain', 'bob', 120_000, signal)
-      await server.client.send(new sdk.DeleteObjectCommand(lockObject()))
-      passMinutes(3)
-      expect(await captureErrorCode(lease.check())).toBe('store-locked')
-    })
-
-    it.each([
-      ['a quoted ETag, as Ceph does', /"/, 412, 1],
-      ['every If-Match header', /./, 501, 0],
-    ])('renews a lock on a server that refuses %s', async (_, refused, status, renewed) => {
-      proxy.break((_line, headers) => refused.test(headers['if-match'] ?? ''), { kind: 'answer', status })
-      const store = open()
-      const lock = await store.lock('chain', 'ann', signal)
-      passMinutes(3)
-      await store.put('a', toSource('x'), signal)
-      expect(await readLock()).toMatchObject({ holder: 'ann', renewed })
-      await lock.release()
-      await lockAsEarlierKdr()
     })
 
     it('leaves only a few lock objects after many lock cycles', async () => {

@@ -315,20 +315,6 @@ describe('a backup store in S3', () => {
     }
   })
 
-  it('does not delete a lock that another process has taken over', async () => {
-    const held = await store.lock('chain', 'ann', signal)
-    const Key = `test-${count}/.kdr-chain.lock`
-    await server.client.send(new PutObjectCommand({ Bucket: 'backups', Key, Body: 'another' }))
-    await expect(open({ prefix: `test-${count}` }).lock('chain', 'bob', signal)).rejects.toMatchObject({
-      code: 'store-locked',
-      exit: 'locked',
-    })
-    await held.release()
-    expect(await server.client.send(new HeadObjectCommand({ Bucket: 'backups', Key }))).toMatchObject({
-      ContentLength: 7,
-    })
-  })
-
   it('reports the store as unreachable if the server stops during an upload', async () => {
     const own = await startS3Server()
     await own.bucket('backups')

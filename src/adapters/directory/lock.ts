@@ -11,7 +11,7 @@ import * as v from 'valibot'
 import { onCode } from '../../errors.ts'
 import type { StoreLease } from '../../ports/backup-store.ts'
 import type { Millis } from '../../units.ts'
-import { lockLostError, RENEWALS_PER_LEASE, storeLockedError, toLockObjectName } from '../stores/objects.ts'
+import { lockLostError, RENEWALS_PER_LEASE, storeLockedError, toLockName } from '../stores/objects.ts'
 import { openLockFile } from '../system/lock-file.ts'
 import { openSystemProcesses } from '../system/process-mark.ts'
 import { onFileError } from './file-io.ts'
@@ -79,7 +79,7 @@ export const createDirectoryLocks = (folder: string, requireFolder: () => Promis
      * `store-locked` (exit 8) with the current holder's name, `store-denied` or `store-full`.
      */
     take: async (key: string, holder: string, lease?: Millis): Promise<StoreLease> => {
-      const path = join(folder, toLockObjectName(key))
+      const path = join(folder, `.kdr-${toLockName(key)}.lock`)
       const file = openStoreLockFile(path)
       const processes = openSystemProcesses()
       const id = randomBytes(6).toString('hex')

@@ -9,7 +9,6 @@ import type { Bucket, PartUpload } from '../stores/bucket.ts'
 import { isValidObjectName, objectExistsError, type UnfinishedWrites } from '../stores/objects.ts'
 import { openBucketStore } from '../stores/open-bucket.ts'
 import { buildSseParams, getS3Status, isS3Conflict, S3Connection, type S3StoreOptions } from './client.ts'
-import { openLegacyLock } from './legacy-lock.ts'
 import { listS3ExpiryRules } from './lifecycle.ts'
 import { openS3Listing, UPLOAD_MARK_KEY } from './listing.ts'
 import { computeLockEnd, openS3Retention, removeS3Object } from './object-lock.ts'
@@ -169,7 +168,6 @@ export const openS3Store = (options: S3StoreOptions): BackupStore => {
     removeBatch: (names, signal) => removeBatch(s3, names, signal),
     // If kdr may not abort uploads, it leaves them to a lifecycle rule of the bucket.
     removeUnfinished: (what, signal) => abortStaleUploads(s3, what, signal).catch(onCode(0, 'store-denied')),
-    openLegacyLock: (key, owner) => openLegacyLock(s3, key, owner),
   }
   return openBucketStore(bucket, options)
 }

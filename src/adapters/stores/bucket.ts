@@ -6,7 +6,6 @@ import { KdrError } from '../../errors.ts'
 import type { BackupStore, ByteRange, StoredObject, StoredVersion } from '../../ports/backup-store.ts'
 import type { Instant, Millis } from '../../units.ts'
 import { isTransientStatus } from '../http/proxy.ts'
-import type { LeaseOwner } from './lease-owner.ts'
 
 /** How kdr waits for a bucket that has answered before, and is now busy or unreachable. */
 export interface OutageOptions {
@@ -76,16 +75,6 @@ export interface PartUpload {
 }
 
 /**
- * The single lock object that older versions of kdr use. `requireFree` and `hold` throw `store-locked` if one of them
- * has it.
- */
-export interface LegacyLock {
-  requireFree(signal: AbortSignal): Promise<void>
-  hold(signal: AbortSignal): Promise<void>
-  release(signal: AbortSignal): Promise<void>
-}
-
-/**
  * A bucket, with object names that are relative to the store's prefix. Its methods retry briefly, and throw the errors
  * of a backup store or the signal's reason.
  */
@@ -119,7 +108,6 @@ export interface Bucket
   readonly removeBatch?: (names: readonly string[], signal: AbortSignal) => Promise<boolean>
   /** Removes abandoned uploads. It is omitted if the service discards them by itself. */
   readonly removeUnfinished?: BackupStore['removeUnfinished']
-  readonly openLegacyLock?: (key: string, owner: LeaseOwner) => LegacyLock
 }
 
 /**

@@ -27,8 +27,8 @@ const ownerSchema = v.object({
   process: v.optional(
     v.object({ machine: v.string(), namespace: v.string(), boot: v.string(), processStart: v.string() }),
   ),
-  /** Whether the owner still has the lock. Older versions of kdr do not write this field. */
-  state: v.optional(v.picklist(['held', 'released'])),
+  /** Whether the owner still has the lock. */
+  state: v.picklist(['held', 'released']),
 })
 export type LeaseOwner = v.InferOutput<typeof ownerSchema>
 

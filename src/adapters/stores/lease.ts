@@ -13,7 +13,6 @@ import { type Millis, minutes, seconds } from '../../units.ts'
 import { systemClock } from '../system/clock.ts'
 import {
   type Bucket,
-  type LegacyLock,
   noConditionalWritesError,
   removeAtOnce,
   StoreOutageError,
@@ -56,8 +55,6 @@ class BucketLease {
   readonly #folder: string
   /** How long the lease lasts without a renewal. */
   readonly #length: Millis
-  /** The single lock object of older versions of kdr, which this kdr holds beside its lease. */
-  readonly #legacy: LegacyLock | undefined
   #owner: LeaseOwner
   /** The number of the newest object that this kdr knows. */
   #number = START_NUMBER
@@ -74,7 +71,6 @@ class BucketLease {
     this.#bucket = bucket
     this.#folder = `.kdr-leases/${toLockName(key)}/`
     this.#length = owner.lease ?? LOCK_EXPIRY_MS
-    this.#legacy = bucket.openLegacyLock?.(key, owner)
     this.#owner = owner
   }
 
@@ -155,7 +151,6 @@ class BucketLease {
     // The newest object may be this owner's own, if an outage interrupted an earlier attempt after its write.
     if (newest !== undefined && owner?.id !== this.#owner.id && !isLeaseFree(owner, age))
       throw leaseTakenError(this.#bucket.location.where, owner)
-    await this.#legacy?.requireFree(signal)
     return newest?.number ?? START_NUMBER
   }
 
@@ -173,7 +168,6 @@ class BucketLease {
     try {
       if (testsServer && (await this.#create(this.#number, signal)))
         throw noConditionalWritesError(this.#bucket.location)
-      await this.#legacy?.hold(signal)
     } catch (error) {
       await this.release()
       throw error
@@ -188,7 +182,6 @@ class BucketLease {
     const [sinceSent, signal] = [startStopwatch(), systemClock.deadline(STORE_LEASE_REQUEST_TIMEOUT_MS)]
     try {
       await this.#writeNext(signal)
-      await this.#legacy?.hold(signal)
       this.#sinceConfirmed = sinceSent
     } catch (error) {
       if (!(error instanceof KdrError && hasCode(error, 'store-locked')))
@@ -223,7 +216,6 @@ class BucketLease {
     await this.#renewing?.catch(() => {})
     if (this.#lost !== null) return undefined
     const signal = systemClock.deadline(STORE_LEASE_REQUEST_TIMEOUT_MS)
-    if (this.#isCertain()) await this.#legacy?.release(signal).catch(() => {})
     this.#owner = { ...this.#owner, state: 'released' }
     return this.#writeNext(signal).then(
       async () => {

@@ -50,8 +50,6 @@ export const compareBytewise = (one: string, other: string): number =>
 export const toLockName = (key: string): string =>
   /^\w[\w.-]{0,99}$/.test(key) ? key : createHash('sha256').update(key).digest('hex').slice(0, 32)
 
-export const toLockObjectName = (key: string): string => `.kdr-${toLockName(key)}.lock`
-
 export const noSuchObjectError = (where: string, name: string): KdrError =>
   new KdrError(`there is no ${name} in ${where}`, {
     code: 'no-such-object',

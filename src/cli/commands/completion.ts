@@ -408,13 +408,6 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     return 'ok'
   }
 
-  // Completion scripts that an older kdr printed still call these two subcommands.
-  if (shell === 'clusters' || shell === 'backups') {
-    const names = shell === 'clusters' ? await listClusterNames(invocation) : await listBackupNames(invocation, words)
-    for (const name of names) terminal.out(name)
-    return 'ok'
-  }
-
   const script = SCRIPT_BY_SHELL.get(shell)
   if (script === undefined) throw usageError(`there is no completion for ${shell}`, 'name bash, zsh or fish')
   terminal.file(...script.trimEnd().split('\n'))

@@ -137,11 +137,8 @@ it('completes backup names from the store in --store or in the configuration, ne
     await writeSampleArchive({ store, name: 'full_backup_20261123_031500' })
     await writeSampleArchive({ store, name: 'full_backup_20261125_031500' })
     writeFileSync(path.join(kdr.home, 'backups', 'full_backup_20261126_031500.tar.gz'), 'unfinished')
-    // Scripts that an older kdr printed ask this way.
-    const { out } = await kdr(['completion', 'backups', '--', 'backup', 'show', '--store', 'backups'])
+    const { out } = await kdr(['completion', 'words', '--', 'backup', 'show', '--store', 'backups', 'full'])
     expect(out.trim().split('\n')).toEqual(['full_backup_20261125_031500', 'full_backup_20261123_031500'])
-    const now = await kdr(['completion', 'words', '--', 'backup', 'show', '--store', 'backups', 'full'])
-    expect(now.out).toBe(out)
     writeFileSync(path.join(kdr.home, 'kdr.yaml'), 'backup: { store: backups }\n')
     expect((await kdr(['completion', 'words', '--', 'backup', 'verify', ''])).out).toBe(`latest\n${out}`)
     expect((await kdr(['completion', 'words', '--', 'backup', 'show', '--store=nowhere', ''])).out).toBe('latest\n')

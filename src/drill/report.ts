@@ -88,9 +88,7 @@ interface DrillResults extends Pick<DrillReport, 'broken' | 'phases'> {
  * named no number. The key `all` stands for every partition.
  */
 const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | null> => {
-  // A gate's `challenge` is the text that had to be typed.
-  const getAcceptedCount = (name: string, { challenge }: Gate) =>
-    name !== ALL_PARTITIONS && /^\d+$/.test(challenge) ? Number(challenge) : null
+  const getAcceptedCount = (name: string, gate: Gate) => (name === ALL_PARTITIONS ? null : (gate.maxRecords ?? null))
   return new Map(
     gates.flatMap((gate) => [
       ...listGateLosses(gate).map((name) => [name, getAcceptedCount(name, gate)] as const),

@@ -240,17 +240,15 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   // A restart or a change needs only a yes. For anything riskier, the operator must type a challenge.
   if (effect === 'restart' || effect === 'change' || (effect === 'stop' && step.stopsNothing?.(target)))
     return { effect, ask: 'yes', challenge: 'y', ...details }
-  if (effect !== 'lose-data') {
-    const challenge = step.challenge?.(target) ?? cluster
-    return { effect, ask: 'type', challenge, ...omitUndefined({ phrase: step.phrase?.(target) }), ...details }
-  }
+  if (effect !== 'lose-data') return { effect, ask: 'type', challenge: step.challenge?.(target) ?? cluster, ...details }
+  const challenge = stepLosses?.challenge ?? `risk ${plural(losses.length, 'partition')}`
   const lossDetails = omitUndefined({
-    phrase: stepLosses ? stepLosses.phrase : `risk ${plural(losses.length, 'partition')}`,
+    maxRecords: stepLosses?.maxRecords,
     losses: losesAll ? formatPartitionRanges(stepLosses.partitions) : undefined,
     details: stepLosses?.details,
     optional: step.optional || undefined,
   })
-  return { effect, ask: 'type', challenge: stepLosses?.challenge ?? `${losses.length}`, ...details, ...lossDetails }
+  return { effect, ask: 'type', challenge, ...details, ...lossDetails }
 }
 
 /**

@@ -39,8 +39,8 @@ export interface Gate {
   readonly ask: 'yes' | 'type'
   /** The text to type; `y` for `yes`. */
   readonly challenge: string
-  /** If `challenge` is a bare figure: the words that the question asks for instead. Either text approves. */
-  readonly phrase?: string
+  /** Before a loss: the most records that can be lost, if kdr knows a limit. */
+  readonly maxRecords?: number
   /** The run can continue without this step. Without a terminal, the step is left out unless flags grant it. */
   readonly optional?: true
   /** True for a step that is done by hand. The answer then confirms that the operator has done it. */

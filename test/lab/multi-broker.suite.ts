@@ -92,7 +92,7 @@ export const testMultiBrokerRecovery = (getLab: () => TestLab): void => {
         .filter(({ type }) => type === 'gate.asked')
         .map(({ gate }) => gate as { effect: string; challenge: string; details?: unknown[] })
       const losses = gates.filter(({ effect }) => effect === 'lose-data')
-      expect(losses.map(({ challenge }) => challenge)).toEqual(['0'])
+      expect(losses.map(({ challenge }) => challenge)).toEqual(['accept a possible loss'])
       expect(losses[0]?.details?.length).toBeGreaterThanOrEqual(9)
       await waitForHealthyLab(lab)
       await waitForWrites(lab, 51, 90_000)

@@ -41,11 +41,7 @@ const showRun = async <Options>(deps: RunDeps<Options>, shows: 'plan' | 'loss') 
       if (shows === 'plan' && plan !== undefined && lines.length === 0)
         lines.push(OMITTED, ...formatPlan(layout, plan).lines)
       if (shows === 'loss' && gate.effect === 'lose-data')
-        lines.push(
-          OMITTED,
-          ...formatChange(layout, gate),
-          `? ${formatChallenge(gate)} ${gate.phrase ?? gate.challenge}`,
-        )
+        lines.push(OMITTED, ...formatChange(layout, gate), `? ${formatChallenge(gate)} ${gate.challenge}`)
       return { approved: true, by: 'operator', answer: gate.challenge ?? 'y' }
     },
   }

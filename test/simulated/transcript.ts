@@ -50,7 +50,7 @@ export const transcribeRun = async <Options>(deps: RunDeps<Options>, verbose = f
     ask: (gate, signal, plan) => {
       const offersAll = gate.ask === 'yes' && plan?.changes.slice(1).some((later) => later.gate.ask === 'yes')
       const asked = (plan?.asksOnce && plan.changes.find((each) => each.gate.effect === 'delete')?.gate) || gate
-      answer = offersAll && !plan?.asksOnce ? 'a' : (asked.phrase ?? asked.challenge)
+      answer = offersAll && !plan?.asksOnce ? 'a' : asked.challenge
       return prompter.approver.ask(gate, signal, plan)
     },
   }

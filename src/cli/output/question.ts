@@ -171,7 +171,7 @@ export const formatYesNoQuestion = (all: string | null): string =>
   all === null ? 'Do it now? (y/N/?)' : `Do it now? y = this change, a = ${all}, Enter = no (y/N/a/?)`
 
 /** Returns the text of a question that the operator answers by typing a given word, such as the cluster's name. */
-export const formatChallenge = ({ challenge, phrase = challenge, manual }: Gate): string => {
-  const text = phrase?.includes(' ') ? `"${phrase}"` : phrase
+export const formatChallenge = ({ challenge, manual }: Gate): string => {
+  const text = challenge.includes(' ') ? `"${challenge}"` : challenge
   return `Type ${text} ${manual ? 'when you have done it' : 'to do it'}, Enter to decline:`
 }

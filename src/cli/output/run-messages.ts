@@ -413,5 +413,5 @@ export const formatRunEnding = (
  * Summarises a question before a change, as `asks y/N` or `asks to type "kafka2"`, with the flags that would answer it.
  */
 export const formatGateSummary = (gate: Gate): string =>
-  `${gate.ask === 'yes' ? 'asks y/N' : `asks to type "${gate.phrase ?? gate.challenge}"`}; ` +
+  `${gate.ask === 'yes' ? 'asks y/N' : `asks to type "${gate.challenge}"`}; ` +
   `unattended: ${joinGrantFlags(gate.flags)}`

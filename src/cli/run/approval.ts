@@ -289,8 +289,7 @@ const askChallenge = async (dialog: GateDialog): Promise<GateAnswer> => {
       left === MAX_ANSWER_ATTEMPTS ? null : `The text does not match; ${plural(left, 'attempt')} left.`,
     )
     if (answer === null) return decline('end of input')
-    if ([gate.challenge, gate.phrase ?? gate.challenge].some((text) => matchesChallenge(answer, text)))
-      return { approved: true, by: 'operator', answer: gate.challenge }
+    if (matchesChallenge(answer, gate.challenge)) return { approved: true, by: 'operator', answer: gate.challenge }
     if (answer === '' || /^no?$/i.test(answer)) return decline(answer)
   }
 

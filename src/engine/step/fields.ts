@@ -229,8 +229,6 @@ export interface StepEffect<T> {
   }
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
-  /** If that text is a bare figure: the same in words, which the question then asks for. */
-  readonly phrase?: (target: T) => string | undefined
   /** Whether a step with the effect `stop` only prevents a start of this target. A yes then replaces the challenge. */
   readonly stopsNothing?: (target: T) => boolean
   /**

@@ -90,10 +90,9 @@ export interface PossibleLosses {
   readonly statement: readonly Message[]
   /** The screen shows these only with `-v`, or after the answer `?`. */
   readonly details?: readonly PartitionLossDetail[]
-  /** The text to type. For a number of records, `askForRecordLoss` gives it together with its `phrase`. */
+  /** The words to type. For a number of records, `askForRecordLoss` gives them together with `maxRecords`. */
   readonly challenge: string
-  /** Required if `challenge` is a bare figure: the same in words, which the question then asks for. */
-  readonly phrase?: string
+  readonly maxRecords?: number
   /** Set if these logs lose their last records, whose offsets Kafka then gives to new records. */
   readonly logEnds?: LogEnds
 }

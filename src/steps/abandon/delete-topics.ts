@@ -194,8 +194,7 @@ const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producers
     aspects: TOPIC_ASPECTS,
     guards: [noProducersGuard(restore), savedGuard(restore)],
     budget: BUDGET,
-    challenge: ({ topics }) => (topics.length === 1 ? joinDeletedTopicNames(topics) : String(topics.length)),
-    phrase: phraseTopicDeletion,
+    challenge: ({ topics }) => phraseTopicDeletion(listTopicNames(topics)),
     needsConfirmation: ({ topics }) => !producersStopped && topics.some(({ unfenced }) => unfenced !== null),
     confirmationRequestedBy: REQUIRE_DELETED_ID,
     resolve: async (world) => {

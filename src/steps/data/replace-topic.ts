@@ -391,11 +391,7 @@ export const replaceSavedTopics = (spec: ReplaceSpec): Step => {
     aspects: LIVE_TOPIC_ASPECTS,
     ...protectStep(restore, ...guards),
     budget: { expected: seconds(10), deadline: minutes(15) },
-    challenge: (target) => {
-      const { topics } = listDeleted(target)
-      return topics.length === 1 ? (topics[0] ?? '') : String(topics.length)
-    },
-    phrase: (target) => phraseTopicDeletion(listDeleted(target)),
+    challenge: (target) => phraseTopicDeletion(listDeleted(target).topics),
     resolve: async (world) => {
       await requireReadableChain(restore, world)
       const now = await world.survey([...LIVE_TOPIC_ASPECTS, 'rights'])

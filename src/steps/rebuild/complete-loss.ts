@@ -502,9 +502,7 @@ export const acceptLossSinceBackup = ({
         ...describeNewerFolders(newerFolders.value()),
         ...describeBorrowedParts(chosen.value().borrowed).map((origin) => `Later changes are lost too: ${origin}`),
       ],
-      ...(isDatedAhead(target)
-        ? askForRecordLoss(null)
-        : { challenge: formatWindowLength(target), phrase: `lose ${formatWindowLength(target)} of data` }),
+      ...(isDatedAhead(target) ? askForRecordLoss(null) : { challenge: `lose ${formatWindowLength(target)} of data` }),
     }),
     resolve: async (world) => {
       const refusal = await checkStillLost(world, ACCEPT_LOSS_ID)

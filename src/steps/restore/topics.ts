@@ -109,8 +109,7 @@ export const deleteReplacedTopics = (
     aspects: ['contents'],
     ...protectStep(restore),
     budget: { expected: minutes(1), deadline: minutes(15) },
-    challenge: ({ topics }) => (topics.length === 1 ? (topics[0] ?? '') : String(topics.length)),
-    phrase: phraseTopicDeletion,
+    challenge: ({ topics }) => phraseTopicDeletion(topics),
     resolve: async (world) => {
       const replaced = restore.plan.value().topics.flatMap(({ was, target }) => (was === 'replace' ? [target] : []))
       if (replaced.length === 0) return { nothing: 'no topic has to be replaced' }

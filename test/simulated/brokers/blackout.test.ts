@@ -100,7 +100,9 @@ describe.each([
       expect(first.result.why).toContain('--allow lose-data')
       expect(BROKERS.map((id) => simulation.state.broker(id)?.state)).toEqual(Array(3).fill('stopped'))
       const { gates } = await recover(simulation, { approver: createDrillApprover(true), resume: first.result.run })
-      expect(gates.filter(({ effect }) => effect === 'lose-data')).toMatchObject([{ challenge: '10' }])
+      expect(gates.filter(({ effect }) => effect === 'lose-data')).toMatchObject([
+        { challenge: 'lose 10 records', maxRecords: 10 },
+      ])
       expect(listEnds(simulation)).toEqual([[5, 5, 5], [5, 5, 5], WHOLE[2]])
     })
   },

@@ -103,7 +103,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       const declined = await run(simulation, { scenario: runbookWithoutStates })
       expect(declined.events.findLast(({ type }) => type === 'gate.asked')).toMatchObject({
         step: 'elect-furthest',
-        gate: { effect: 'lose-data', challenge: 'unknown' },
+        gate: { effect: 'lose-data', challenge: 'accept an unknown loss' },
       })
       expect(simulation.world.partitions()[0]?.leader).toBe(-1)
       const { result } = await run(simulation, { scenario: runbookWithoutStates, ...ACCEPTS_LOSS })
@@ -125,7 +125,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       const { events } = await run(simulation, { ports: { ...simulation.ports, platform: { ...platform, replicas } } })
       expect(events.findLast(({ type }) => type === 'gate.asked')).toMatchObject({
         step: 'elect-furthest',
-        gate: { effect: 'lose-data', challenge: '4' },
+        gate: { effect: 'lose-data', challenge: 'lose 4 records', maxRecords: 4 },
       })
       expect(simulation.world.partitions()[0]?.leader).toBe(-1)
     })

@@ -201,7 +201,7 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
       why: expect.stringContaining('at least 0 acknowledged records, possibly more'),
     })
     expect(result.gates.filter(({ effect }) => effect === 'lose-data')).toMatchObject([
-      { challenge: 'unknown', requires: { acceptLoss: ['events-0', 'events-1', 'events-2'] } },
+      { challenge: 'accept an unknown loss', requires: { acceptLoss: ['events-0', 'events-1', 'events-2'] } },
     ])
     expect(simulation.world.elections.filter(({ unclean }) => unclean).map(({ leader }) => leader)).toEqual([2, 2, 2])
     expect(simulation.world.partitions().map(({ replicas }) => replicas.join())).toEqual(['1,2,3', '2,3,1', '3,1,2'])

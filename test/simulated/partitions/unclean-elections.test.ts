@@ -99,7 +99,7 @@ describe(`${TOTAL} partitions in 20 topics that need an unclean election`, () =>
 
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(listElected(simulation)).toHaveLength(TOTAL)
-    expect(listLossGates(result)).toMatchObject([{ challenge: '0', details: { length: TOTAL } }])
+    expect(listLossGates(result)).toMatchObject([{ challenge: 'accept a possible loss', details: { length: TOTAL } }])
     expect(result.lossAccepted).toHaveLength(TOTAL)
     const topicRow = new RegExp(` topic\\d+ +${String(PER_TOPIC).padEnd(12)}(0|unknown) +unknown$`)
     for (const screen of [dryRun.lines, lines, await transcribeLog(events)]) {
@@ -158,12 +158,16 @@ describe('elections in several batches', () => {
         write,
         events: (event) => void (event.type === 'note' && notes.push(event.text)),
         approver: {
-          ask: (gate, ...rest) => (gate.challenge === 'unknown' ? createDrillApprover() : approver).ask(gate, ...rest),
+          ask: (gate, ...rest) =>
+            (gate.challenge === 'accept an unknown loss' ? createDrillApprover() : approver).ask(gate, ...rest),
         },
       }),
     )
     expect(result, result.why).toMatchObject({ outcome: 'stopped', why: expect.stringContaining('declined') })
-    expect(listLossGates(result).map(({ challenge }) => challenge)).toEqual(['0', 'unknown'])
+    expect(listLossGates(result).map(({ challenge }) => challenge)).toEqual([
+      'accept a possible loss',
+      'accept an unknown loss',
+    ])
     const [before, after] = listLossGates(result)
     expect(before?.details?.at(-1)).toMatchObject({ partition: 'topic1-500', maxRecords: 0 })
     expect(after?.details?.at(-1)).toMatchObject({ partition: 'topic1-500', maxRecords: null })

@@ -154,7 +154,7 @@ describe('a gate', () => {
 
   it('names the losses of all forced refusals, each once', () => {
     expect(gateOf({}, losing('a-0'), losing('a-0', 'b-0'))).toMatchObject({
-      challenge: '2',
+      challenge: 'risk 2 partitions',
       loss: 'With --force, records of a-0, b-0 may be lost.',
       flags: ['--allow lose-data', '--confirm prod', '--accept-loss a:0', '--accept-loss b:0'],
     })

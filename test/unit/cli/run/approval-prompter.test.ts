@@ -213,8 +213,7 @@ describe('the prompt to accept a data loss', () => {
   const gate: AskedGate = {
     ...type,
     effect: 'lose-data',
-    challenge: '6 min',
-    phrase: 'lose 6 min of data',
+    challenge: 'lose 6 min of data',
     loss,
     text: ['restore it', loss, 'more'],
   }
@@ -244,9 +243,8 @@ describe('the prompt to accept a data loss', () => {
     ['"lose 6 min of data"', true],
     ['lose', false],
     ['lose 7 min of data', false],
-    ['6 min', true],
-    ['"6 min"', true],
-    ["'6 min'", true],
+    ['6 min', false],
+    ["'lose 6 min of data'", true],
     ['6min', true],
     ['6', false],
     ['16 min', false],

@@ -1,7 +1,8 @@
 // Defines the events of a run, which form one stream. The journal stores the durable ones, renderers show all of them,
 // and every report is derived from them. `docs/reference/json.md` documents what scripts may rely on.
 //
-// Fields that "an older kdr does not write" are missing from the journals of earlier releases.
+// Fields that "an older kdr does not write" are missing from the journals of earlier releases. old-journals.ts adds
+// those that it can derive.
 
 import type { Advice, AdviceRecord } from '../model/advice.ts'
 import type { EscalationPercent, PageCause } from '../model/escalation.ts'
@@ -281,7 +282,10 @@ type DurableEntry<Word> =
   /** A part of the target of a task that Kafka has accepted, while the rest may still fail. */
   | { readonly type: 'change.confirmed'; readonly task: string; readonly target: unknown }
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }
-  /** `routine`: every run of its kind has this note. */
+  /**
+   * `patience` warns that saving the cluster's state may take long, and `no-survey` says that it could not be saved.
+   * `routine`: every run of its kind has this note.
+   */
   | { readonly type: 'note'; readonly text: string; readonly kind?: 'patience' | 'no-survey'; readonly routine?: true }
   /** kdr calls people: written before the message leaves. */
   | (PageEventFields & { readonly type: 'page.begun'; readonly text: string })
@@ -324,8 +328,7 @@ type DurableEntry<Word> =
       /** The evidence that the verification examined to reach a good outcome. An older kdr does not write it. */
       readonly examined?: Pick<Evidence, 'what' | 'count'> | null
       readonly exitCode: number
-      /** An older kdr does not write it: `readRunEnd` derives it. */
-      readonly verdict?: RunVerdict
+      readonly verdict: RunVerdict
       readonly rtoSeconds: number | null
       readonly rpoRecords: number | null
       /** An older kdr does not write these two. */
@@ -333,8 +336,8 @@ type DurableEntry<Word> =
       readonly lossAccepted?: readonly string[]
       readonly why: string
       readonly hint: string | null
-      /** The hint as data. An older kdr does not write it: `readAdvice` derives it. */
-      readonly advice?: AdviceRecord | null
+      /** The hint as data. */
+      readonly advice: AdviceRecord | null
       /** The numbered step at which the run ended early. Omitted if it reached its end, or did not begin a step. */
       readonly stoppedAt?: StepPosition
     }

@@ -87,7 +87,7 @@ export const listJoinedRuns = ({ lines }: IncidentRun): readonly string[] =>
   lines.flatMap((line) => ('earlierRuns' in line ? (line.earlierRuns ?? []) : []))
 
 const hasEndedIncident = ({ lines }: IncidentRun): boolean =>
-  lines.findLast((line) => line.type === 'run.finished')?.verdict?.incident?.over === true
+  lines.findLast((line) => line.type === 'run.finished')?.verdict.incident?.over === true
 
 /** kdr reads this many of the newest journals however old they are, because an old run may have been resumed. */
 const MIN_JOURNALS = 200
@@ -199,7 +199,7 @@ export const omitRebuiltCluster = (runs: readonly IncidentRun[]): readonly Incid
     if (!state?.passed.has('apply-deployment')) return false
     const { finished } = state
     if (finished === null || !isRunFinal(finished)) return true
-    const shortfalls = lines.findLast((line) => line.type === 'run.finished')?.verdict?.shortfalls
+    const shortfalls = lines.findLast((line) => line.type === 'run.finished')?.verdict.shortfalls
     return finished.outcome === 'recovered' && shortfalls?.every(({ records }) => !records) === true
   })
   const later = runs.slice(at + 1)
@@ -269,7 +269,7 @@ export const involvesLostData = (runs: readonly IncidentRun[]): boolean =>
   runs.some(
     ({ run, lines }) =>
       isRunOfScenario(run, 'complete-loss') ||
-      lines.some((line) => line.type === 'run.finished' && (line.verdict?.shortfalls.length ?? 0) > 0),
+      lines.some((line) => line.type === 'run.finished' && line.verdict.shortfalls.length > 0),
   )
 
 /**

@@ -13,6 +13,7 @@ import { formatInstant } from '../units.ts'
 import type { EventSink, JournalEntry, RunEvent, StoredJournalEntry, TransientEntry, Unspelt } from './events.ts'
 import { isJournalLine } from './journal-schema.ts'
 import { mapStrings } from './journal-values.ts'
+import { upgradeJournalLine } from './old-journals.ts'
 import { withStepNumber } from './outline.ts'
 import { REDACTED, UNAMBIGUOUS_SECRET_CHARS } from './redact.ts'
 
@@ -119,7 +120,7 @@ export interface JournalContents {
   readonly broken: string | null
 }
 
-/** Reads and checks the journal of a run. A broken chain is reported, never repaired. */
+/** Reads and checks the journal of a run, in today's format. A broken chain is reported, never repaired. */
 export const readJournal = (folder: RunFolder): JournalContents => {
   const { lines: texts, torn } = folder.read()
   const lines: JournalLine[] = []
@@ -129,7 +130,7 @@ export const readJournal = (folder: RunFolder): JournalContents => {
     if (line === null) return { lines, torn, broken: `line ${index + 1} is not a valid journal entry` }
     if (line.prev !== prev || line.seq !== index)
       return { lines, torn, broken: `line ${index + 1} does not match the line before it` }
-    lines.push(line)
+    lines.push(upgradeJournalLine(line, lines) as JournalLine)
     prev = hashJournalLine(text)
   }
   return { lines, torn, broken: null }

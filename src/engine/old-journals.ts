@@ -1,17 +1,19 @@
-// Reads the journals of older releases. Those lack three things as data: the run's verdict, its shortfalls, and its
-// advice. This file derives them from the journalled sentences, and is the only one that may decide by the text of a
-// sentence. Its patterns describe stored files, so they must not follow changes of today's wording.
+// Converts the lines of older releases to today's, when a journal is read. Those lack some facts as data, such as the
+// run's verdict. This file derives them from the journalled sentences, and is the only one that may decide by the text
+// of a sentence. Its patterns describe stored files, so they must not follow changes of today's wording.
 
 import { compact, isPlainObject } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import type { TextPart } from '../message.ts'
-import { type AdviceRecord, buildMessage, isCommandPart, type Message, toAdviceRecord } from '../model/advice.ts'
+import { buildMessage, isCommandPart, type Message, toAdviceRecord } from '../model/advice.ts'
 import { MACHINE_FLAGS, omitFlags, splitShellWords } from '../model/kdr-command.ts'
 import type { Loss } from '../model/loss.ts'
+import { isPairRunKind } from '../model/pair/pair.ts'
 import { buildVerdict, type RunVerdict, type Shortfall, type SignalName, shortfall } from '../model/verdict.ts'
 import type { RunEvent } from './events.ts'
 
 type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { readonly type: T }>
+type OldRunEnd = Omit<EventOf<'run.finished'>, 'verdict' | 'advice'> & Partial<EventOf<'run.finished'>>
 
 /** Returns the target that a step journalled, or an empty object if there is none. */
 const findTarget = (lines: readonly RunEvent[], step: string): Readonly<Record<string, unknown>> => {
@@ -19,10 +21,9 @@ const findTarget = (lines: readonly RunEvent[], step: string): Readonly<Record<s
   return line?.type === 'step.settled' && isPlainObject(line.target) ? line.target : {}
 }
 
-/** Returns what a finished step did not bring back. For an old journal, this is derived from the restore's report. */
-export const readShortfalls = (line: EventOf<'step.settled'>, lines: readonly RunEvent[]): readonly Shortfall[] => {
-  const { shortfalls, step, target } = line
-  if (shortfalls) return shortfalls
+/** Derives what a finished step did not bring back from the restore's report. */
+const deriveShortfalls = (line: EventOf<'step.settled'>, lines: readonly RunEvent[]): readonly Shortfall[] => {
+  const { step, target } = line
   const isReport = step === 'report-restore' || step === 'report-recovery'
   if (!isReport || !isPlainObject(target) || target['status'] !== 'incomplete') return []
 
@@ -48,23 +49,18 @@ const HEADLINE_PATTERNS = [
 
 const rewordDecline = (why: string): string => why.replace(/^declined: ([^;]*)/, 'the answer to "$1" was no')
 
-const decodeCause = ({ outcome, exitCode, why }: EventOf<'run.finished'>): RunVerdict['cause'] => {
+const decodeCause = ({ outcome, exitCode, why }: OldRunEnd): RunVerdict['cause'] => {
   if (outcome === 'unverified' && exitCode === EXIT_CODES.breached.code) return 'loss-unknown'
   if (outcome === 'refused' && why.includes('nothing to recover')) return 'nothing-to-recover'
   return (/^stopped by (SIGINT|SIGTERM)/.exec(why)?.[1] as SignalName | undefined) ?? null
 }
 
-/** Returns the last entry of a run with its verdict. For an old journal, derives the verdict and the exit code. */
-export const readRunEnd = <End extends EventOf<'run.finished'>>(
-  end: End,
-  lines: readonly RunEvent[] = [],
-): End & { readonly verdict: RunVerdict } => {
-  if (end.verdict) return { ...end, verdict: end.verdict }
-
+/** Derives the verdict of a run, and corrects its exit code. */
+const deriveVerdict = (end: OldRunEnd, lines: readonly RunEvent[]): OldRunEnd & { readonly verdict: RunVerdict } => {
   const [why = '', ...remarks] = end.why.split(/\. (?=Left out: |NOT DONE: )/)
   const listRemarks = (label: string) =>
     remarks.flatMap((text) => (text.startsWith(label) ? text.slice(label.length) : []))
-  const shortfalls = lines.flatMap((line) => (line.type === 'step.settled' ? readShortfalls(line, lines) : []))
+  const shortfalls = lines.flatMap((line) => (line.type === 'step.settled' ? (line.shortfalls ?? []) : []))
 
   const started = lines.find((line) => line.type === 'run.started')
   // The exit code says only that some objective was missed. If it was not the RTO, it was the RPO.
@@ -119,47 +115,49 @@ export const parseStoredHint = (hint: string, forReader = true): Message => {
   return buildMessage(parts, before === '' && isCommandPart(first) ? first : null)
 }
 
-/** Returns the advice of a finished run as data. For an old journal, it is parsed from the text of the hint. */
-export const readAdvice = (
-  { advice, hint }: Pick<EventOf<'run.finished'>, 'advice' | 'hint'>,
-  forReader = false,
-): AdviceRecord | null => advice ?? (hint === null ? null : toAdviceRecord(parseStoredHint(hint, forReader)))
-
-/** Returns the loss that the last entry of a run states. An older kdr wrote only numbers, which are converted. */
-export const readLoss = (end: EventOf<'run.finished'> & { readonly verdict: RunVerdict }): Loss => {
-  const { outcome, rpoRecords: records, rpoSeconds, verdict } = end
-  if (verdict.loss) return verdict.loss
-  const rest = { why: verdict.cause === 'loss-unknown' ? end.why : null, partitions: {} }
+/** Converts the numbers in which an older kdr stated a loss. Returns undefined if they say nothing. */
+const deriveLoss = (
+  { outcome, rpoRecords: records, rpoSeconds, why }: OldRunEnd,
+  verdict: RunVerdict,
+): Loss | undefined => {
+  const rest = { why: verdict.cause === 'loss-unknown' ? why : null, partitions: {} }
   if (records) return { kind: verdict.shortfalls.length > 0 ? 'at-least' : 'exact', records, ...rest }
-  return outcome === 'recovered' && verdict.cause !== 'incomplete' && (rpoSeconds ?? records) === 0
-    ? { kind: 'none', records: 0, ...rest }
-    : { kind: 'unknown', records: null, ...rest }
+  if (outcome === 'recovered' && verdict.cause !== 'incomplete' && (rpoSeconds ?? records) === 0)
+    return { kind: 'none', records: 0, ...rest }
+  return rest.why === null ? undefined : { kind: 'unknown', records: null, ...rest }
 }
 
-/**
- * Returns the kind of a note, which an old journal shows only by its text. `patience` warns that saving the cluster's
- * state may take long, and `no-survey` says that it could not be saved.
- */
-export const readNoteKind = ({ kind, text }: EventOf<'note'>): EventOf<'note'>['kind'] => {
-  if (kind !== undefined) return kind
-  if (text.startsWith('kdr saves a survey')) return 'patience'
-  return text.startsWith('no survey was saved') ? 'no-survey' : undefined
+const upgradeRunEnd = (old: OldRunEnd, earlier: readonly RunEvent[]): EventOf<'run.finished'> => {
+  const end = old.verdict ? { ...old, verdict: old.verdict } : deriveVerdict(old, earlier)
+  const loss = end.verdict.loss ?? deriveLoss(end, end.verdict)
+  // The reader's own flags can name the cluster only if the run has a single one.
+  const started = earlier.find((line) => line.type === 'run.started')
+  const forReader = started?.platform !== 'store' && !isPairRunKind(started?.scenario)
+  const advice = end.advice ?? (end.hint === null ? null : toAdviceRecord(parseStoredHint(end.hint, forReader)))
+  return { ...end, advice, verdict: { ...end.verdict, ...(loss && { loss }) } }
 }
 
-/** Tells whether a step found nothing that the operator must know. An old journal shows that only by the text. */
-export const isRoutineResult = ({ routine, detail }: EventOf<'step.settled'>): boolean =>
-  routine ?? detail === 'no other problem'
+/** Lists the logs that a step could not read for its evidence. The text of an entry shows that a log was only empty. */
+const listUnreadableLogs = (missing: readonly unknown[]): readonly unknown[] =>
+  missing.filter((entry) => typeof entry === 'string' && !entry.endsWith('(empty)'))
 
-/**
- * Lists the logs that a step could not read for its evidence. An old journal has only the list `missing`, in which the
- * text of an entry shows that the log was merely empty.
- */
-export const listUnreadableLogs = (evidence: {
-  readonly missing?: unknown
-  readonly unreadable?: unknown
-}): readonly string[] => {
-  const toTexts = (list: unknown): readonly string[] =>
-    Array.isArray(list) ? list.filter((each) => typeof each === 'string') : []
-  if ('unreadable' in evidence) return toTexts(evidence.unreadable)
-  return toTexts(evidence.missing).filter((entry) => !entry.endsWith('(empty)'))
+const upgradeSettledStep = (line: EventOf<'step.settled'>, earlier: readonly RunEvent[]): EventOf<'step.settled'> => {
+  const { target, detail } = line
+  if (isPlainObject(target) && 'files' in target && Array.isArray(target['missing']) && !('unreadable' in target))
+    return { ...line, target: { ...target, unreadable: listUnreadableLogs(target['missing']) } }
+  if (detail === 'no other problem') return { ...line, routine: line.routine ?? true }
+  const shortfalls = line.shortfalls ? [] : deriveShortfalls(line, earlier)
+  return shortfalls.length > 0 ? { ...line, shortfalls } : line
+}
+
+const upgradeNote = (note: EventOf<'note'>): EventOf<'note'> => {
+  if (note.text.startsWith('kdr saves a survey')) return { ...note, kind: 'patience' }
+  return note.text.startsWith('no survey was saved') ? { ...note, kind: 'no-survey' } : note
+}
+
+/** Adds what a line lacks because an older kdr wrote it. `earlier` are the lines before it. */
+export const upgradeJournalLine = (line: RunEvent, earlier: readonly RunEvent[]): RunEvent => {
+  if (line.type === 'run.finished') return upgradeRunEnd(line, earlier)
+  if (line.type === 'step.settled') return upgradeSettledStep(line, earlier)
+  return line.type === 'note' && line.kind === undefined ? upgradeNote(line) : line
 }

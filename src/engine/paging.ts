@@ -12,7 +12,6 @@ import { formatDuration, formatInstant, type Millis, minutes, plural, seconds } 
 import type { RunContext } from './context.ts'
 import type { RunEvent } from './events.ts'
 import type { IncidentRun } from './incident.ts'
-import { readRunEnd } from './old-journals.ts'
 import { listOpenedAlerts } from './run-state.ts'
 
 const PAGING_ATTEMPT_TIMEOUT_MS: Millis = seconds(10)
@@ -202,9 +201,8 @@ class RunPager {
    * Resolves the alerts after a verified recovery, and at the end of the incident. An unknown outcome always pages
    * someone, and any other outcome goes only to the levels that already have an alert of this run.
    */
-  #onRunFinished(event: Extract<RunEvent, { readonly type: 'run.finished' }>): void {
-    const end = readRunEnd(event)
-    const [outcome, { why }, { incident }] = [nameOutcome(end), event, end.verdict]
+  #onRunFinished(end: Extract<RunEvent, { readonly type: 'run.finished' }>): void {
+    const [outcome, why, incident] = [nameOutcome(end), end.why, end.verdict.incident]
     this.#stopAnswerTimer()
     // Without earlier runs, `over` only means that this run has begun no incident.
     const endsIncident = incident?.over === true && incident.earlierRuns.length > 0

@@ -17,7 +17,6 @@ import { AcceptedLosses, changesCluster } from './accepted-loss.ts'
 import type { Gate, RunStarted } from './events.ts'
 import type { JournalLine } from './journal.ts'
 import { decodeJournalValue } from './journal-values.ts'
-import { readShortfalls } from './old-journals.ts'
 import { type Effect, isHarmlessEffect, type StepPreview } from './step.ts'
 
 export interface PastStep {
@@ -172,10 +171,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     findings: new Map(
       settled.map((line) => [
         line.key,
-        {
-          ...pick(line, ['coverage', 'isLossUpperBound', 'deletion', 'followUps']),
-          shortfalls: readShortfalls(line, lines),
-        },
+        pick(line, ['shortfalls', 'coverage', 'isLossUpperBound', 'deletion', 'followUps']),
       ]),
     ),
     ...draft,

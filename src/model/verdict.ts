@@ -162,7 +162,7 @@ export interface RunVerdict {
   readonly followUps?: readonly FollowUp[]
   /** The temporary changes that are left. Set if a run that has changed something ends early, or abandons another. */
   readonly left?: readonly DescribedChange<string>[]
-  /** The loss of the whole incident so far. Omitted in a dry run, and by an older kdr. */
+  /** The loss of the whole incident so far. Omitted if the run has measured none, as in a dry run. */
   readonly loss?: Loss
   /** Set for the recovery of a cluster. If it is `over`, the cluster is healthy and the incident has ended. */
   readonly incident?: {

@@ -2,7 +2,6 @@
 // while a broker or the quorum is down, or it may be abandoned.
 import { RESTORE_KINDS } from '../backup/restore/restore-run.ts'
 import { MAX_INCIDENT_IDLE_MS } from '../engine/incident.ts'
-import { readAdvice } from '../engine/old-journals.ts'
 import { advise, getReferral, kdr } from '../model/advice.ts'
 import { isSameCluster } from '../model/node.ts'
 import { DEPLOYING_TASKS } from '../model/rebuild.ts'
@@ -22,7 +21,7 @@ export const needsRunningServers = ({ started, replayed }: RunSummary): boolean 
 
 /** Whether the run has ended with the advice to recover servers. */
 export const advisesServerRepair = ({ finished }: RunSummary): boolean => {
-  const advised = decodeRecovery(finished && readAdvice(finished)?.command)
+  const advised = decodeRecovery(finished?.advice?.command)
   return advised !== null && !RESTORES.includes(advised.scenario)
 }
 

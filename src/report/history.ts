@@ -7,7 +7,6 @@ import { type Abandonment, adviseAfterAbandonment, findAbandonment, readRunLines
 import { findIncidentEnd, type IncidentEnd, type IncidentRun, listJoinedRuns } from '../engine/incident.ts'
 import { measureIncident } from '../engine/incident-time.ts'
 import { type JournalLine, tryReadJournal } from '../engine/journal.ts'
-import { readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal, type RunState, replayJournal } from '../engine/run-state.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import { EXIT_CODES, usageError } from '../errors.ts'
@@ -26,7 +25,6 @@ import { isIncomplete } from '../model/verdict.ts'
 import type { RunStore, SharedRunInfo } from '../ports/run-store.ts'
 import { hours, parseInstant } from '../units.ts'
 import {
-  type FinishedRun,
   findDrillFailure,
   getRunKind,
   hasObjectives,
@@ -38,7 +36,7 @@ export interface RunSummary {
   readonly run: string
   readonly path: string
   readonly started: JournalLineOf<'run.started'> | null
-  readonly finished: (JournalLineOf<'run.finished'> & FinishedRun) | null
+  readonly finished: JournalLineOf<'run.finished'> | null
   /** `unfinished` covers running and crashed runs: only the lock knows which. */
   readonly state: 'finished' | 'unfinished' | 'unreadable'
   readonly lines: readonly JournalLine[]
@@ -74,18 +72,17 @@ const findEndSinceResume = (
   started: JournalLineOf<'run.started'> | null,
   insteadOfResume: Message | null,
 ): RunSummary['finished'] => {
-  const last = lines.findLast(
+  const end = lines.findLast(
     (line): line is JournalLineOf<'run.finished'> | JournalLineOf<'run.resumed'> =>
       line.type === 'run.finished' || line.type === 'run.resumed',
   )
-  if (last?.type !== 'run.finished') return null
-  const end = readRunEnd(last, lines)
+  if (end?.type !== 'run.finished') return null
   // The commands of the left changes would resume or abandon the run. The diagnosis has the present list.
   const { left: _, followUps, ...rest } = end.verdict
   const verdict = { ...rest, ...(followUps && { followUps: followUps.filter(({ kind }) => kind !== 'lift-fence') }) }
   if (insteadOfResume !== null) return { ...withHint(end, insteadOfResume), verdict }
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
-  if (started?.platform !== 'simulated' || last.hint === null) return end
+  if (started?.platform !== 'simulated' || end.hint === null) return end
   return withHint(end, kdr('drill', nameRunScenario(started), '--simulated'))
 }
 

@@ -6,12 +6,11 @@
 import { compact, joinTruncated } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
-import { readLoss, readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES } from '../errors.ts'
-import { decideLoss, formatLostRecords } from '../model/loss.ts'
+import { decideLoss, formatLostRecords, type Loss } from '../model/loss.ts'
 import { ABANDON_RUNBOOK_ID, PRUNE_RUNBOOK_ID } from '../model/run-id.ts'
-import { hasMissedRto, type IncidentTime, isIncomplete, type RunVerdict } from '../model/verdict.ts'
+import { hasMissedRto, type IncidentTime, isIncomplete } from '../model/verdict.ts'
 import { formatDuration, parseInstant, plural } from '../units.ts'
 
 export type JournalLineOf<T extends JournalLine['type']> = Extract<JournalLine, { readonly type: T }>
@@ -156,7 +155,7 @@ export const hasVerifiedRecovery = (
 ): boolean =>
   finished !== null &&
   finished.rtoSeconds !== null &&
-  (finished.outcome === 'recovered' || isRunFinal(finished) || finished.verdict?.finalWatch !== undefined)
+  (finished.outcome === 'recovered' || isRunFinal(finished) || finished.verdict.finalWatch !== undefined)
 
 /**
  * Returns the result of a drill that has failed, or null if it passed or the run is no drill. A drill keeps its own
@@ -168,7 +167,11 @@ export const findDrillFailure = (lines: readonly JournalLine[]): JournalLineOf<'
   return scored?.type === 'drill.scored' && scored.problems.length > 0 ? scored : null
 }
 
-export type FinishedRun = Extract<RunEvent, { readonly type: 'run.finished' }> & { readonly verdict: RunVerdict }
+export type FinishedRun = Extract<RunEvent, { readonly type: 'run.finished' }>
+
+/** Returns the loss that the end of a run states. It is unknown if the run has measured none. */
+export const getRunLoss = ({ verdict }: FinishedRun): Loss =>
+  verdict.loss ?? { kind: 'unknown', records: null, why: null, partitions: {} }
 
 export const describeFoundLoss = ({ loss }: JournalLineOf<'loss.found'>): string => {
   if (loss.onlyAcksAll) return 'A broker is cut off from the quorum: writes to it with acks=1 may be lost'
@@ -188,12 +191,11 @@ export const isOvertakenMark = (mark: Extract<RunEvent, { readonly type: 'rto.us
 /** Lists the caveats to show beside the outcome of a finished run, such as lost records or a missed target. */
 export const listRunCaveats = (
   lines: readonly JournalLine[],
-  finished: JournalLineOf<'run.finished'>,
+  end: JournalLineOf<'run.finished'>,
   { withLoss = true } = {},
 ): readonly string[] => {
-  const end = readRunEnd(finished, lines)
   const { rpoSeconds, verdict } = end
-  const records = formatLostRecords(readLoss(end))
+  const records = formatLostRecords(getRunLoss(end))
   if (!hasRunSucceeded(end) && !isIncomplete(verdict) && verdict.finalWatch === undefined)
     return compact([withLoss && records !== null && `${records} lost`])
 

@@ -8,7 +8,6 @@ import { compact, isPlainObject, unique } from '../collections.ts'
 import { readLossSoFar } from '../engine/incident.ts'
 import { measureIncident } from '../engine/incident-time.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
-import { isRoutineResult, listUnreadableLogs, readLoss, readNoteKind, readRunEnd } from '../engine/old-journals.ts'
 import { kdr, spellCommands } from '../model/advice.ts'
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
@@ -28,6 +27,7 @@ import {
   formatSeconds,
   formatStepName,
   getRunKind,
+  getRunLoss,
   hasObjectives,
   hasRunSucceeded,
   isLineType,
@@ -53,7 +53,7 @@ type IncidentReportDraft = Omit<IncidentReport, 'factors' | 'detectionGaps' | 'a
 /** Returns the problems that the run found in the cluster before it changed anything, or null if there were none. */
 const findEarlierProblems = (lines: readonly JournalLine[]): string | null => {
   const recorded = lines.filter(isLineType('step.settled')).find(({ step }) => step === 'note-before')
-  return recorded === undefined || isRoutineResult(recorded) ? null : recorded.detail
+  return recorded === undefined || recorded.routine ? null : recorded.detail
 }
 
 const listSkippedSteps = (lines: readonly JournalLine[]): readonly string[] =>
@@ -83,7 +83,8 @@ const listContributingFactors = (lines: readonly JournalLine[], { budget }: Inci
 const listUnsavedLogs = (lines: readonly JournalLine[]): readonly string[] =>
   lines
     .filter(isLineType('step.settled'))
-    .flatMap(({ target }) => (isPlainObject(target) && 'files' in target ? listUnreadableLogs(target) : []))
+    .flatMap(({ target }) => (isPlainObject(target) && 'files' in target ? target['unreadable'] : null) ?? [])
+    .filter((log) => typeof log === 'string')
 
 /** Returns the seconds from the first alert until kdr was started, or null if the time of the alert was not given. */
 const computeAlertDelay = ({ detectedAt, startedAt }: IncidentReportDraft): number | null =>
@@ -101,7 +102,7 @@ const listDetectionGaps = (lines: readonly JournalLine[], draft: IncidentReportD
     ...unique(unknownFailures.map(({ why }) => `kdr could not see enough: ${why}`)),
     ...lines
       .filter(isLineType('note'))
-      .flatMap((note) => (readNoteKind(note) === 'no-survey' ? [capitalizeSentence(note.text)] : [])),
+      .flatMap((note) => (note.kind === 'no-survey' ? [capitalizeSentence(note.text)] : [])),
   ])
 }
 
@@ -213,8 +214,8 @@ const computeLoss = (
   // A drill keeps its own list of acknowledged records. If it has found a loss, its count replaces that of the run.
   const lostInDrill = findDrillFailure(lines)?.lost ?? 0
   const isVerified =
-    (finished?.outcome === 'recovered' || finished?.verdict?.finalWatch !== undefined) && lostInDrill === 0
-  const loss = finished === null ? readLossSoFar([{ run: started.run, lines }]) : readLoss(readRunEnd(finished, lines))
+    (finished?.outcome === 'recovered' || finished?.verdict.finalWatch !== undefined) && lostInDrill === 0
+  const loss = finished === null ? readLossSoFar([{ run: started.run, lines }]) : getRunLoss(finished)
   const lastLossWindow = lines.filter(isLineType('step.settled')).findLast(({ lossSeconds }) => lossSeconds)
   const provenLoss = (lost: number | null = null): number | null => (lost === 0 && !isVerified ? null : lost)
   return {
@@ -225,7 +226,7 @@ const computeLoss = (
     accepted: finished?.lossAccepted ?? [],
     ...(lastLossWindow?.isLossUpperBound && { isUpperBound: true }),
     ...(loss.onlyAcksAll && { onlyAcksAll: true }),
-    ...((loss.kind === 'at-least' && lostInDrill === 0) || finished?.verdict?.shortfalls.length
+    ...((loss.kind === 'at-least' && lostInDrill === 0) || finished?.verdict.shortfalls.length
       ? { atLeast: true }
       : {}),
   }
@@ -251,13 +252,13 @@ const formatSummary = (
   if (budget === null) return 'The beginning of the journal is missing.'
   if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is corrupted.'
   const [own, target] = [formatSeconds(budget.usedSeconds), isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : '']
-  const incidentTime = finished?.verdict?.incidentTime
+  const incidentTime = finished?.verdict.incidentTime
   const time = incidentTime ? `${formatIncidentTime(incidentTime)}${target} (this run: ${own})` : `${own}${target}`
   if (finished === null) return `Not finished after ${time}.`
 
   const outcome = formatRunOutcome(lines, finished)
-  const isComplete = !isIncomplete(readRunEnd(finished, lines).verdict)
-  const stoppedLate = finished.verdict?.finalWatch !== undefined && 'passed its checks'
+  const isComplete = !isIncomplete(finished.verdict)
+  const stoppedLate = finished.verdict.finalWatch !== undefined && 'passed its checks'
   const label = capitalizeSentence(`${stoppedLate || (isComplete && OUTCOME_LABELS[outcome]) || outcome} `).trim()
   const ended = isTimed && budget.verified ? `${label}, in ${time}` : label
   // The loss of a recovery has a sentence of its own.
@@ -298,8 +299,8 @@ const findIncidentTime = (
   { lines, finished, incidentRuns = [] }: ReportRequest,
   { verified, usedSeconds }: RtoUsage,
 ) => {
-  const stored = finished?.verdict?.incidentTime ?? null
-  if (stored !== null || verified || finished?.verdict?.cause === 'nothing-to-recover') return stored
+  const stored = finished?.verdict.incidentTime ?? null
+  if (stored !== null || verified || finished?.verdict.cause === 'nothing-to-recover') return stored
   return measureIncident(lines, incidentRuns, { seconds: usedSeconds, running: null, isOver: false }) ?? null
 }
 

@@ -3,7 +3,6 @@
 
 import { omitUndefined } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
-import { readNoteKind, readRunEnd } from '../engine/old-journals.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import { getGuardName } from '../model/guards.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
@@ -171,9 +170,9 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
     case 'note':
       // Skip the two special kinds of notes: the warning that saving the cluster's state may take long, and the note
       // that it could not be saved, which the report lists among the detection gaps.
-      return readNoteKind(line) === undefined ? capitalizeSentence(line.text) : null
+      return line.kind === undefined ? capitalizeSentence(line.text) : null
     case 'run.finished':
-      return `The run ended: ${describeTimelineEnd(lines, readRunEnd(line, lines))}`
+      return `The run ended: ${describeTimelineEnd(lines, line)}`
     default:
       return null
   }

@@ -31,20 +31,22 @@ export const makeRunStarted = (
   ...more,
 })
 
+/** Without a `verdict`, it is the entry of an older kdr, which `readJournal` completes. */
 export const makeRunFinished = (
   run: string,
   more: Partial<EntryOfType<'run.finished'>> = {},
-): EntryOfType<'run.finished'> => ({
-  type: 'run.finished',
-  run,
-  outcome: 'recovered',
-  exitCode: 0,
-  rtoSeconds: 12,
-  rpoRecords: 0,
-  why: 'done',
-  hint: null,
-  ...more,
-})
+): EntryOfType<'run.finished'> =>
+  ({
+    type: 'run.finished',
+    run,
+    outcome: 'recovered',
+    exitCode: 0,
+    rtoSeconds: 12,
+    rpoRecords: 0,
+    why: 'done',
+    hint: null,
+    ...more,
+  }) as EntryOfType<'run.finished'>
 
 /** Returns the run's folder. The entries are given as a journal has them, so an outcome needs no evidence. */
 export const writeRunJournal = (

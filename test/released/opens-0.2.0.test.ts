@@ -32,8 +32,9 @@ it('reads the cluster states that an earlier release saved', async () => {
 })
 
 it('shows an incomplete recovery of an earlier release with exit code 20, although its journal says 0', () => {
-  const summary = readRunSummary(createFileRunStore(released.folder), '20260115-030006-topic-e32cff')
-  expect(summary.lines.at(-1)).toMatchObject({ exitCode: 0 })
+  const [store, run] = [createFileRunStore(released.folder), '20260115-030006-topic-e32cff']
+  const summary = readRunSummary(store, run)
+  expect(store.find(run).read().lines.at(-1)).toContain('"exitCode":0')
   expect(toRunListJson(summary)).toMatchObject({
     exitCode: 20,
     result: 'recovered, the restore is incomplete',

@@ -97,7 +97,7 @@ export const cutAfterTurn = (lines: readonly string[], turn: JournalPosition): r
   return next < 0 ? lines : lines.slice(0, next)
 }
 
-/** Returns the `run.finished` line of the last turn, or null if that turn has no end. */
+/** Returns the `run.finished` line of the last turn as it is stored, or null if that turn has no end. */
 export const findTurnEnd = (lines: readonly string[]) => {
   const text = lines.slice(lines.findLastIndex(isTurnLine) + 1).findLast(isEndLine)
   return text === undefined ? null : (JSON.parse(text) as Extract<JournalLine, { readonly type: 'run.finished' }>)

@@ -4,7 +4,6 @@
 import { compact } from '../../collections.ts'
 import { joinGrantFlags } from '../../engine/approval.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
-import { readAdvice, readLoss, readRunEnd } from '../../engine/old-journals.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES } from '../../errors.ts'
 import { advise, kdr, type Message, spellCommands, toAdviceRecord } from '../../model/advice.ts'
@@ -28,6 +27,7 @@ import {
   type FinishedRun,
   formatIncidentTime,
   getRunKind,
+  getRunLoss,
   hasObjectives,
   hasRunSucceeded,
   hasVerifiedRecovery,
@@ -160,7 +160,7 @@ const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: Run
       : 'INTERRUPTED before anything changed'
   if (finished.exitCode === EXIT_CODES.approvalMissing.code) return 'APPROVAL MISSING, nothing changed'
   if (cause === 'loss-unknown')
-    return `RECOVERED, but ${readLoss(finished).records ? '' : 'kdr cannot tell whether '}records were lost`
+    return `RECOVERED, but ${getRunLoss(finished).records ? '' : 'kdr cannot tell whether '}records were lost`
 
   return finished.outcome === 'recovered' && (missedTargets.length > 0 || hasMissedRto(finished.verdict))
     ? 'RECOVERED and verified, but a target was missed'
@@ -237,7 +237,9 @@ const countsAgainstPeriod = (
 ): boolean => typeof rpoTargetSeconds === 'number' && typeof rpoSeconds !== 'number'
 
 const explainMissedPeriod = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string | null =>
-  countsAgainstPeriod(finished, started) && finished.verdict.missedTargets.includes('rpo') && readLoss(finished).records
+  countsAgainstPeriod(finished, started) &&
+  finished.verdict.missedTargets.includes('rpo') &&
+  getRunLoss(finished).records
     ? 'kdr does not know when the lost records were written, so any loss misses a target that is a period'
     : null
 
@@ -245,7 +247,7 @@ const explainMissedPeriod = (finished: FinishedRun, started: RunEventOfType<'run
 const describeLossLine = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string => {
   const { outcome, verdict: judged, rpoSeconds = null, lossAccepted = [] } = finished
   const isFinal = outcome === 'recovered' && !isIncomplete(judged)
-  const loss = readLoss(finished)
+  const loss = getRunLoss(finished)
   const records = formatLostRecords(loss)
   // `rpoSeconds` is the length of the period whose records are lost, if the run has measured one.
   if (rpoSeconds) {
@@ -313,11 +315,10 @@ const formatFollowUps = (followUps: readonly FollowUp[], layout: AdviceLayout): 
 
 /** Formats the outcome, the time and the loss of a run. An interrupted run also lists its `madeChanges`. */
 const formatRunResult = (
-  event: RunEventOfType<'run.finished'>,
+  finished: FinishedRun,
   started: RunEventOfType<'run.started'> | null,
   madeChanges: readonly string[],
 ): readonly string[] => {
-  const finished = readRunEnd(event, compact([started]))
   const { cause, detail, ownSteps, coverage } = finished.verdict
   const dryRun = started?.mode === 'dry-run'
   const kind = started === null ? 'recovery' : getRunKind(started)
@@ -333,7 +334,7 @@ const formatRunResult = (
     formatStoppedStep(finished, kind),
     ...(cause !== null && cause in SIGNAL_EXITS ? madeChanges : []),
     ...(isMeasured ? formatTimeResult(finished, started) : []),
-    (isMeasured || (kind === 'abandon' && isLossFound(readLoss(finished)))) &&
+    (isMeasured || (kind === 'abandon' && isLossFound(getRunLoss(finished)))) &&
       started !== null &&
       `Loss: ${describeLossLine(finished, started)}`,
     isMeasured && explainMissedPeriod(finished, started),
@@ -351,8 +352,7 @@ export const formatRunNext = (
   layout: AdviceLayout,
   label?: string,
 ): readonly string[] => {
-  const next =
-    readAdvice(finished) ?? (isMeasuredRun(started) ? toAdviceRecord(formatUsualNext(finished, started)) : null)
+  const next = finished.advice ?? (isMeasuredRun(started) ? toAdviceRecord(formatUsualNext(finished, started)) : null)
   return next === null ? [] : formatNext(next, layout, label)
 }
 
@@ -362,7 +362,7 @@ const formatLeft = (
   started: RunEventOfType<'run.started'> | null,
   layout: AdviceLayout,
 ): readonly string[] => {
-  const left = finished.verdict?.left
+  const left = finished.verdict.left
   if (left === undefined) return []
   const isOpen = isMeasuredRun(started) && started.mode !== 'drill' && !isRunFinal(finished)
   const abandon = kdr('runs', 'abandon', finished.run)

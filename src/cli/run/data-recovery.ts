@@ -318,7 +318,7 @@ export const createRebuildReporter = (columns: number) => {
   const sink: EventSink = (event) => {
     if (event.type === 'step.settled' && event.step === BACKUPS_STEP_ID) backups = event
     if (event.type === 'run.finished')
-      hasUnacceptedShortfall = event.verdict?.shortfalls.some(({ accepted }) => !accepted) === true
+      hasUnacceptedShortfall = event.verdict.shortfalls.some(({ accepted }) => !accepted)
     if (event.type === 'step.settled' && event.step === RESTORE_REPORT_STEP_ID)
       restoreReport = decodeJournalValue(event.target) as Spelt<RestoreReport> | null
   }

@@ -226,6 +226,7 @@ export const openRunSession = async (
       type: 'run.finished' as const,
       at: '',
       run: result.run,
+      advice: result.advice ?? null,
       ...toRunOutcome(result),
     }
     if (junit !== null && junitFile !== undefined) writeJunit(junitFile, terminal.redact(junit.text()))

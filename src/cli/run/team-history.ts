@@ -10,7 +10,6 @@ import type { CachedJournal } from '../../backup/runs/team-store.ts'
 import type { TeamWorker } from '../../backup/runs/worker-calls.ts'
 import { compact, unique } from '../../collections.ts'
 import { findAbandonment } from '../../engine/abandonment.ts'
-import { readAdvice } from '../../engine/old-journals.ts'
 import { EXIT_CODES, errorMessage, KdrError } from '../../errors.ts'
 import { advise, kdr, type Message, spellParts } from '../../model/advice.ts'
 import { readRunLocation } from '../../model/location.ts'
@@ -320,12 +319,11 @@ export const adoptClusterOfRun = (invocation: Invocation, summary: RunSummary): 
   // Leave the advice as it is if the run has no single cluster, as with a failover.
   if (started === null || started.platform === 'store' || isPairRunKind(started.scenario)) return summary
   refineSelection(invocation.terminal, { cluster: readRequestedCluster(withClusterOfSummary(invocation, summary)) })
-  const advice = finished && readAdvice(finished, true)
-  if (finished === null || advice === null) return summary
+  if (finished === null || finished.advice === null) return summary
   // If an approval was missing, keep the hint unchanged: it is the only record of the command that the operator typed.
   const hint =
     finished.exitCode === EXIT_CODES.approvalMissing.code
       ? finished.hint
-      : spellParts(advice.text, invocation.terminal.selection)
-  return { ...summary, finished: { ...finished, advice, hint } }
+      : spellParts(finished.advice.text, invocation.terminal.selection)
+  return { ...summary, finished: { ...finished, hint } }
 }

@@ -8,7 +8,6 @@ import { MAX_INCIDENT_IDLE_MS } from '../../engine/incident.ts'
 import type { JournalLine } from '../../engine/journal.ts'
 import { checkLeftChanges } from '../../engine/left-changes/check.ts'
 import { readTemporaryChanges } from '../../engine/left-changes/journal.ts'
-import { readAdvice } from '../../engine/old-journals.ts'
 import { advise, advisesCommand, formatKdrCommand, joinAdvice, type Message } from '../../model/advice.ts'
 import { listLeftItems } from '../../model/left-changes.ts'
 import { isSameCluster, type TargetIdentity } from '../../model/node.ts'
@@ -163,7 +162,7 @@ export const findOpenRun = (
  */
 const canEndDifferently = ({ finished, lines }: RunSummary): boolean =>
   finished === null ||
-  advisesCommand(readAdvice(finished), 'runs', 'resume') ||
+  advisesCommand(finished.advice, 'runs', 'resume') ||
   lines.findLast(isLineType('step.failed', 'step.intent', 'step.settled', 'step.skipped', 'run.resumed'))?.type !==
     'step.failed'
 

@@ -240,7 +240,7 @@ const DECIDING_EVENTS: readonly RunEvent['type'][] = ['step.failed', 'failure.an
  * operator's choice to stop or to skip.
  */
 const mayContinueAfter = (attempt: RecoveryAttempt): boolean => {
-  const cause = findRunEnd(attempt)?.verdict?.cause
+  const cause = findRunEnd(attempt)?.verdict.cause
   if (cause && cause in SIGNAL_EXITS) return false
   if (hasCompleted(attempt)) return true
   const last = attempt.events.findLast(({ type }) => DECIDING_EVENTS.includes(type))
@@ -344,7 +344,7 @@ const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unkno
 
 /** Chooses the exit of the whole loop from its end and from the exits of its runs. */
 const decideExit = (end: RecoveryEnd, attempts: readonly RecoveryAttempt[]): ExitName => {
-  const last = attempts.findLast((each) => findRunEnd(each)?.verdict?.cause !== 'nothing-to-recover')
+  const last = attempts.findLast((each) => findRunEnd(each)?.verdict.cause !== 'nothing-to-recover')
   // A diagnosis is no verification: after a run that has failed, even `healthy` keeps the exit of that run.
   const exit = last === undefined || hasCompleted(last) ? (END_EXITS[end] ?? 'refused') : last.exit
   if (exit === 'ok') {
@@ -407,12 +407,12 @@ const needsGroupRepair = (
 ): boolean =>
   (next === 'healthy' || (next === 'by-hand' && !isKafkaFailing(state.diagnosis))) &&
   attempts
-    .flatMap((each) => findRunEnd(each)?.verdict?.followUps ?? [])
+    .flatMap((each) => findRunEnd(each)?.verdict.followUps ?? [])
     .some(({ offsets = [] }) => offsets.some(({ certain, cutKnown }) => certain && cutKnown))
 
 /** A No or a refusal leaves the groups to the operator, and does not change how the recovery has ended. */
 const hasStoppedLoop = (repair: RecoveryAttempt): boolean =>
-  (findRunEnd(repair)?.verdict?.cause ?? '') in SIGNAL_EXITS || (hasActed(repair) && !hasCompleted(repair))
+  (findRunEnd(repair)?.verdict.cause ?? '') in SIGNAL_EXITS || (hasActed(repair) && !hasCompleted(repair))
 
 /** Runs recoveries until the cluster is healthy or the loop must stop, as the top of this file describes. */
 export const recoverUntilHealthy = async <State extends DiagnosedState>(

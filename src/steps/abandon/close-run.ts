@@ -74,6 +74,6 @@ export const closeRun = ({ id, lines, changes }: AbandonedRun): Step =>
     act: async () => null,
     // The consumer groups that a loss has hit still need this work.
     followUps: () =>
-      (lines.findLast((line) => line.type === 'run.finished')?.verdict?.followUps ?? []).filter(isAboutAffectedGroups),
+      (lines.findLast((line) => line.type === 'run.finished')?.verdict.followUps ?? []).filter(isAboutAffectedGroups),
     summary: () => 'the run is closed',
   })

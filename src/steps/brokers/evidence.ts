@@ -3,7 +3,6 @@
 // node's current and previous process. A restart overwrites those logs, and the postmortem needs them.
 
 import { compact, isPlainObject, pick } from '../../collections.ts'
-import { listUnreadableLogs } from '../../engine/old-journals.ts'
 import { type Decision, decide, type InspectSpec, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
@@ -29,7 +28,7 @@ export interface SavedEvidence {
   readonly files: readonly string[]
   /** The logs that were not saved, each with the reason. */
   readonly missing: readonly string[]
-  /** The entries of `missing` that kdr could not read. The others are empty logs. Old journals lack this field. */
+  /** The entries of `missing` that kdr could not read. The others are empty logs. */
   readonly unreadable: readonly string[]
   /** What keeps the failure from happening again. After the restart, no log shows it any more. */
   readonly limitsToRaise: readonly string[]
@@ -65,7 +64,7 @@ export const buildEvidenceStep = ({
     preview: (_, commands) => ({ sentence, commands: listNodes().map((node) => commands.logs(node)) }),
     migrate: (journalled) => ({ limitsToRaise: [], ...journalled }),
     followUps: ({ limitsToRaise }) => limitsToRaise.map((text) => ({ text, command: null })),
-    isRoutine: (evidence) => listUnreadableLogs(evidence).length === 0,
+    isRoutine: ({ unreadable }) => unreadable.length === 0,
     summary: ({ files, missing }) =>
       `${verb} ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
   })

@@ -69,7 +69,7 @@ const selectNamingLines = (lines: readonly JournalLine[]) => {
   )
   return checks.length > 0
     ? checks
-    : lines.flatMap((line) => (line.type === 'run.finished' ? { at: line.at, named: line.verdict?.followUps } : []))
+    : lines.flatMap((line) => (line.type === 'run.finished' ? { at: line.at, named: line.verdict.followUps } : []))
 }
 
 /** Lists the offsets that a recovery has named beyond a cut. */
@@ -80,7 +80,7 @@ export const listJournalledFindings = ({ run, lines }: JournalledRun): readonly 
   const ending = lines.findLast((line) => line.type === 'run.finished')
   // Every later run of an incident suspects a group again that was set back and has read on. So a suspicion counts
   // from the start of its incident.
-  const incidentAt: Instant = parseInstant(ending?.verdict?.incident?.startedAt ?? started.at)
+  const incidentAt: Instant = parseInstant(ending?.verdict.incident?.startedAt ?? started.at)
   return selectNamingLines(lines).flatMap(({ at, named = [] }) =>
     named.flatMap(({ groups: [group] = [], offsets = [] }) =>
       offsets.flatMap(

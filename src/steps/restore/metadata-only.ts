@@ -117,8 +117,6 @@ const changeSettings = (restore: RestoreContext, deletesRecords: boolean, names:
       })
     },
     done: (now, { topics, changes }) => {
-      // An intent of kdr 0.6.0 has only the names of the topics, so the step begins again.
-      if (changes === undefined) return { state: 'not-started', detail: 'kdr compares the settings again' }
       const left = changes.map(({ topic, settings }) => {
         const current = findTopicOverrides(now, topic)
         return current && toNewValues(settings.filter(({ key, to }) => (current.get(key) ?? null) !== to))

@@ -252,8 +252,12 @@ describe('a second recovery', () => {
     const { shop } = await openUnpurged()
     const notes = await shop.listLoadNotes()
     shop.deleteObjects('resets/loaded')
-    for (const { recipe: _, topics, ...note } of notes)
-      await writeResetNote(shop.store, { ...note, topics: topics.map(({ former: __, ...topic }) => topic) }, NO_ABORT)
+    for (const { topics, ...note } of notes)
+      await writeResetNote(
+        shop.store,
+        { ...note, topics: topics.map(({ former: _, origin: __, ...topic }) => topic) },
+        NO_ABORT,
+      )
     await shop.break('delete-topic')
     await shop.recoverWell()
     expect(await shop.listKeys()).toEqual(sorted(OLD, NEW))

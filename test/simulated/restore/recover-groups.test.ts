@@ -139,8 +139,12 @@ describe('offsets from before the recovery of a topic', () => {
     const asOlderKdr = async (shop: GroupShop, first: string) => {
       const notes = await shop.listLoadNotes()
       shop.deleteObjects('resets/loaded')
-      for (const { recipe: _, topics, ...note } of notes)
-        await writeResetNote(shop.store, { ...note, topics: topics.map(({ former: __, ...rest }) => rest) }, NO_ABORT)
+      for (const { topics, ...note } of notes)
+        await writeResetNote(
+          shop.store,
+          { ...note, topics: topics.map(({ former: _, origin: __, ...rest }) => rest) },
+          NO_ABORT,
+        )
       return first
     }
     expect(await explain(asOlderKdr)).toContain('does not say which offsets it kept')

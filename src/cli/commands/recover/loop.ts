@@ -75,7 +75,7 @@ const supersedeRunAdvice = (session: LoopSession): void => {
   const finished = advice?.events.findLast((event) => event.type === 'run.finished')
   session.advice = undefined
   if (advice === undefined || finished === undefined) return
-  const hasRepair = finished.verdict?.shortfalls.some(({ repair }) => repair !== undefined)
+  const hasRepair = finished.verdict.shortfalls.some(({ repair }) => repair !== undefined)
   if (finished.advice?.command === null || hasRepair) printLines(invocation.terminal, advice.format('Note'))
   else if (finished.hint === null && isRunFinal(finished)) printLines(invocation.terminal, advice.format('Report'))
 }
@@ -296,7 +296,7 @@ const printEnding = (session: LoopSession, result: RecoveryLoopResult<ViewedStat
   const differingLists = describeDifferingLists(state.survey)
   if (differingLists) print(`${writeTest?.registry?.result === 'passed' ? 'Note' : 'Warning'}: ${differingLists}.`)
   // Print the loss of all runs, unless the last run has just printed the same.
-  if (loss && isLossFound(loss) && loss !== finished?.verdict?.loss)
+  if (loss && isLossFound(loss) && loss !== finished?.verdict.loss)
     print(`Loss: ${formatLostRecords(loss) ?? 'not known'} (all runs together)`)
 
   const isVerified = finished?.outcome === 'recovered'

@@ -4,7 +4,6 @@ import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
 import { listJoinedRuns } from '../../../engine/incident.ts'
 import { mapStrings } from '../../../engine/journal-values.ts'
-import { readAdvice } from '../../../engine/old-journals.ts'
 import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
 import { advise, advisesCommand, kdr, type Message, spellCommands } from '../../../model/advice.ts'
@@ -47,7 +46,7 @@ const formatNextAction = (summary: RunSummary): Message | null => {
   if (summary.abandoned !== undefined)
     return advise`Run ${summary.abandoned.by} has abandoned this run: ${adviseAfterAbandonment(summary.abandoned)}`
   // If the run has ended by advising another recovery, because it found a different failure, that advice comes first.
-  if (finished !== null && advisesCommand(readAdvice(finished), 'recover')) return finished.hint
+  if (finished !== null && advisesCommand(finished.advice, 'recover')) return finished.hint
   if (finished === null && shared?.lock?.alive === true)
     return advise`Wait for the recovery: ${kdr('runs', 'show', run, '--follow')}`
   if (isResumable(summary)) return advise`Finish the recovery: ${formatResumeWithLock(run, shared?.lock)}`
@@ -77,7 +76,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const summary = adoptClusterOfRun(invocation, chooseRunToReport(store, args[0], invocation.globals.cluster))
   const [all, joined] = [
     listRunSummaries(store),
-    [...listJoinedRuns(summary), ...(summary.finished?.verdict?.incident?.earlierRuns ?? [])],
+    [...listJoinedRuns(summary), ...(summary.finished?.verdict.incident?.earlierRuns ?? [])],
   ]
   const drafted = buildIncidentReport({
     ...summary,

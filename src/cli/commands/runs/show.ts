@@ -5,7 +5,6 @@ import { compact } from '../../../collections.ts'
 import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
 import type { RunEvent } from '../../../engine/events.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
-import { readRunEnd } from '../../../engine/old-journals.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
 import { getGuardName } from '../../../model/guards.ts'
@@ -53,7 +52,7 @@ export const spec = defineCommand({
 const formatFinishedLine = (lines: readonly JournalLine[], line: JournalLineOf<'run.finished'>): string => {
   const evidence = line.examined ? ` (${plural(line.examined.count, line.examined.what)})` : ''
   const verb = hasRunSucceeded(line) ? 'finished' : 'ended'
-  return `${verb}: ${describeRunResult(lines, line)}, exit ${readRunEnd(line, lines).exitCode}${evidence}`
+  return `${verb}: ${describeRunResult(lines, line)}, exit ${line.exitCode}${evidence}`
 }
 
 const formatResumedLine = ({ actor, mode, reason }: JournalLineOf<'run.resumed'>): string =>

@@ -8,6 +8,7 @@ import { clipText, formatTable, loadTextStyle, measureColumns, wrapText } from '
 import type { Footer } from '../../../../src/cli/screen.ts'
 import { type Terminal, toTerminalText } from '../../../../src/cli/terminal.ts'
 import type { AskedGate, RunEvent } from '../../../../src/engine/events.ts'
+import { upgradeJournalLine } from '../../../../src/engine/old-journals.ts'
 import type { StepPreview } from '../../../../src/engine/step.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { buildLossFinding } from '../../../../src/model/loss.ts'
@@ -168,6 +169,8 @@ const RUN: readonly RunEvent[] = [
     rpoRecords: 0,
     why: 'recovered and verified',
     hint: null,
+    advice: null,
+    verdict: buildVerdict({ loss: { kind: 'none', records: 0, why: null, partitions: {} } }),
   },
 ]
 
@@ -546,6 +549,9 @@ describe('the summary at the end of a run', () => {
     hint: null,
   } as const
   const begun = started as Extract<RunEvent, { type: 'run.started' }>
+  /** An end without a verdict gets it as in the journal of an older kdr. */
+  const formatEnd = (end: object, start: typeof begun) =>
+    formatRunEnding(upgradeJournalLine(end as RunEvent, [start]) as Extract<RunEvent, { type: 'run.finished' }>, start)
   it.each([
     [finished, 'RECOVERED and verified'],
     [
@@ -570,7 +576,7 @@ describe('the summary at the end of a run', () => {
       'UNKNOWN: check the cluster before you do anything else: it cannot be seen',
     ],
   ] as const)('begins with a headline that states the outcome, case %#', (event, first) => {
-    expect(formatRunEnding(event, begun)[0]).toBe(first)
+    expect(formatEnd(event, begun)[0]).toBe(first)
   })
 
   const inTime = { ...begun, rpoTargetRecords: null, rpoTargetSeconds: 3600, pastRunsSeconds: [] }
@@ -583,7 +589,7 @@ describe('the summary at the end of a run', () => {
   }
 
   it('states the outcome, the time, the data loss and the next command once each', () => {
-    expect(formatRunEnding(finished, begun)).toEqual([
+    expect(formatEnd(finished, begun)).toEqual([
       'RECOVERED and verified',
       'Time: 32 s; RTO 10 min: target met',
       'Past runs took 48.2 s, 52 s',
@@ -591,7 +597,7 @@ describe('the summary at the end of a run', () => {
       'Next: kdr runs report r1',
     ])
     expect(formatRunObjectives(inTime)).toBe('RTO 10 min, RPO 1 h')
-    expect(formatRunEnding(lost, inTime)).toEqual([
+    expect(formatEnd(lost, inTime)).toEqual([
       'RECOVERED and verified',
       'Time: 32 s; RTO 10 min: target met',
       'Loss: the last 35 min of records, as accepted; RPO 1 h: target met',
@@ -604,7 +610,7 @@ describe('the summary at the end of a run', () => {
       const verdict = buildVerdict({
         incidentTime: { failedAt: null, seconds, isLowerBound, isTargetMissed: seconds > 600 },
       })
-      return formatRunEnding({ ...finished, verdict }, begun).slice(1, 3)
+      return formatEnd({ ...finished, verdict }, begun).slice(1, 3)
     }
     expect(after(174, false)).toEqual(['Time: 2 min 54 s since the failure; RTO 10 min: target met', 'This run: 32 s'])
     expect(after(174, true)).toEqual([
@@ -621,14 +627,14 @@ describe('the summary at the end of a run', () => {
       why: 'stopped by SIGINT part-way',
       hint: 'kdr runs resume r1',
     } as const
-    expect(formatRunEnding({ ...lost, ...stopped }, inTime)).toEqual([
+    expect(formatEnd({ ...lost, ...stopped }, inTime)).toEqual([
       'STOPPED before the end, by Ctrl-C',
       'Time: 32 s so far; RTO 10 min',
       'Loss: the last 35 min of records, as accepted; RPO 1 h',
       'Record: kdr runs show r1',
       'Next: kdr runs resume r1',
     ])
-    expect(formatRunEnding({ ...finished, ...stopped }, begun)).toContain('Loss: not measured')
+    expect(formatEnd({ ...finished, ...stopped }, begun)).toContain('Loss: not measured')
   })
 
   it.each([
@@ -638,7 +644,7 @@ describe('the summary at the end of a run', () => {
     [{ ...lost, lossAccepted: [] }, inTime, /^Loss: the last 35 min of records, which no one has accepted; RPO 1 h$/m],
     [{ outcome: 'unverified', rpoRecords: null }, begun, /^Loss: not known$/m],
   ] as const)('names the recovery objective that was missed (case %#)', (fields, start, line) => {
-    expect(formatRunEnding({ ...finished, ...fields, exitCode: 9 }, start).join('\n')).toMatch(line)
+    expect(formatEnd({ ...finished, ...fields, exitCode: 9 }, start).join('\n')).toMatch(line)
   })
 })
 
@@ -647,7 +653,13 @@ it('writes a JUnit test case for each step, for each safety check that refused, 
   for (const event of [
     ...RUN.slice(0, 4),
     ...REFUSED,
-    { ...(RUN.at(-1) as RunEvent), outcome: 'refused', exitCode: 5, why: '<refused> & "over"' } as RunEvent,
+    {
+      ...(RUN.at(-1) as RunEvent),
+      outcome: 'refused',
+      exitCode: 5,
+      why: '<refused> & "over"',
+      verdict: buildVerdict({ detail: '<refused> & "over"' }),
+    } as RunEvent,
   ])
     report.sink(event)
   expect(report.text()).toMatchInlineSnapshot(`

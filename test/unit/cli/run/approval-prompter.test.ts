@@ -245,7 +245,7 @@ describe('the prompt to accept a data loss', () => {
     ['lose 7 min of data', false],
     ['6 min', false],
     ["'lose 6 min of data'", true],
-    ['6min', true],
+    ['lose6minofdata', true],
     ['6', false],
     ['16 min', false],
     ['""', false],

@@ -1,4 +1,5 @@
 // kdr runs: names that are cut short, and a run that somebody else watches.
+
 import { spawnSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { hostname } from 'node:os'
@@ -7,6 +8,7 @@ import { afterEach, expect, it } from 'vitest'
 import { systemClock } from '../../../../../src/adapters/system/clock.ts'
 import { createFileRunStore } from '../../../../../src/adapters/system/run-store.ts'
 import { Journal } from '../../../../../src/engine/journal.ts'
+import { buildVerdict } from '../../../../../src/model/verdict.ts'
 import { createKdrRunner } from '../../../../helpers/kdr.ts'
 import { makeRecoveredOutcome } from '../../../../helpers/runs.ts'
 
@@ -64,6 +66,8 @@ it('kdr runs show --follow finds a run by the last characters of its id, and fol
     ...loss,
     why: 'verified',
     hint: null,
+    advice: null,
+    verdict: buildVerdict({}),
   })
   journal.close()
   const { code, out } = await followed

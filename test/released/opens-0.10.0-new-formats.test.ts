@@ -62,7 +62,12 @@ it.each(['wide-loss', 'recreated', 'purged', 'to-time', 'reporter', 'shards'])(
   async (name) => {
     const notes = join(folder, name, 'store/resets')
     const written = readdirSync(notes).map((file) => JSON.parse(readFileSync(join(notes, file), 'utf8')))
-    expect(await readNotes(name)).toEqual(written.map(({ checksum: _, ...note }) => note))
+    // The recipe of a note is read as that of its only topic.
+    const expected = written.map(({ checksum: _, recipe, ...note }) => {
+      const origin = { source: note.source, otherSources: note.otherSources ?? [], recipe }
+      return recipe ? { ...note, topics: note.topics.map((topic: object) => ({ ...topic, origin })) } : note
+    })
+    expect(await readNotes(name)).toEqual(expected)
   },
 )
 

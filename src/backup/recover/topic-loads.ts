@@ -56,8 +56,8 @@ export const listNotedLoads = (
       if (id === null || logs === undefined) return []
       const sources = listRestoreSources({ ...note, ...origin }, backups)
       const own = backups.filter(({ name }) => sources.includes(name))
-      const { at, clusterId, recipe } = { ...note, ...origin }
-      return { name: `${LOAD_NAME_PREFIX}${id}`, id, at, clusterId, logs, backups: own, former, recipe }
+      const { at, clusterId } = note
+      return { name: `${LOAD_NAME_PREFIX}${id}`, id, at, clusterId, logs, backups: own, former, recipe: origin?.recipe }
     })
     .sort((one, other) => other.at - one.at)
 

@@ -132,7 +132,14 @@ const noteSchema = v.object({
   ),
 })
 
-export type ResetNote = Omit<v.InferOutput<typeof noteSchema>, 'schema'>
+export type ResetNote = Omit<v.InferOutput<typeof noteSchema>, 'schema' | 'recipe'>
+
+/** Moves the recipe in a note of kdr 0.10.0 to its topic. */
+const upgradeResetNote = ({ recipe, ...note }: v.InferOutput<typeof noteSchema>): ResetNote => {
+  const { source, otherSources = [], topics } = note
+  if (recipe === undefined || source === undefined) return note
+  return { ...note, topics: topics.map((topic) => ({ origin: { source, otherSources, recipe }, ...topic })) }
+}
 
 /** Reads the notes of all clusters. A damaged note settles nothing. */
 export const readAllNotes = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly ResetNote[]> => {
@@ -141,7 +148,7 @@ export const readAllNotes = async (store: BackupStoreReader, signal: AbortSignal
   const toError = (why: string) => new KdrError(why, { code: 'archive-corrupt' })
   return files.flatMap((file) => {
     try {
-      return [parseChecksummedJson(noteSchema, file.toString(), toError)]
+      return [upgradeResetNote(parseChecksummedJson(noteSchema, file.toString(), toError))]
     } catch (error) {
       return onCode([], 'archive-corrupt')(error)
     }

@@ -7,7 +7,6 @@ import { withChecksum } from '../../model/formats/checksum.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
 import { parseChecksummedJson } from '../format/json.ts'
-import { BACKUP_NAME_PATTERN } from '../format/layout.ts'
 import { hasObject, listStoredObjects, putSmallObject, readSmallObject, removeIfPermitted } from '../small-objects.ts'
 import { isOldJobMarker, JOB_MARKERS_FOLDER } from '../write/marker-files.ts'
 import type { VerifyFindings, VerifyShard } from './results.ts'
@@ -62,11 +61,9 @@ const notVerifiedError = ({ location }: BackupStoreReader, file: string, why: st
     hint: 'verify the backup again',
   })
 
-/** Returns the backup name in the workers' file. An older kdr wrote the bare name instead of JSON. */
+/** Returns the backup name in the workers' file. */
 const parseAgreedName = (store: BackupStoreReader, file: string, text: string): string =>
-  BACKUP_NAME_PATTERN.test(text)
-    ? text
-    : parseChecksummedJson(v.object({ name: v.string() }), text, (why) => notVerifiedError(store, file, why)).name
+  parseChecksummedJson(v.object({ name: v.string() }), text, (why) => notVerifiedError(store, file, why)).name
 
 /**
  * Returns the name of the backup that all workers verify. The first worker calls `choose` and stores the result,

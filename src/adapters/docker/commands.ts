@@ -2,20 +2,12 @@ import { shellQuote } from '../../model/escaping.ts'
 import { findToolImage, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { isLoopbackAddress, listNodeAddresses } from '../nodes/environment.ts'
+import { resolveToolPath } from '../nodes/images.ts'
 import { addServerArgs, toGraceSeconds } from '../system/platforms.ts'
-import { COMPOSE_PROJECT_LABEL, type DockerContainer, findMissingNetworks } from './containers.ts'
+import { COMPOSE_PROJECT_LABEL, findMissingNetworks } from './containers.ts'
 import { listServiceAddresses } from './nodes.ts'
 
 import { createDockerFormatter, type DockerSettings, type LastContainerList } from './project.ts'
-
-/**
- * Returns how to call a Kafka tool in a broker's container. Bitnami's tools end in `.sh`, and Confluent's do not.
- * Apache's image, which kdr recognises by its command, has them outside the PATH.
- */
-const resolveContainerToolPath = (tool: string, broker: DockerContainer | undefined): string => {
-  if (broker?.env.has('BITNAMI_APP_NAME')) return `${tool}.sh`
-  return broker?.inspected.Config.Cmd?.includes('/etc/kafka/docker/run') ? `/opt/kafka/bin/${tool}.sh` : tool
-}
 
 export const buildDockerCommands = (
   { project, host, context, files }: DockerSettings,
@@ -77,9 +69,10 @@ export const buildDockerCommands = (
       )
       const name = node ?? broker?.name ?? 'BROKER'
       const container = last().all.find((each) => each.name === name) ?? broker
-      const image = findToolImage(container?.inspected.Config.Image ?? '')
+      const config = container?.inspected.Config
+      const image = findToolImage(config?.Image ?? '')
       const command = [
-        image ? `/opt/kafka/bin/${tool}.sh` : resolveContainerToolPath(tool, container),
+        resolveToolPath(tool, { image: config?.Image, command: config?.Cmd, env: container?.env }),
         ...addServerArgs(tool, args, bootstrap, zookeeper.join(',')),
       ]
       const exec = formatDocker(

@@ -1,4 +1,5 @@
 // Builds the kubectl commands that kdr prints for the user.
+
 import { compact } from '../../collections.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import {
@@ -11,6 +12,7 @@ import {
 import { formatKubectlAt } from '../../model/location.ts'
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
+import { resolveToolPath } from '../nodes/images.ts'
 import { buildLoginScript, buildPrintLoginCommand, type ToolLogin } from './access/secrets.ts'
 import type { KubeClient } from './client.ts'
 
@@ -21,7 +23,7 @@ export const SAVED_REPLICAS_ANNOTATION = 'kdr.dev/replicas'
 export interface KubectlNode {
   readonly container: string | null
   readonly image: string
-  readonly startScript?: string | undefined
+  readonly command?: readonly string[] | undefined
   readonly isBroker: boolean
   readonly running: boolean
   /** The address by which the container reaches itself. */
@@ -52,18 +54,6 @@ export interface KubectlTarget extends CommandTarget {
   /** Returns the nodes as kdr last read them, by name. */
   getLastNodes(): ReadonlyMap<string, KubectlNode>
   getToolLogin?(): ToolLogin | null
-}
-
-/**
- * Returns how to call a Kafka tool in a node's image. In the images of Apache, Bitnami and Strimzi, the scripts end in
- * `.sh`. Apache's and Strimzi's are not on the PATH.
- */
-const getToolScript = (tool: string, { image = '', startScript }: Partial<KubectlNode> = {}): string => {
-  // Strimzi's image is also recognised by its start script, because a company's registry may rename it.
-  if (startScript === '/opt/kafka/kafka_run.sh' || /(?:^|\/)apache\/kafka(?:-native)?(?:[:@]|$)/.test(image))
-    return `/opt/kafka/bin/${tool}.sh`
-  if (/strimzi/.test(image)) return `bin/${tool}.sh`
-  return /bitnami/.test(image) ? `${tool}.sh` : tool
 }
 
 /** Formats a kubectl command for this cluster. Use the scope `cluster` for an object that has no namespace. */
@@ -162,7 +152,7 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
         image === null
           ? `${pod}${containerFlag(host)}`
           : `kafka-tools --rm --quiet --restart=Never --image=${shellQuote(image)} --command`
-      const program = [...KAFKA_TOOL_ENV_PREFIX, getToolScript(tool, host)]
+      const program = [...KAFKA_TOOL_ENV_PREFIX, resolveToolPath(tool, host)]
       const toolArgs = completeToolArgs(tool, args, broker?.address ?? 'kafka-service:9092')
       const exec = (hasStdin: boolean, argv: readonly string[]): string =>
         format(

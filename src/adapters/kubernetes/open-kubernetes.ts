@@ -104,7 +104,7 @@ const toKubectlNode = (
 ): KubectlNode => ({
   container: entry?.container?.name ?? null,
   image: entry?.container?.image ?? '',
-  startScript: entry?.container?.args?.[0],
+  command: entry?.container?.args,
   isBroker: node.roles.includes('broker'),
   running: node.state.known && node.state.value === 'running',
   address: node.addresses[0] ?? null,

@@ -6,6 +6,7 @@ import { compact, unique } from '../../collections.ts'
 import { formatHostPort } from '../../model/connection.ts'
 import { collectFolderSettings, type NodeRole } from '../../model/node.ts'
 import { GIB, KIB, MIB } from '../../units.ts'
+import { DEFAULT_KAFKA_DIRS, listDefaultZooKeeperDirs } from './images.ts'
 import type { NodeListener } from './listeners.ts'
 
 export type NodeEnvironment = ReadonlyMap<string, string>
@@ -131,23 +132,19 @@ export const listNodeDataPaths = (
   roles: readonly NodeRole[],
 ): Readonly<Record<'configured' | 'defaults', readonly string[]>> => {
   if (hasKafkaRole(roles)) {
-    const imageDefaults = ['/var/lib/kafka/data', '/bitnami/kafka/data', '/tmp/kraft-combined-logs', '/tmp/kafka-logs']
     const [logDirs, metadataDir] = [
       splitCommaList(getKafkaVariable(env, 'LOG_DIRS') ?? getKafkaVariable(env, 'LOG_DIR')),
       getMetadataLogDir(env),
     ]
     return {
       configured: logDirs.length === 0 || metadataDir === null ? logDirs : unique([...logDirs, metadataDir]),
-      defaults: compact([...imageDefaults, metadataDir]),
+      defaults: compact([...DEFAULT_KAFKA_DIRS, metadataDir]),
     }
   }
 
   if (!roles.includes('zookeeper')) return { configured: [], defaults: [] }
   const configured = unique(compact([getFirstVariable(env, 'ZOO_DATA_DIR'), getFirstVariable(env, 'ZOO_DATA_LOG_DIR')]))
-  return {
-    configured,
-    defaults: ['/var/lib/zookeeper/data', '/var/lib/zookeeper/log', '/bitnami/zookeeper/data', '/data', '/datalog'],
-  }
+  return { configured, defaults: listDefaultZooKeeperDirs('data', 'log') }
 }
 
 interface ConfiguredListener {

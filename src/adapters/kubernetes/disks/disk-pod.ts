@@ -19,6 +19,7 @@ import { deleteLeftoversByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { createShellInstaller, type FileInstaller } from '../../log-dir/install-files.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../../log-dir/shell.ts'
+import { listDefaultZooKeeperDirs } from '../../nodes/images.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { formatClientKubectl } from '../kubectl-commands.ts'
@@ -393,12 +394,6 @@ export const moveAsideOnClaims = (
 // The code below installs a copy of the cluster's metadata on the volume claims of a node. The copy appears complete or
 // not at all, and the files that it replaces are kept beside it.
 
-/** The default folders for ZooKeeper's snapshots (`data`) and transaction logs (`log`) in the known images. */
-const ZOOKEEPER_DEFAULT_DIRS = {
-  data: ['/var/lib/zookeeper/data', '/data', '/bitnami/zookeeper/data'],
-  log: ['/var/lib/zookeeper/log', '/datalog'],
-}
-
 const placeFailedError = (text: string): KdrError =>
   new KdrError(text, {
     code: 'data-unreachable',
@@ -420,12 +415,12 @@ export const findPodZooKeeperDirs = (entry: ExpectedPod): { readonly log: string
   const isOnClaim = (path: string) => claims.some((mount) => isUnderMount(path, mount))
   const data =
     getContainerEnv(container, 'ZOO_DATA_DIR', 'ZOOKEEPER_DATA_DIR') ??
-    ZOOKEEPER_DEFAULT_DIRS.data.find(isOnClaim) ??
+    listDefaultZooKeeperDirs('data').find(isOnClaim) ??
     claims[0]?.path ??
     ''
   const log =
     getContainerEnv(container, 'ZOO_DATA_LOG_DIR', 'ZOOKEEPER_DATA_LOG_DIR') ??
-    ZOOKEEPER_DEFAULT_DIRS.log.find(isOnClaim) ??
+    listDefaultZooKeeperDirs('log').find(isOnClaim) ??
     data
   if (isOnClaim(data) && isOnClaim(log)) return { log, data }
   throw placeFailedError(`no volume claim of ${name} is mounted at ${isOnClaim(data) ? log : data}`)

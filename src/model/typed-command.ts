@@ -7,21 +7,26 @@
 import { unique } from '../collections.ts'
 import type { AdvisedCommand } from '../message.ts'
 import { getRestoreFlag, listRestoreOptions } from './restore-flags.ts'
+import { SCENARIO_FLAG_ROWS } from './scenario-flags.ts'
 
 const listRestoreFlags = (...test: Parameters<typeof listRestoreOptions>) =>
   listRestoreOptions(...test).map(getRestoreFlag)
+
+const listScenarioWords = (test: (row: (typeof SCENARIO_FLAG_ROWS)[number]) => unknown) =>
+  SCENARIO_FLAG_ROWS.filter(test).map(({ word }) => word)
 
 /** The choices of a complete loss that `kdr backup restore` has too. */
 const LOAD_CHOICES = listRestoreFlags(({ advice, needsLoad }) => advice === 'always' || needsLoad)
 
 const CHOICE_SWITCHES = [
   ...listRestoreFlags(({ flag }) => !flag.includes(' ')),
-  ...['--dry-run', '--assume-failure', '--if-needed', '--if-stalled', '--parallel-pods', '--replay', '--no-replay'],
-  ...['--producers-stopped', '--start-applications', '--save-baseline', '--restore-purged', '--after-loss'],
+  ...listScenarioWords(({ flag }) => !flag.includes(' ')),
+  ...['--dry-run', '--assume-failure', '--replay', '--no-replay'],
+  ...['--producers-stopped', '--start-applications', '--save-baseline'],
 ]
 const CHOICES = [
-  ...[...CHOICE_SWITCHES, ...listRestoreFlags(), '--stall-timeout', '--shard-timeout'],
-  ...['--broker', '--gone', '--max-starts', '--schemas', '--snapshot', '--group', '--topics', '--from-run'],
+  ...[...CHOICE_SWITCHES, ...listRestoreFlags(), '--stall-timeout', '--shard-timeout', '--topics'],
+  ...listScenarioWords(({ isNotRepeated }) => !isNotRepeated),
 ]
 const SWITCHES = [
   ...CHOICE_SWITCHES,
@@ -43,7 +48,7 @@ const FLAG_GROUPS = [
 ]
 
 /** Such a group too, except in a restore of a whole backup, which takes both a backup and a time. */
-const SOURCE_FLAGS = ['--backup', '--to-time', '--schemas', '--restore-purged', '--from-run']
+const SOURCE_FLAGS = listScenarioWords(({ choosesSource }) => choosesSource)
 
 /** Splits the words after `kdr` into the arguments, which begin with the command's name, and the flags. */
 export const splitCommand = (words: readonly string[]) => {

@@ -1,6 +1,7 @@
 // Supports `kdr recover topic` and `kdr recover offsets`, which recover topics or one consumer group from backups.
 // It builds their options and prints their report. It also has the report of `kdr recover complete-loss`, which lists
 // what was not restored.
+
 import { BACKUPS_STEP_ID } from '../../backup/protect/after-rebuild.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
 import { compact, groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
@@ -10,6 +11,7 @@ import { hasCode, usageError } from '../../errors.ts'
 import { advise, kdr, type Spelt, spellCommands } from '../../model/advice.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { listSetSwitches, SCENARIO_FLAG_ROWS } from '../../model/scenario-flags.ts'
 import { toBackupName } from '../../operations/backup-names.ts'
 import type { BackupStores } from '../../operations/ports.ts'
 import type { Scenario } from '../../scenarios/shared/scenario.ts'
@@ -23,27 +25,28 @@ import {
   toTopicNames,
 } from '../../steps/data/context.ts'
 import { describeUnsavedPeriod, migrateTopicsReport } from '../../steps/data/report-topics.ts'
-import { formatExactUtcTime, formatUtcTime, type Instant, plural } from '../../units.ts'
-import type { CommonOptions } from '../flags.ts'
+import { formatExactUtcTime, formatUtcTime, plural } from '../../units.ts'
+import type { ScenarioFlagTable } from '../commands/recover/spec.ts'
+import { type CommonOptions, type OptionsOf, toFlagName } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import type { AdviceLayout } from '../output/next.ts'
 import { formatLabelledValues, formatTable, joinWithLimit, wrapListItem, wrapText } from '../output/text.ts'
 import { readRestoreSettings } from '../wiring/backup-store.ts'
 
-interface DataRecoveryFlags extends CommonOptions {
-  readonly group?: string
-  readonly backup?: string
-  readonly toTime?: Instant
-  readonly deletedSince?: Instant
-  readonly fence?: boolean
-  readonly retainedOnly?: boolean
-  readonly restorePurged?: boolean
-  readonly restoreRetention?: boolean
-  readonly fromRun?: string
-  readonly afterLoss?: boolean
-}
+type DataRecoveryFlags = CommonOptions & OptionsOf<ScenarioFlagTable>
 
 const TOPIC_NAME_PATTERN = /^[\w.-]{1,249}$/
+
+const refuseContradictions = (given: DataRecoveryFlags): void => {
+  const isGiven = (name: string) => Reflect.get(given, name) !== undefined
+  for (const { name, word, contradicts = {} } of SCENARIO_FLAG_ROWS)
+    for (const [other, difference] of Object.entries(contradicts))
+      if (isGiven(name) && isGiven(other))
+        throw usageError(
+          `${word} and ${toFlagName(other)} contradict each other`,
+          compact(['use one of them', difference]).join(': '),
+        )
+}
 
 /** Reads the topics to recover: their names, or the time of `--deleted-since`. */
 const readTopicNames = ({ args, options: { deletedSince } }: Invocation<DataRecoveryFlags>) => {
@@ -67,16 +70,7 @@ const readTopicNames = ({ args, options: { deletedSince } }: Invocation<DataReco
 }
 
 /** Builds the options of `--after-loss`. It needs a store only for `--backup`, because the journals have the rest. */
-const buildRepairOptions = (
-  { group, backup, toTime, fromRun }: DataRecoveryFlags,
-  stores: BackupStores,
-): DataRecoveryOptions => {
-  if (toTime !== undefined)
-    throw usageError(
-      '--after-loss and --to-time contradict each other',
-      'use one of them: --after-loss sets groups back to where a log was cut, and --to-time to their earlier offsets',
-    )
-  if (fromRun !== undefined) throw usageError('--after-loss and --from-run contradict each other', 'use one of them')
+const buildRepairOptions = ({ group, backup }: DataRecoveryFlags, stores: BackupStores): DataRecoveryOptions => {
   if (group === '') throw usageError('the name of the group is missing', 'name a group, or leave out --group')
   const given = backup?.split(',') ?? []
   const baselines = given.map((each) => toBackupName(each).replace(/\.json\.gz$/, ''))
@@ -104,28 +98,12 @@ export const buildDataOptions = (
   { id, subject }: Scenario,
   stores: BackupStores,
 ): DataRecoveryOptions => {
+  refuseContradictions(invocation.options)
   if (invocation.options.afterLoss) return buildRepairOptions(invocation.options, stores)
-  const { group, backup, toTime = null, retainedOnly, restorePurged, fromRun, fence } = invocation.options
+  const { group, backup, toTime = null, fromRun, fence } = invocation.options
   if (subject === 'group' && !group)
     throw usageError('the name of the group is missing', kdr('recover', id, '--group', 'billing'))
   const named = subject === 'group' ? { name: group ?? '' } : readTopicNames(invocation)
-  if (backup !== undefined && toTime !== null)
-    throw usageError('--backup and --to-time contradict each other', 'use one of them')
-  if (fromRun !== undefined && (backup !== undefined || toTime !== null))
-    throw usageError(
-      `--from-run and ${toTime === null ? '--backup' : '--to-time'} contradict each other`,
-      'use one of them',
-    )
-  if (restorePurged && toTime !== null)
-    throw usageError(
-      '--restore-purged and --to-time contradict each other',
-      'use one of them: --restore-purged keeps the newer records, and --to-time removes them',
-    )
-  if (restorePurged && retainedOnly)
-    throw usageError(
-      '--restore-purged and --retained-only contradict each other',
-      'use one of them: --restore-purged brings back the records that --retained-only leaves out',
-    )
   if (toTime !== null && toTime > Date.now())
     throw usageError(
       `--to-time ${formatExactUtcTime(toTime)} is in the future`,
@@ -138,9 +116,7 @@ export const buildDataOptions = (
     ...named,
     backup: backup === undefined ? null : toBackupName(backup),
     toTime,
-    ...(retainedOnly && { retainedOnly }),
-    ...(restorePurged && { restorePurged }),
-    ...(invocation.options.restoreRetention && { restoreRetention: true }),
+    ...Object.fromEntries(listSetSwitches(invocation.options).map(({ name }) => [name, true])),
     ...(subject === 'topic' &&
       (fence === false || readRestoreSettings(invocation).fence === false) && { fence: false }),
     ...omitUndefined({ fromRun }),

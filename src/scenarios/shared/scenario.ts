@@ -19,6 +19,7 @@ import type { PlatformKind } from '../../model/node.ts'
 import type { RecoveryObjectives } from '../../model/objectives.ts'
 import { DEPLOYING_TASKS, type RebuildQuery } from '../../model/rebuild.ts'
 import type { Recovery } from '../../model/recovery.ts'
+import type { ScenarioFlag } from '../../model/scenario-flags.ts'
 import type { Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
 import type { Fault } from '../../ports/faults.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
@@ -137,29 +138,6 @@ interface DrillExpectation {
    */
   readonly undoneOn?: PlatformKind
 }
-
-/** Flags of `kdr recover` that only some scenarios have, in camel case. */
-export type ScenarioFlag =
-  | 'broker'
-  | 'ifNeeded'
-  | 'ifStalled'
-  | 'gone'
-  | 'maxStarts'
-  | 'parallelPods'
-  | 'schemas'
-  | 'snapshot'
-  | 'backup'
-  | 'toTime'
-  | 'deletedSince'
-  | 'retainedOnly'
-  | 'restorePurged'
-  | 'fromRun'
-  | 'restoreRetention'
-  | 'noFence'
-  | 'connectStopped'
-  | 'streamsStateEmpty'
-  | 'group'
-  | 'afterLoss'
 
 /** What the steps read apart from the cluster. */
 export interface ScenarioSources {

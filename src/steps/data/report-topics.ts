@@ -1,10 +1,12 @@
 // The step that ends `kdr recover topic`. It reports what has come back of each topic, what is lost, and which topics
 // are left for another run.
+
 import { getBackupStatus } from '../../backup/format/manifest.ts'
 import { listSourceBackups } from '../../backup/recover/recipe.ts'
 import { compact, joinTruncatedBy, sumBy } from '../../collections.ts'
 import { decide, type Step } from '../../engine/step.ts'
 import { formatRestoreFlag } from '../../model/restore-flags.ts'
+import { listSetSwitches } from '../../model/scenario-flags.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import { formatUtcTime, plural, seconds } from '../../units.ts'
 import { listPurgeShortfalls, type RecoveredTopic } from './combine-records.ts'
@@ -78,10 +80,9 @@ const formatRecovery = (options: DataRecoveryOptions, obstacles: readonly TopicO
   'topic',
   ...obstacles.map(({ topic }) => topic),
   ...(options.backup === null ? [] : ['--backup', options.backup]),
-  ...(['toTime', 'retainedOnly', 'restoreRetention', 'fence'] as const).flatMap((name) =>
-    formatRestoreFlag(options, name),
-  ),
-  ...(options.restorePurged ? ['--restore-purged'] : []),
+  ...formatRestoreFlag(options, 'toTime'),
+  ...listSetSwitches(options).map(({ word }) => word),
+  ...formatRestoreFlag(options, 'fence'),
 ]
 
 interface RecoveryProgress {

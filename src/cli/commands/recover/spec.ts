@@ -1,7 +1,9 @@
 // The flags and the help of `kdr recover`: the general help, and one for each scenario.
+
 import { InvalidArgumentError } from 'commander'
+import { SCENARIO_FLAG_ROWS, type SCENARIO_FLAGS, type ScenarioFlag } from '../../../model/scenario-flags.ts'
 import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
-import type { Scenario, ScenarioFlag } from '../../../scenarios/shared/scenario.ts'
+import type { Scenario } from '../../../scenarios/shared/scenario.ts'
 import { groupFlags } from '../../command-loader.ts'
 import {
   APPROVAL_FLAGS,
@@ -33,37 +35,34 @@ const parseGoneFlag = (value: string): readonly (number | string)[] =>
     )
   })
 
-/**
- * Defines a flag that only some scenarios have. The general help just names those scenarios; their own help explains
- * the flag.
- */
-const defineScenarioFlag = (name: ScenarioFlag) => ({
-  name,
-  help: ALL_SCENARIOS.flatMap(({ id, flags }) => (name in flags ? [id] : [])).join(', '),
-})
+/** The value of any other flag is a text. */
+const PARSERS = {
+  broker: parseBrokerFlag,
+  gone: parseGoneFlag,
+  maxStarts: createIntegerParser(1, 10_000),
+  toTime: parseTimeFlag,
+  deletedSince: parseTimeFlag,
+}
 
-const SCENARIO_FLAGS = {
-  '--broker <id>': { ...defineScenarioFlag('broker'), parse: parseBrokerFlag },
-  '--if-needed': defineScenarioFlag('ifNeeded'),
-  '--if-stalled': defineScenarioFlag('ifStalled'),
-  '--gone <ids>': { ...defineScenarioFlag('gone'), parse: parseGoneFlag },
-  '--max-starts <n>': { ...defineScenarioFlag('maxStarts'), parse: createIntegerParser(1, 10_000) },
-  '--parallel-pods': defineScenarioFlag('parallelPods'),
-  '--schemas <file>': defineScenarioFlag('schemas'),
-  '--snapshot <paths>': defineScenarioFlag('snapshot'),
-  '--group <name>': defineScenarioFlag('group'),
-  '--after-loss': defineScenarioFlag('afterLoss'),
-  '--backup <name>': defineScenarioFlag('backup'),
-  '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
-  '--deleted-since <time>': { ...defineScenarioFlag('deletedSince'), parse: parseTimeFlag },
-  '--from-run <run>': defineScenarioFlag('fromRun'),
-  '--retained-only': defineScenarioFlag('retainedOnly'),
-  '--restore-purged': defineScenarioFlag('restorePurged'),
-  '--restore-retention': defineScenarioFlag('restoreRetention'),
-  '--no-fence': defineScenarioFlag('noFence'),
-  '--connect-stopped': defineScenarioFlag('connectStopped'),
-  '--streams-state-empty': defineScenarioFlag('streamsStateEmpty'),
-} as const
+export type ScenarioFlagTable = {
+  readonly [Name in ScenarioFlag as (typeof SCENARIO_FLAGS)[Name]['flag']]: Name extends keyof typeof PARSERS
+    ? { readonly help: string; readonly parse: (typeof PARSERS)[Name] }
+    : { readonly help: string }
+}
+
+/** Declares the scenario flags for which `getHelp` has a text. */
+const declareFlags = (getHelp: (name: ScenarioFlag) => string | undefined): FlagTable =>
+  Object.fromEntries(
+    SCENARIO_FLAG_ROWS.flatMap(({ name, flag }) => {
+      const [help, parse] = [getHelp(name), Reflect.get(PARSERS, name)]
+      return help === undefined ? [] : [[flag, { help, parse }]]
+    }),
+  )
+
+/** The general help just names the scenarios that have a flag. Their own help explains it. */
+const ALL_SCENARIO_FLAGS = declareFlags((name) =>
+  ALL_SCENARIOS.flatMap(({ id, flags }) => (name in flags ? [id] : [])).join(', '),
+) as ScenarioFlagTable
 
 const REBUILD_FLAGS = groupFlags('How complete-loss restores the backup:', RESTORE_FLAGS)
 
@@ -78,13 +77,7 @@ const SHARED_FLAGS = {
 }
 
 /** Lists the flags of one scenario, with the meaning that each has there. */
-const listOwnFlags = ({ flags }: Scenario): FlagTable =>
-  Object.fromEntries(
-    Object.entries(SCENARIO_FLAGS).flatMap(([syntax, flag]) => {
-      const help = flags[flag.name]
-      return help === undefined ? [] : [[syntax, { ...flag, help }]]
-    }),
-  )
+const listOwnFlags = ({ flags }: Scenario): FlagTable => declareFlags((name) => flags[name])
 
 const formatScenarioRows = (scenario: Scenario): readonly string[] => {
   const { id, aliases = [], title } = scenario
@@ -114,7 +107,7 @@ export const spec = defineCommand({
     scenario: 'without it, kdr diagnoses and recovers until the cluster is healthy or needs a person',
     names: 'topic: the names of the topics',
   },
-  flags: { ...SHARED_FLAGS, ...groupFlags('Only for these scenarios:', SCENARIO_FLAGS), ...REBUILD_FLAGS },
+  flags: { ...SHARED_FLAGS, ...groupFlags('Only for these scenarios:', ALL_SCENARIO_FLAGS), ...REBUILD_FLAGS },
   flagsInHelp: ['--dry-run', '--cluster', '--namespace', '--store', '--non-interactive', '--allow'],
   moreHelp: () =>
     [

@@ -30,21 +30,39 @@ export const joinTruncatedIds = (items: readonly { readonly id: number }[]): str
   joinTruncatedBy(items, ({ id }) => String(id))
 export const sortIds = (ids: Iterable<number>): readonly number[] => [...ids].sort((a, b) => a - b)
 
-// The next part has the types and helpers of health checks. Their thresholds are a choice of kdr, not of Kafka, so they
-// are configurable.
+// The next part has the result of a check, which the health checks, `kdr verify`, `kdr doctor` and `kdr readiness` share.
+// The thresholds of health checks are a choice of kdr, not of Kafka, so they are configurable.
 
 /**
- * The result of a health check. UNKNOWN means that kdr could not see it. NOT_CHECKED means that kdr saw that there is
- * nothing to examine: that is no PASS, but it fails nothing.
+ * UNKNOWN means that kdr could not see it. NOT_CHECKED means that kdr saw that there is nothing to examine, or that the
+ * check does not apply: that is no PASS, but it fails nothing.
  */
-export type HealthGrade = GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
+export type CheckGrade = GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
 
-export interface HealthCheck {
+/** How much a failed check would cost, the worst first. */
+export const CHECK_SEVERITIES = ['critical', 'high', 'medium', 'low'] as const
+export type CheckSeverity = (typeof CHECK_SEVERITIES)[number]
+
+/** What any check answers. */
+export interface CheckOutcome<Grade = CheckGrade> {
+  readonly result: Grade
+  readonly detail: Message
+  /** How to fix the problem, or how to let kdr see it. */
+  readonly fix?: Message | null
+  /** Commands for the fix, each of which can be copied as it is. */
+  readonly commands?: readonly Message[]
+  /** Set if it differs from the usual severity of the check. */
+  readonly severity?: CheckSeverity
+}
+
+/** An outcome with the name of its check. */
+export interface CheckResult<Grade = CheckGrade> extends CheckOutcome<Grade> {
   /** A stable id, in kebab-case. */
   readonly id: string
   readonly title: string
-  readonly result: HealthGrade
-  readonly detail: Message
+}
+
+export interface HealthCheck<Grade = CheckGrade> extends CheckResult<Grade> {
   readonly source: string
   /** A problem that existed before the run. It is reported but does not fail the check. */
   readonly before?: string
@@ -66,9 +84,13 @@ export const DEFAULT_HEALTH_THRESHOLDS: HealthThresholds = {
 }
 
 export type SourcedOutcome = Omit<HealthCheck, 'id' | 'title'>
-export type CheckOutcome = Pick<HealthCheck, 'result' | 'detail'>
 
-export const failCheck = (detail: Message): CheckOutcome => ({ result: 'FAIL', detail })
+export const failCheck = (
+  detail: Message,
+  fix?: Message,
+  commands?: readonly Message[],
+  severity?: CheckSeverity,
+): CheckOutcome => ({ result: 'FAIL', detail, ...omitUndefined({ fix, commands, severity }) })
 export const unknownCheck = (why: Message): CheckOutcome => ({ result: 'UNKNOWN', detail: advise`not known: ${why}` })
 /** Returns NOT_CHECKED. Use it only for things whose absence kdr has seen, such as the groups of a new cluster. */
 export const skipCheck = (why: Message): CheckOutcome => ({ result: 'NOT_CHECKED', detail: why })
@@ -107,13 +129,11 @@ export const isFailedOrUnknown = ({ result }: Pick<GradedCheck, 'result'>): bool
 // to tell, or there may be no earlier measurement to compare with.
 
 /** INCONCLUSIVE means that kdr has seen everything, but has nothing to compare it with. It fails nothing. */
-export type VerifyGrade = HealthGrade | 'INCONCLUSIVE'
+export type VerifyGrade = CheckGrade | 'INCONCLUSIVE'
 
-export interface GradedCheck extends Pick<HealthCheck, 'id' | 'title' | 'detail' | 'source'> {
-  readonly result: VerifyGrade
-}
-
-export type GradedOutcome = Pick<GradedCheck, 'result' | 'detail'>
+/** The fields that the journal keeps. */
+export type GradedCheck = Pick<HealthCheck<VerifyGrade>, 'id' | 'title' | 'result' | 'detail' | 'source'>
+export type GradedOutcome = CheckOutcome<VerifyGrade>
 
 export const inconclusiveCheck = (detail: Message): GradedOutcome => ({ result: 'INCONCLUSIVE', detail })
 

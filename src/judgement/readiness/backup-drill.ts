@@ -4,11 +4,10 @@
 import { kdr } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import type { Instant } from '../../units.ts'
+import { type CheckOutcome, failCheck } from '../findings.ts'
 import {
   describeAge,
-  failReadiness,
   passReadiness,
-  type ReadinessAnswer,
   type ReadinessCheck,
   type ReadinessFacts,
   type StoredBackupDrill,
@@ -25,7 +24,7 @@ const findDecisiveDrill = (drills: readonly StoredBackupDrill[], since: Instant)
   return ofAllTopics?.hasPassed === false && ofAllTopics.at >= since ? ofAllTopics : newestFirst[0]
 }
 
-const checkBackupDrill = ({ backupDrills, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
+const checkBackupDrill = ({ backupDrills, survey: { takenAt: now }, limits }: ReadinessFacts): CheckOutcome | null => {
   if (backupDrills === undefined) return null
   const { cluster, results } = backupDrills
   if (!results.known) return unknownReadiness(results.why, results.hint, 'low')
@@ -34,13 +33,13 @@ const checkBackupDrill = ({ backupDrills, survey: { takenAt: now }, limits }: Re
   const commands = [drill, kdr('readiness', 'install', '--drill-backup')]
   const fix = 'restore the backup into a disposable lab, then do it every month'
   const last = findDecisiveDrill(results.value, now - limits.drill)
-  if (last === undefined) return failReadiness('no drill has restored a backup of this cluster', fix, commands, 'low')
+  if (last === undefined) return failCheck('no drill has restored a backup of this cluster', fix, commands, 'low')
 
   const topics = last.hasAllTopics ? 'all topics' : 'chosen topics'
   const text = `the last drill of the backup, with ${topics}, is ${describeAge(now, last.at)}`
   if (!last.hasPassed)
-    return failReadiness(`${text} and failed`, `read why in ${last.file}, repair that, and drill again`, [drill])
-  if (now - last.at > limits.drill) return failReadiness(text, fix, commands, 'low')
+    return failCheck(`${text} and failed`, `read why in ${last.file}, repair that, and drill again`, [drill])
+  if (now - last.at > limits.drill) return failCheck(text, fix, commands, 'low')
   return passReadiness(toEvidence(1, 'drill'), text)
 }
 

@@ -1,10 +1,11 @@
 // The types and helpers of the checks of `kdr readiness`: the facts that a check may look at, and its answer. UNKNOWN
 // needs a reason and never counts as PASS. A check that does not apply answers `null`.
+
 import type { ChainCosts } from '../../backup/restore/costs.ts'
 import type { RestoreForecast } from '../../backup/restore/forecast.ts'
 import { compact, omitUndefined } from '../../collections.ts'
-import { type Message, uniqueMessages } from '../../model/advice.ts'
-import { claimGoodNews, type Evidence, type GoodNews } from '../../model/evidence.ts'
+import type { Message } from '../../model/advice.ts'
+import type { Evidence } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
 import type { NodePrecautions } from '../../model/node.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
@@ -13,12 +14,9 @@ import type { BrokerServerInfo, ConfigValues } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { PairFacts } from '../../survey/mirror/pair-state.ts'
 import { days, formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
+import { type CheckOutcome, type CheckSeverity, passCheck } from '../findings.ts'
 import type { RebuildLoginVerdict } from '../rebuild-login.ts'
 import type { StoreEvidence } from '../store-evidence.ts'
-
-/** The severities, the worst first. */
-export const READINESS_SEVERITIES = ['critical', 'high', 'medium', 'low'] as const
-export type ReadinessSeverity = (typeof READINESS_SEVERITIES)[number]
 
 export interface ReadinessLimits {
   /** The largest age of the last good backup. */
@@ -130,27 +128,13 @@ export interface ReadinessFacts {
   readonly limits: ReadinessLimits
 }
 
-export type ReadinessAnswer =
-  | { readonly result: GoodNews<'PASS'>; readonly evidence: Message }
-  | {
-      readonly result: 'FAIL' | 'UNKNOWN'
-      readonly evidence: Message
-      /** How to fix it. Null if the check could not see the cluster, and has no advice of its own. */
-      readonly fix: Message | null
-      /** Commands for the fix, each of which can be copied as it is. */
-      readonly commands: readonly Message[]
-      /** Set if it differs from the severity of the check. */
-      readonly severity?: ReadinessSeverity
-    }
-  | null
-
 /** One check of `kdr readiness`. */
 export interface ReadinessCheck {
   /** A stable id, in kebab-case. */
   readonly id: string
   readonly title: string
-  readonly severity: ReadinessSeverity
-  readonly evaluate: (facts: ReadinessFacts) => ReadinessAnswer
+  readonly severity: CheckSeverity
+  readonly evaluate: (facts: ReadinessFacts) => CheckOutcome | null
 }
 
 /**
@@ -158,35 +142,16 @@ export interface ReadinessCheck {
  */
 export const passReadiness = (
   examined: Evidence | null,
-  evidence: Message,
-  otherwise: ReadinessAnswer = null,
-): ReadinessAnswer => (examined === null ? otherwise : { result: claimGoodNews('PASS', examined), evidence })
+  detail: Message,
+  otherwise: CheckOutcome | null = null,
+): CheckOutcome | null => (examined === null ? otherwise : passCheck(examined, detail))
 
-export const failReadiness = (
-  evidence: Message,
-  fix: Message,
-  commands: readonly Message[] = [],
-  severity?: ReadinessSeverity,
-): ReadinessAnswer => ({
-  result: 'FAIL',
-  evidence,
-  fix,
-  commands: uniqueMessages(commands),
-  ...omitUndefined({ severity }),
-})
-
-/** Answers UNKNOWN. `fix` says how to make the missing information visible. */
+/** Answers UNKNOWN. `fix` says how to make the missing information visible. Without it, kdr refers to its doctor. */
 export const unknownReadiness = (
-  why: Message,
+  detail: Message,
   fix: Message | null = null,
-  severity?: ReadinessSeverity,
-): ReadinessAnswer => ({
-  result: 'UNKNOWN',
-  evidence: why,
-  fix,
-  commands: [],
-  ...omitUndefined({ severity }),
-})
+  severity?: CheckSeverity,
+): CheckOutcome => ({ result: 'UNKNOWN', detail, fix, ...omitUndefined({ severity }) })
 
 /** Formats an age so that people can compare it with a schedule, for example `3 d 4 h` or `2 h 5 min`. */
 export const formatAge = (age: Millis): string => {

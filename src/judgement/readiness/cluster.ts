@@ -1,5 +1,6 @@
 // The checks of `kdr readiness` for Kafka itself: health, free disk space, the settings of existing and new topics,
 // certificates and versions.
+
 import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -19,19 +20,12 @@ import {
 import { nameVerdict, type SurveyedBroker } from '../../model/survey.ts'
 import { days, formatInstant, parseInstant, plural } from '../../units.ts'
 import { nameRelease } from '../brokers/versions.ts'
-import { joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
+import { type CheckOutcome, failCheck, joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
 import { isBrokerCordoned, placeReplica } from '../plans/reassignment.ts'
 import { planThrottleRemoval } from '../plans/stalled-replicas.ts'
 import { listServingBrokers } from '../quorum/identity.ts'
 import { isMeasured, listDistinctTopics, listLogDirSizes } from '../survey-views.ts'
-import {
-  failReadiness,
-  passReadiness,
-  type ReadinessAnswer,
-  type ReadinessCheck,
-  type ReadinessFacts,
-  unknownReadiness,
-} from './check.ts'
+import { passReadiness, type ReadinessCheck, type ReadinessFacts, unknownReadiness } from './check.ts'
 
 /** Topics in which the services beside Kafka keep their state, as their images and charts name them. */
 const SERVICE_TOPIC_PATTERN = /^_schemas$|connect[-_.](?:cluster[-_.])?(?:configs?|offsets?|status(?:es)?)$/i
@@ -41,7 +35,7 @@ export const MAX_ITEMS_PER_COMMAND = 50
 const isServiceTopic = ({ name, internal }: TopicInfo): boolean => internal || SERVICE_TOPIC_PATTERN.test(name)
 
 const withPartitionTable =
-  (check: (facts: ReadinessFacts, table: PartitionTable) => ReadinessAnswer): ReadinessCheck['evaluate'] =>
+  (check: (facts: ReadinessFacts, table: PartitionTable) => CheckOutcome | null): ReadinessCheck['evaluate'] =>
   (facts) =>
     facts.survey.partitions.known
       ? check(facts, facts.survey.partitions.value)
@@ -86,7 +80,7 @@ const checkReplicationFactor = (
   facts: ReadinessFacts,
   table: PartitionTable,
   isExamined: (topic: TopicInfo) => boolean,
-): ReadinessAnswer => {
+): CheckOutcome | null => {
   const { brokers } = facts.survey
   if (!brokers.known) return unknownReadiness(brokers.why)
   const required = getRequiredReplicas(facts)
@@ -106,7 +100,7 @@ const checkReplicationFactor = (
       : `${plural(withTooFewReplicas.length, 'partition')} with fewer than ${required} replicas, of ${formatTopics(withTooFewReplicas)}: ` +
         'during a restart, only one is left'
   if (brokers.value.length < 2)
-    return failReadiness(evidence, 'add brokers, then replicas: this cluster has only one broker')
+    return failCheck(evidence, 'add brokers, then replicas: this cluster has only one broker')
 
   const assign = createReplicaAssigner(brokers.value, table, required)
   const partitions = withTooFewReplicas
@@ -128,7 +122,7 @@ const checkReplicationFactor = (
   })
   const pause = stopsWrites ? '. Until the new replicas are in sync, writes with acks=all may fail' : ''
 
-  return failReadiness(
+  return failCheck(
     evidence,
     `give each partition ${required} replicas${rest}${pause}`,
     [command],
@@ -167,7 +161,7 @@ const buildTopicSettingCheck = ({ isWrong, evidence, good, key, value }: TopicSe
           'or writes with acks=all fail',
       key === MIN_ISR_KEY && ELR_ERASURE_WARNING,
     ]).join('. ')
-    if (names.length > 0) return failReadiness(`${joinTruncated(names)}: ${evidence}`, fix, commands)
+    if (names.length > 0) return failCheck(`${joinTruncated(names)}: ${evidence}`, fix, commands)
 
     const unreadable = examined.find(({ bad }) => !bad.known)
     if (unreadable?.bad.known === false) return unknownReadiness(`${key} of ${unreadable.name}: ${unreadable.bad.why}`)
@@ -194,7 +188,7 @@ const buildMinIsrTest =
  * Fails if a topic of the registry or of Connect is not compacted. It skips topics that a restore is loading: the
  * restore has switched compaction off, and compacting would break the load.
  */
-const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): ReadinessAnswer => {
+const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): CheckOutcome | null => {
   const serviceTopics = listNonProbeTopics(table).filter(
     ({ name, isLoading }) => SERVICE_TOPIC_PATTERN.test(name) && !isLoading,
   )
@@ -209,7 +203,7 @@ const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): Readines
   const fix =
     'set cleanup.policy=compact, but only for topics of the Schema Registry or of Connect: ' +
     'Kafka then deletes all records but the last of each key, and refuses records without a key'
-  return failReadiness(evidence, fix, commands, 'critical')
+  return failCheck(evidence, fix, commands, 'critical')
 }
 
 export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
@@ -269,12 +263,12 @@ export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
   },
 ]
 
-const checkCurrentHealth = ({ diagnosis, survey }: ReadinessFacts): ReadinessAnswer => {
+const checkCurrentHealth = ({ diagnosis, survey }: ReadinessFacts): CheckOutcome | null => {
   const { verdict, because, recovery, unfinishedRestore, lostRecords } = diagnosis
   // An unfinished restore has a check of its own.
   if (unfinishedRestore !== undefined) return null
   if (verdict === 'healthy' && lostRecords !== undefined)
-    return failReadiness(
+    return failCheck(
       advise`lost: ${lostRecords}`,
       'restore these records, or accept their loss',
       [kdr('diagnose')],
@@ -289,7 +283,7 @@ const checkCurrentHealth = ({ diagnosis, survey }: ReadinessFacts): ReadinessAns
   if (verdict === 'unknown') return unknownReadiness(because)
 
   const fix = recovery !== null ? 'repair it first' : advise`${kdrNext('diagnose')} says what to do`
-  return failReadiness(
+  return failCheck(
     advise`not healthy now (${nameVerdict(verdict, survey)}): ${because}`,
     fix,
     [kdr('diagnose')],
@@ -297,7 +291,7 @@ const checkCurrentHealth = ({ diagnosis, survey }: ReadinessFacts): ReadinessAns
   )
 }
 
-const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: ReadinessFacts): ReadinessAnswer => {
+const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: ReadinessFacts): CheckOutcome | null => {
   if (!brokers.known) return unknownReadiness(brokers.why)
 
   const measured = brokers.value.flatMap((broker) =>
@@ -313,7 +307,7 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: Readiness
   if (full.length > 0) {
     const disks = joinTruncatedBy(full, ({ id, path, used }) => `broker ${id} ${path} ${percent(used)} full`, 3)
     const fix = advise`${kdrNext('recover', 'disk-full')} makes room; or add disks, or shorten the retention of large topics, which deletes their oldest records`
-    return failReadiness(`${disks}: a broker with a full disk stops`, fix, [kdr('recover', 'disk-full', '--dry-run')])
+    return failCheck(`${disks}: a broker with a full disk stops`, fix, [kdr('recover', 'disk-full', '--dry-run')])
   }
 
   const [unreadable] = brokers.value.filter(({ logDirs }) => !logDirs.known)
@@ -332,7 +326,7 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: Readiness
   )
 }
 
-const checkThrottles = ({ survey, commands }: ReadinessFacts): ReadinessAnswer => {
+const checkThrottles = ({ survey, commands }: ReadinessFacts): CheckOutcome | null => {
   if (!hasFacts(survey, 'throttles', 'reassigning'))
     return unknownReadiness(explainUnread(survey, 'throttles', 'reassigning').unknown, null, 'low')
   const removals = planThrottleRemoval(survey, null)
@@ -345,7 +339,7 @@ const checkThrottles = ({ survey, commands }: ReadinessFacts): ReadinessAnswer =
   const isInEffect = new Set(survey.throttles.value.map(({ type }) => type)).size > 1
   const effect = isInEffect ? 'after a failure, replicas catch up slowly or never' : 'it may hold replicas back later'
 
-  return failReadiness(
+  return failCheck(
     `${joinTruncatedBy(removals, ({ type, name }) => `${type} ${name}`)}: no reassignment needs this throttle; ${effect}`,
     'remove it, as kafka-reassign-partitions --verify does',
     removals.slice(0, MAX_ITEMS_PER_COMMAND).map((each) => formatAlterConfigCommand(commands, each, each.changes)),
@@ -361,7 +355,7 @@ const REPLICATION_DEFAULT_KEYS = [
 ] as const
 export const READINESS_BROKER_CONFIGS: readonly string[] = [...REPLICATION_DEFAULT_KEYS, 'min.insync.replicas']
 
-const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
+const checkTopicDefaults = (facts: ReadinessFacts): CheckOutcome | null => {
   const { settings, survey } = facts
   const examined = [...settings].flatMap(([id, values]) => (values.known ? [{ id, values: values.value }] : []))
   const [unreadable] = [...settings].flatMap(([id, values]) => (values.known ? [] : [{ id, why: values.why }]))
@@ -383,7 +377,7 @@ const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
       examined.map(({ values }) => values.get(key)).find((value) => Number(value) < required)
     const current = joinTruncated(tooLowKeys.map((key) => `${key}=${findLowValue(key)}`))
     const wanted = tooLowKeys.map((key) => `${key}=${required}`).join(', ')
-    return failReadiness(
+    return failCheck(
       `${current}: new topics begin with too few replicas`,
       `set ${wanted} of every broker, and restart them one by one`,
     )
@@ -416,7 +410,7 @@ const checkCertificates = ({
   loginUntil,
   survey: { takenAt: now },
   limits,
-}: ReadinessFacts): ReadinessAnswer => {
+}: ReadinessFacts): CheckOutcome | null => {
   const certificates = loginUntil === null ? [] : [{ name: "kdr's client certificate", until: loginUntil }]
   if (servers?.known === true)
     for (const [id, facts] of servers.value)
@@ -424,7 +418,7 @@ const checkCertificates = ({
         certificates.push({ name: `the certificate of broker ${id}`, until: facts.value.certificateUntil })
   const unreadable = listServerErrors(servers)
   const expired = unreadable.find((why) => why.includes(OPENSSL_EXPIRED_MESSAGE))
-  if (expired !== undefined) return failReadiness(expired, 'renew it, and restart the broker', [], 'critical')
+  if (expired !== undefined) return failCheck(expired, 'renew it, and restart the broker', [], 'critical')
   if (certificates.length === 0) return null
 
   const expiringSoon = certificates
@@ -442,7 +436,7 @@ const checkCertificates = ({
   const others = expiringSoon.length > 1 ? `, and ${expiringSoon.length - 1} more` : ''
   const verb = hasExpired ? 'expired' : 'expires'
   const evidence = `${first.name}${others} ${verb} on ${date}: then nothing connects, kdr neither`
-  return failReadiness(evidence, 'renew it, and restart the broker', [], hasExpired ? 'critical' : 'high')
+  return failCheck(evidence, 'renew it, and restart the broker', [], hasExpired ? 'critical' : 'high')
 }
 
 /**
@@ -462,7 +456,7 @@ const RELEASE_MONTHS: Readonly<Record<string, string>> = {
 }
 const SUPPORT_PERIOD_MS = days(365)
 
-const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): ReadinessAnswer => {
+const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): CheckOutcome | null => {
   if (servers === null) return null
   if (!servers.known) return unknownReadiness(servers.why, null, 'low')
   const releases = [...servers.value]
@@ -477,7 +471,7 @@ const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): R
   if (oldest === undefined && unreadable.length > 0)
     return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, null, 'low')
   if (oldest === undefined) return passReadiness(toEvidence(releases.length, 'broker'), 'released within the last year')
-  return failReadiness(
+  return failCheck(
     `${nameBrokers(
       unsupported.map(({ id }) => id),
       'runs',

@@ -5,6 +5,7 @@
 // The pair's `record` is the state that kdr keeps about past and running failovers; its `movingTo` is set while one
 // runs. `mirror` is the mirror from `source` to `target`, and `opposite` is the one in the other direction. `at` is the
 // time at which kdr read these facts.
+
 import { compact, unique } from '../../collections.ts'
 import { kdr } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
@@ -17,34 +18,26 @@ import {
   type PairFacts,
 } from '../../survey/mirror/pair-state.ts'
 import { formatDuration, plural } from '../../units.ts'
-import { joinTruncated } from '../findings.ts'
+import { type CheckOutcome, type CheckSeverity, failCheck, joinTruncated } from '../findings.ts'
 import { listUnsupported, sharesSyncs } from '../mirror-support.ts'
-import {
-  failReadiness,
-  passReadiness,
-  type ReadinessAnswer,
-  type ReadinessCheck,
-  type ReadinessFacts,
-  type ReadinessSeverity,
-  unknownReadiness,
-} from './check.ts'
+import { passReadiness, type ReadinessCheck, type ReadinessFacts, unknownReadiness } from './check.ts'
 
 const listSome = (names: readonly string[]): string => joinTruncated(names, 8)
 
 const HEARTBEATS_FIX = 'run a MirrorHeartbeatConnector that writes to the source, and let the mirror copy its topic'
 const MIRROR_LOG_FIX = "read the mirror's log and restart its failed tasks; their state can be RUNNING all the same"
 
-const checkLag = ({ pair, source, target, record, lag, topics, abandonedMove }: PairFacts): ReadinessAnswer => {
+const checkLag = ({ pair, source, target, record, lag, topics, abandonedMove }: PairFacts): CheckOutcome | null => {
   if (abandonedMove !== undefined)
-    return failReadiness(`run ${record?.run} was abandoned while it moved the clients`, 'finish the move', [
+    return failCheck(`run ${record?.run} was abandoned while it moved the clients`, 'finish the move', [
       formatMoveCommand(abandonedMove, pair.name),
     ])
   if (record?.movingTo != null)
-    return failReadiness(`run ${record.run} has not finished moving the clients`, 'resume it', [
+    return failCheck(`run ${record.run} has not finished moving the clients`, 'resume it', [
       kdr('runs', 'resume', record.run),
     ])
   if (awaitsFailback(record))
-    return failReadiness(`since the failover to ${source}, no mirror copies its records`, `when ${target} is back`, [
+    return failCheck(`since the failover to ${source}, no mirror copies its records`, `when ${target} is back`, [
       kdr('failback', pair.name),
     ])
 
@@ -54,13 +47,13 @@ const checkLag = ({ pair, source, target, record, lag, topics, abandonedMove }: 
     : `${lag.why}; ${target} has the records older than ${formatDuration(limit)}`
   if (lag.known && lag.value > limit) {
     const severity = lag.value > pair.objectives.rpo ? 'critical' : 'high'
-    return failReadiness(`${text}: a failover would lose the records since`, MIRROR_LOG_FIX, [], severity)
+    return failCheck(`${text}: a failover would lose the records since`, MIRROR_LOG_FIX, [], severity)
   }
   if (!topics.known) return unknownReadiness(topics.why)
 
   const { stalled, compared, omitted } = topics.value
   const lacking = `${target} lacks records older than ${formatDuration(limit)} of ${listSome(stalled)}`
-  if (stalled.length > 0) return failReadiness(`${lag.known ? 'heartbeats cross, but ' : ''}${lacking}`, MIRROR_LOG_FIX)
+  if (stalled.length > 0) return failCheck(`${lag.known ? 'heartbeats cross, but ' : ''}${lacking}`, MIRROR_LOG_FIX)
   // If the mirror has no heartbeat topic, the records that kdr has compared are enough to pass. If the lag is unknown
   // for another reason, such as a wrong clock, they are not.
   if (!lag.known && (compared === 0 || lag.code !== 'no-topic'))
@@ -71,29 +64,29 @@ const checkLag = ({ pair, source, target, record, lag, topics, abandonedMove }: 
   )
 }
 
-const checkTopics = ({ topics, target }: PairFacts): ReadinessAnswer => {
+const checkTopics = ({ topics, target }: PairFacts): CheckOutcome | null => {
   if (!topics.known) return unknownReadiness(topics.why)
   const { examined, missing } = topics.value
   if (missing.length === 0) return passReadiness(toEvidence(examined, 'topic'), `${target} has a copy of every topic`)
-  return failReadiness(
+  return failCheck(
     `${target} gets no complete copy of ${plural(missing.length, 'topic')}: ${listSome(missing)}`,
     'check topics and topics.exclude of the mirror, and its permissions; it finds new topics only every 10 min',
   )
 }
 
-const checkGroups = ({ groups, target }: PairFacts): ReadinessAnswer => {
+const checkGroups = ({ groups, target }: PairFacts): CheckOutcome | null => {
   if (!groups.known) return unknownReadiness(groups.why)
   const { examined, missing } = groups.value
   if (missing.length === 0)
     return passReadiness(toEvidence(examined, 'consumer group'), 'every group has a bookmark or a checkpoint')
-  return failReadiness(
+  return failCheck(
     `${target} has no position of ${plural(missing.length, 'consumer group')}: ${listSome(missing)}`,
     'keep kdr protect running: it saves the positions of all groups',
     [kdr('protect')],
   )
 }
 
-const checkAccess = ({ access, target }: PairFacts, { backups }: ReadinessFacts): ReadinessAnswer => {
+const checkAccess = ({ access, target }: PairFacts, { backups }: ReadinessFacts): CheckOutcome | null => {
   if (!access.known) return unknownReadiness(access.why)
 
   const { examined, acls, principals, quotas, users } = access.value
@@ -106,23 +99,23 @@ const checkAccess = ({ access, target }: PairFacts, { backups }: ReadinessFacts)
     return passReadiness(toEvidence(examined, 'permission'), `${target} has every ACL, quota and SCRAM user`)
 
   const text = `${target} lacks ${missing.join(', ')}`
-  if (users.length > 0) return failReadiness(text, `create the users on ${target}: no backup has their passwords`)
+  if (users.length > 0) return failCheck(text, `create the users on ${target}: no backup has their passwords`)
   if (backups.known && backups.value.last !== null)
-    return failReadiness(`${text}; a failover takes them from the last backup`, `create them on ${target}`, [], 'low')
-  return failReadiness(text, `create them on ${target}, or make backups: a failover takes them from the last one`, [
+    return failCheck(`${text}; a failover takes them from the last backup`, `create them on ${target}`, [], 'low')
+  return failCheck(text, `create them on ${target}, or make backups: a failover takes them from the last one`, [
     kdr('backup', 'create'),
   ])
 }
 
 const SETTINGS_FIX = 'let kdr read the topic with its configuration: mm2-configs.SOURCE.internal, or that of Connect'
 
-const checkAbortedRecords = ({ mirror, topics, target }: PairFacts): ReadinessAnswer => {
+const checkAbortedRecords = ({ mirror, topics, target }: PairFacts): CheckOutcome | null => {
   if (!mirror.known) return unknownReadiness(mirror.why)
   const { route, settings } = mirror.value
   const severity = topics.known && !topics.value.hasTransactions ? 'low' : undefined
   if (settings === null) return unknownReadiness("kdr cannot read the mirror's configuration", SETTINGS_FIX, severity)
   if (settings.readsCommitted) return passReadiness(toEvidence(1, 'mirror'), 'the mirror reads only committed records')
-  return failReadiness(
+  return failCheck(
     `the mirror copies the records of aborted transactions, and consumers on ${target} take them for committed ones`,
     `set ${route.source}.consumer.isolation.level=read_committed; on Connect, source.consumer.isolation.level`,
     [],
@@ -134,7 +127,7 @@ const checkAbortedRecords = ({ mirror, topics, target }: PairFacts): ReadinessAn
  * Fails if mirrors in both directions copy the same topic. That can happen only with the identity replication policy,
  * which keeps the names of topics.
  */
-const checkLoop = ({ pair, at, mirror, topics, opposite, source, target }: PairFacts): ReadinessAnswer => {
+const checkLoop = ({ pair, at, mirror, topics, opposite, source, target }: PairFacts): CheckOutcome | null => {
   if (!mirror.known) return unknownReadiness(mirror.why)
   if (mirror.value.route.policy !== 'identity') return null
   if (!topics.known) return unknownReadiness(topics.why)
@@ -150,23 +143,23 @@ const checkLoop = ({ pair, at, mirror, topics, opposite, source, target }: PairF
   const copiedBothWays =
     settings?.isPaused === false ? copied.filter((topic) => isTopicMirrored(settings, settings, topic)) : []
   if (copiedBothWays.length === 0) return passReadiness(toEvidence(copied.length, 'topic'), 'no topic is copied back')
-  return failReadiness(
+  return failCheck(
     `${oppositeMirror} is enabled too: while both run, records of ${listSome(copiedBothWays)} multiply without end`,
     fix,
   )
 }
 
 /** Fails if both directions share one topic of offset syncs, from which MirrorMaker translates group offsets. */
-const checkSyncsTopic = ({ mirror, opposite }: PairFacts): ReadinessAnswer => {
+const checkSyncsTopic = ({ mirror, opposite }: PairFacts): CheckOutcome | null => {
   const [forward, back] = [mirror.known && mirror.value.settings, opposite.known && opposite.value.settings]
   if (!forward || !back) return null
   const shared = sharesSyncs({ settings: back, opposite: forward })
-  if (shared) return failReadiness(shared.because, shared.instead)
+  if (shared) return failCheck(shared.because, shared.instead)
   return passReadiness(toEvidence(2, 'mirror'), 'each direction has its own topic of offset syncs')
 }
 
 /** Fails if kdr would refuse the next planned failover, or the failback after it, because of the mirror's settings. */
-const checkSetup = ({ pair, source, target, mirror, opposite, transactional }: PairFacts): ReadinessAnswer => {
+const checkSetup = ({ pair, source, target, mirror, opposite, transactional }: PairFacts): CheckOutcome | null => {
   if (!mirror.known) return unknownReadiness(mirror.why)
   if (!opposite.known) return unknownReadiness(opposite.why)
   const { route, settings } = mirror.value
@@ -188,7 +181,7 @@ const checkSetup = ({ pair, source, target, mirror, opposite, transactional }: P
 
   const join = (field: 'because' | 'instead') => unique(unsupported.map((each) => each[field])).join('; ')
   if (unsupported.length > 0)
-    return failReadiness(`kdr would refuse a planned move or a failback: ${join('because')}`, join('instead'))
+    return failCheck(`kdr would refuse a planned move or a failback: ${join('because')}`, join('instead'))
 
   const caveat = isReversible
     ? oppositeSetup.settings === null && 'the reverse mirror has stored no configuration to check yet'
@@ -196,13 +189,13 @@ const checkSetup = ({ pair, source, target, mirror, opposite, transactional }: P
   return passReadiness(toEvidence(1, 'mirror'), compact(['kdr supports this set-up', caveat]).join('; '))
 }
 
-const checkBookmarks = ({ pair, at, bookmarks, mirror }: PairFacts): ReadinessAnswer => {
+const checkBookmarks = ({ pair, at, bookmarks, mirror }: PairFacts): CheckOutcome | null => {
   if (!mirror.known) return unknownReadiness(mirror.why)
   const age = bookmarks.known ? Math.max(0, at - bookmarks.value.at) : Number.POSITIVE_INFINITY
   const text = bookmarks.known ? `the last bookmarks are ${formatDuration(age)} old` : bookmarks.why
   const cost = mirror.value.settings?.isOld === true ? 'whole topics' : 'many records'
   const fail = (because: string, remedy: string) =>
-    failReadiness(`${because}: after a failover, groups read ${cost} again`, remedy, [kdr('protect')])
+    failCheck(`${because}: after a failover, groups read ${cost} again`, remedy, [kdr('protect')])
   if (!bookmarks.known || age > getBookmarkAgeLimit(pair)) return fail(text, 'keep kdr protect running')
   const { problem } = bookmarks.value
   return problem === undefined
@@ -213,8 +206,8 @@ const checkBookmarks = ({ pair, at, bookmarks, mirror }: PairFacts): ReadinessAn
 const defineCheck = (
   id: string,
   title: string,
-  severity: ReadinessSeverity,
-  check: (pair: PairFacts, facts: ReadinessFacts) => ReadinessAnswer,
+  severity: CheckSeverity,
+  check: (pair: PairFacts, facts: ReadinessFacts) => CheckOutcome | null,
 ): ReadinessCheck => ({
   id,
   title,

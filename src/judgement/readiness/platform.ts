@@ -18,18 +18,17 @@ import { countMajority } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { formatBytes, formatDuration, minutes, plural } from '../../units.ts'
-import { joinTruncated, joinTruncatedNames, listNames } from '../findings.ts'
+import {
+  type CheckOutcome,
+  type CheckSeverity,
+  failCheck,
+  joinTruncated,
+  joinTruncatedNames,
+  listNames,
+} from '../findings.ts'
 import { DATA_NODE_ROLES, listDataNodes } from '../loss/complete-loss.ts'
 import { isWaitingFor, listDistinctTopics } from '../survey-views.ts'
-import {
-  failReadiness,
-  passReadiness,
-  type ReadinessAnswer,
-  type ReadinessCheck,
-  type ReadinessFacts,
-  type ReadinessSeverity,
-  unknownReadiness,
-} from './check.ts'
+import { passReadiness, type ReadinessCheck, type ReadinessFacts, unknownReadiness } from './check.ts'
 import { MAX_ITEMS_PER_COMMAND } from './cluster.ts'
 
 /** Nodes that store data and are not scaled down. */
@@ -38,7 +37,7 @@ const listActiveDataNodes = (survey: Survey): Known<readonly ClusterNode[]> =>
     ? survey.members
     : mapKnown(survey.members, () => listDataNodes(survey).filter((node) => !isWaitingFor(node, 'ScaledDown')))
 
-const NO_NODE_ANSWER: ReadinessAnswer = unknownReadiness('kdr found no node')
+const NO_NODE_ANSWER = unknownReadiness('kdr found no node')
 
 const listPrecautions = ({ precautions }: ReadinessFacts): readonly NodePrecautions[] =>
   precautions?.known === true ? precautions.value : []
@@ -55,13 +54,13 @@ const failWithRemedy = (
   names: readonly string[],
   evidence: string,
   fallback: string,
-  severity?: ReadinessSeverity,
+  severity?: CheckSeverity,
 ) => {
   const found = listPrecautions(facts).flatMap(({ member, remedies }) =>
     names.includes(member) ? (remedies[subject] ?? []) : [],
   )
   const commands = found.flatMap((remedy) => remedy.commands)
-  return failReadiness(evidence, found[0]?.advice ?? fallback, commands, severity)
+  return failCheck(evidence, found[0]?.advice ?? fallback, commands, severity)
 }
 
 /** Groups the nodes of one role by machine, and returns the groups that have more than one node. */
@@ -72,7 +71,7 @@ const groupBySharedMachine = (nodes: readonly ClusterNode[], role: NodeRole): re
   )
 }
 
-const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
+const checkMachines = (facts: ReadinessFacts): CheckOutcome | null => {
   const { survey } = facts
   if (survey.target.platform === 'process' || survey.target.platform === 'simulated') return null
   const nodes = listActiveDataNodes(survey)
@@ -83,7 +82,7 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
     const fix = 'keep backups on another machine; for real protection, run each broker on a machine of its own'
     return sharingMachine === undefined
       ? null
-      : failReadiness(
+      : failCheck(
           `${joinTruncatedNames(sharingMachine)} run on the same machine: its loss takes every replica`,
           fix,
           [],
@@ -124,7 +123,7 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
   )
 }
 
-const checkRacks = (facts: ReadinessFacts): ReadinessAnswer => {
+const checkRacks = (facts: ReadinessFacts): CheckOutcome | null => {
   const { brokers, partitions } = facts.survey
   if (!brokers.known) return unknownReadiness(brokers.why)
   const rackByBroker = new Map(brokers.value.map(({ id, rack }) => [id, rack]))
@@ -134,7 +133,7 @@ const checkRacks = (facts: ReadinessFacts): ReadinessAnswer => {
   const racks = new Set(compact([...rackByBroker.values()]))
   const withoutRack = brokers.value.filter(({ rack }) => rack === null).map(({ id }) => id)
   if (withoutRack.length > 0 && (zones.size > 1 || racks.size > 0))
-    return failReadiness(
+    return failCheck(
       `the machines are in ${plural(Math.max(zones.size, racks.size), 'zone')}, but Kafka does not know that of ` +
         `${nameBrokers(withoutRack)}: all replicas of a partition may be in one zone`,
       'set broker.rack of each broker to the zone of its machine, restart the brokers one by one, ' +
@@ -144,7 +143,7 @@ const checkRacks = (facts: ReadinessFacts): ReadinessAnswer => {
 
   const [onlyZone] = [...racks, ...zones]
   if (racks.size < 2)
-    return failReadiness(
+    return failCheck(
       `every broker is in ${onlyZone}: its outage stops the cluster`,
       'spread the brokers over three zones',
       [],
@@ -168,7 +167,7 @@ const checkRacks = (facts: ReadinessFacts): ReadinessAnswer => {
   const input = { version: 1 as const, topics: topics.slice(0, MAX_ITEMS_PER_COMMAND).map((topic) => ({ topic })) }
   const evidence = `${plural(inOneRack.length, 'partition')} of ${joinTruncated(topics)} with all replicas in one rack`
   const fix = 'let Kafka propose a new assignment, which respects racks, and execute it'
-  return failReadiness(evidence, fix, [facts.commands.kafka('kafka-reassign-partitions', args, input)], 'medium')
+  return failCheck(evidence, fix, [facts.commands.kafka('kafka-reassign-partitions', args, input)], 'medium')
 }
 
 /** Counts the voters of ZooKeeper or KRaft, as the quorum reports them or else by their configuration. */
@@ -183,15 +182,15 @@ const countVoters = ({ coordination }: Survey): Known<number> => {
     : view.expectedVoters
 }
 
-const checkQuorumSize = ({ survey }: ReadinessFacts): ReadinessAnswer => {
+const checkQuorumSize = ({ survey }: ReadinessFacts): CheckOutcome | null => {
   const votes = countVoters(survey)
   if (!votes.known) return unknownReadiness(votes.why)
   const name =
     survey.coordination.known && survey.coordination.value.kind === 'zookeeper' ? 'ZooKeeper server' : 'controller'
   if (votes.value < 3)
-    return failReadiness(`${plural(votes.value, name)}: if one fails, the cluster stops`, `run three ${name}s`)
+    return failCheck(`${plural(votes.value, name)}: if one fails, the cluster stops`, `run three ${name}s`)
   if (votes.value % 2 === 0)
-    return failReadiness(
+    return failCheck(
       `${votes.value} ${name}s survive no more failures than ${votes.value - 1}`,
       `run ${votes.value - 1} or ${votes.value + 1}`,
       [],
@@ -219,7 +218,7 @@ interface NodeSettingRule<T> {
   readonly findProblem: (
     value: T,
     node: NodePrecautions,
-  ) => { readonly evidence: string; readonly severity?: ReadinessSeverity } | null
+  ) => { readonly evidence: string; readonly severity?: CheckSeverity } | null
   /** The text to show if no node has a problem. */
   readonly good: string
 }
@@ -315,7 +314,7 @@ const checkMemoryLimits = buildNodeSettingCheck({
 })
 
 /** Finds nodes that nothing starts again after a crash or a reboot. This applies only to Docker and to plain hosts. */
-const checkRestartPolicy = (facts: ReadinessFacts): ReadinessAnswer => {
+const checkRestartPolicy = (facts: ReadinessFacts): CheckOutcome | null => {
   const { platform } = facts.survey.target
   const nodes = listActiveDataNodes(facts.survey)
   if (platform !== 'docker' && platform !== 'hosts') return null
@@ -355,7 +354,7 @@ const hasEphemeralData = ({ volumes: all }: ClusterNode): boolean =>
   all.some(({ backing, state }) => backing === null && isKnownAs(state, 'intact')) ||
   (all.length > 0 && all.every(({ backing }) => backing === null))
 
-const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
+const checkDataVolumes = (facts: ReadinessFacts): CheckOutcome | null => {
   const { platform } = facts.survey.target
   if (platform !== 'docker' && platform !== 'kubernetes') return null
   const members = listActiveDataNodes(facts.survey)
@@ -364,7 +363,7 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
   const ephemeral = members.value.filter(hasEphemeralData).map(({ name }) => name)
   const [runtime, storage] = platform === 'docker' ? ['container', 'a named volume'] : ['pod', 'a volume claim']
   if (ephemeral.length > 0)
-    return failReadiness(
+    return failCheck(
       `the data of ${joinTruncated(ephemeral)} ends with its ${runtime}`,
       `keep it on ${storage}`,
       [],
@@ -373,7 +372,7 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
 
   const withoutVolumes = members.value.filter(({ volumes: own }) => own.length === 0).map(({ name }) => name)
   const examined = toEvidence(members.value.length, 'node')
-  const passUnlessUnseen = (text: string): ReadinessAnswer =>
+  const passUnlessUnseen = (text: string): CheckOutcome | null =>
     withoutVolumes.length > 0
       ? unknownReadiness(`kdr cannot see where ${joinTruncated(withoutVolumes)} stores its data`)
       : passReadiness(examined, text, NO_NODE_ANSWER)
@@ -413,14 +412,14 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
   return passUnlessUnseen('data outlasts pods, claims and StatefulSets')
 }
 
-const checkLocalVolumes = ({ survey }: ReadinessFacts): ReadinessAnswer => {
+const checkLocalVolumes = ({ survey }: ReadinessFacts): CheckOutcome | null => {
   if (survey.target.platform !== 'kubernetes') return null
   const nodes = listActiveDataNodes(survey)
   if (!nodes.known) return unknownReadiness(nodes.why)
 
   const machines = listUnprotectedMachines(nodes.value)
   if (machines.length > 0)
-    return failReadiness(
+    return failCheck(
       `the local volumes on ${joinTruncated(machines)} end with these machines: ` +
         'a node autoscaler may delete them while a recovery has removed their pods',
       'annotate the Kubernetes nodes, and new ones in their node pool; an annotation on a pod ends with the pod. ' +
@@ -436,7 +435,7 @@ const checkLocalVolumes = ({ survey }: ReadinessFacts): ReadinessAnswer => {
 /** The first broker always starts alone, so a smaller StatefulSet gains nothing from the policy Parallel. */
 const MIN_PODS_FOR_GROUPS = 3
 
-const checkPodManagement = ({ survey }: ReadinessFacts): ReadinessAnswer => {
+const checkPodManagement = ({ survey }: ReadinessFacts): CheckOutcome | null => {
   if (survey.target.platform !== 'kubernetes') return null
   if (!hasFacts(survey, 'members')) return unknownReadiness(explainUnread(survey, 'members').unknown)
   const workloads = listNodesWithRole(survey, 'broker').map(({ workload }) => workload)
@@ -449,7 +448,7 @@ const checkPodManagement = ({ survey }: ReadinessFacts): ReadinessAnswer => {
   if (sets.length === 0) return null
   const ordered = unique(listNames(sets.filter((set) => set.ordered)))
   if (ordered.length === 0) return passReadiness(toEvidence(sets.length, 'broker'), 'the brokers can start together')
-  return failReadiness(
+  return failCheck(
     `StatefulSet ${joinTruncated(ordered)} is OrderedReady: after an outage, each broker waits for the one before it`,
     'set podManagementPolicy: Parallel in its manifest, delete the StatefulSet with --cascade=orphan, and apply the manifest',
   )

@@ -2,23 +2,20 @@
 // checks of backups and drills are here; the others are in the files beside this one.
 
 import { compact } from '../../collections.ts'
-import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, kdr, kdrNext, type Message, uniqueMessages } from '../../model/advice.ts'
 import { type Capability, findLack, isManagedService } from '../../model/capabilities.ts'
-import { type GoodNews, toEvidence, toPlainWord } from '../../model/evidence.ts'
+import { toEvidence, toPlainWord } from '../../model/evidence.ts'
 import { nameScenario } from '../../model/survey.ts'
 import { formatInstant, minutes, plural } from '../../units.ts'
 import { explainUnreachable } from '../diagnosis/unreachable.ts'
+import { CHECK_SEVERITIES, type CheckOutcome, type CheckResult, failCheck } from '../findings.ts'
 import { BACKUP_DRILL_CHECK } from './backup-drill.ts'
 import {
   describeAge,
-  failReadiness,
   formatAge,
   passReadiness,
-  READINESS_SEVERITIES,
-  type ReadinessAnswer,
   type ReadinessCheck,
   type ReadinessFacts,
-  type ReadinessSeverity,
   unknownReadiness,
 } from './check.ts'
 import { CLUSTER_READINESS_CHECKS, TOPIC_READINESS_CHECKS } from './cluster.ts'
@@ -28,7 +25,7 @@ import { RESTORE_READINESS_CHECKS } from './restore.ts'
 
 const SET_STORE_HINT = 'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix'
 
-const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
+const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: ReadinessFacts): CheckOutcome | null => {
   if (!backups.known) return unknownReadiness(backups.why, backups.hint ?? SET_STORE_HINT)
 
   const { last, ofOthers, partial } = backups.value
@@ -37,7 +34,7 @@ const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: Readines
     ofOthers === true ? '; the store has backups with another cluster id, and a rebuilt cluster has a new one' : ''
   const install = kdr('readiness', 'install')
   if (last === null)
-    return failReadiness(
+    return failCheck(
       `there is no complete backup of this cluster${partialNote}${otherClusterNote}`,
       'make one, then schedule them',
       [kdr('backup', 'create'), install],
@@ -47,7 +44,7 @@ const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: Readines
   if (now - last.at <= limits.backup) return passReadiness(toEvidence(1, 'backup'), text)
   const evidence = `${text}, older than ${formatAge(limits.backup)}: later records exist only in the cluster`
 
-  return failReadiness(
+  return failCheck(
     evidence + partialNote,
     'back up more often',
     [kdr('backup', 'create', '--incremental'), install],
@@ -62,17 +59,17 @@ const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: Readines
 const PROTECT_SILENCE_MS = minutes(15)
 
 /** Checks that kdr protect still writes backups. The check does not apply where scheduled jobs make them. */
-const checkProtection = ({ backups, survey: { takenAt: now } }: ReadinessFacts): ReadinessAnswer => {
+const checkProtection = ({ backups, survey: { takenAt: now } }: ReadinessFacts): CheckOutcome | null => {
   const protectedAt = backups.known ? backups.value.protectedAt : undefined
   if (protectedAt === undefined) return null
   const text = `the last complete backup of kdr protect is ${describeAge(now, protectedAt)}`
   if (now - protectedAt <= PROTECT_SILENCE_MS) return passReadiness(toEvidence(1, 'backup'), text)
-  return failReadiness(`${text}: it has stopped, or it fails`, 'read its log, or install it again', [
+  return failCheck(`${text}: it has stopped, or it fails`, 'read its log, or install it again', [
     kdr('readiness', 'install', 'protect'),
   ])
 }
 
-const checkLastVerification = ({ backups, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
+const checkLastVerification = ({ backups, survey: { takenAt: now }, limits }: ReadinessFacts): CheckOutcome | null => {
   // If there is no store or no backup, `checkLastBackup` already reports that.
   if (!backups.known || (backups.value.last === null && backups.value.verified === null)) return null
 
@@ -83,7 +80,7 @@ const checkLastVerification = ({ backups, survey: { takenAt: now }, limits }: Re
     kdr('readiness', 'install'),
   ]
   if (found === null)
-    return failReadiness(
+    return failCheck(
       'no backup of this cluster was ever verified: it may be unreadable',
       'verify the last one, then do it every week',
       [verify, install],
@@ -91,21 +88,16 @@ const checkLastVerification = ({ backups, survey: { takenAt: now }, limits }: Re
 
   const text = `the last verification, of ${found.name}, is ${describeAge(now, found.at)}`
   if (found.outcome === 'corrupt')
-    return failReadiness(
-      `${text} and found damage`,
-      'make a new full backup and verify it',
-      [create, verify],
-      'critical',
-    )
+    return failCheck(`${text} and found damage`, 'make a new full backup and verify it', [create, verify], 'critical')
   if (found.outcome === 'incomplete')
-    return failReadiness(`${text} and found it incomplete`, 'make a complete backup and verify it', [create, verify])
+    return failCheck(`${text} and found it incomplete`, 'make a complete backup and verify it', [create, verify])
   if (now - found.at <= limits.verified) return passReadiness(toEvidence(1, 'verification'), text)
-  return failReadiness(text, 'verify a backup every week', [verify, install])
+  return failCheck(text, 'verify a backup every week', [verify, install])
 }
 
 const ARCHIVE_NAME_PREFIXES = ['full_backup_', 'incremental_backup_']
 
-const checkExpiryRules = ({ backups }: ReadinessFacts): ReadinessAnswer => {
+const checkExpiryRules = ({ backups }: ReadinessFacts): CheckOutcome | null => {
   const rules = backups.known ? backups.value.expiryRules : undefined
   if (rules === undefined) return null
   if (!rules.known)
@@ -128,14 +120,14 @@ const checkExpiryRules = ({ backups }: ReadinessFacts): ReadinessAnswer => {
       toEvidence(1, 'bucket'),
       'no lifecycle rule expires current archives, or makes them unreadable',
     )
-  return failReadiness(
+  return failCheck(
     `${harmful.join('; ')}, although later backups may still need them`,
     advise`let the bucket expire or archive only noncurrent versions,
       and delete old backups with ${kdr('backup', 'prune')}`,
   )
 }
 
-const checkDrills = ({ drills, drillsUnseen, survey, limits }: ReadinessFacts): ReadinessAnswer => {
+const checkDrills = ({ drills, drillsUnseen, survey, limits }: ReadinessFacts): CheckOutcome | null => {
   const now = survey.takenAt
   const all = drills.map(({ scenario, last }) => ({ scenario: nameScenario(scenario, survey), last }))
   const neverDrilled = all.filter(({ last }) => last === null).map(({ scenario }) => scenario)
@@ -159,7 +151,7 @@ const checkDrills = ({ drills, drillsUnseen, survey, limits }: ReadinessFacts): 
     kdr('drill', scenario),
   )
 
-  return failReadiness(
+  return failCheck(
     text.join('; '),
     'drill each scenario every month: a drill breaks only a disposable cluster',
     commands,
@@ -181,17 +173,9 @@ const READINESS_CHECKS: readonly ReadinessCheck[] = [
 ]
 export const READINESS_CHECK_IDS: readonly string[] = READINESS_CHECKS.map(({ id }) => id)
 
-export interface ReadinessResult {
-  readonly id: string
-  readonly title: string
-  /** The result. NOT_CHECKED means that a managed service does not offer what the check needs. */
-  readonly result: GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
-  /** How much a failure of this check would cost. */
-  readonly severity: ReadinessSeverity
+/** A result as `kdr readiness` prints it. Its JSON has every field, and calls the detail `evidence`. */
+export interface ReadinessResult extends Required<Omit<CheckResult, 'detail'>> {
   readonly evidence: Message
-  /** What to change, or null if nothing has to change. */
-  readonly fix: Message | null
-  readonly commands: readonly Message[]
   /** The configuration accepts this finding, so it does not affect the overall result. */
   readonly accepted: boolean
 }
@@ -214,11 +198,7 @@ const CAPABILITY_BY_CHECK: Readonly<Record<string, Capability>> = {
 /** The checks that are skipped for a managed service, which chooses its own defaults and hides its Kafka version. */
 const SERVICE_OWNED_CHECKS: ReadonlySet<string> = new Set(['new-topics', 'version'])
 
-const explainNotChecked = (
-  { survey }: ReadinessFacts,
-  id: string,
-  { result }: NonNullable<ReadinessAnswer>,
-): string | null => {
+const explainNotChecked = ({ survey }: ReadinessFacts, id: string, { result }: CheckOutcome): string | null => {
   if (SERVICE_OWNED_CHECKS.has(id) && isManagedService(survey)) return 'the service decides this'
   const capability = CAPABILITY_BY_CHECK[id]
   return result === 'UNKNOWN' && capability !== undefined ? findLack(survey, capability) : null
@@ -227,7 +207,7 @@ const explainNotChecked = (
 const compareResults = (a: ReadinessResult, b: ReadinessResult): number =>
   Number(a.accepted) - Number(b.accepted) ||
   Number(a.result === 'PASS') - Number(b.result === 'PASS') ||
-  READINESS_SEVERITIES.indexOf(a.severity) - READINESS_SEVERITIES.indexOf(b.severity) ||
+  CHECK_SEVERITIES.indexOf(a.severity) - CHECK_SEVERITIES.indexOf(b.severity) ||
   RESULT_RANK[toPlainWord(a.result)] - RESULT_RANK[toPlainWord(b.result)]
 
 /**
@@ -249,9 +229,10 @@ export const checkReadiness = (facts: ReadinessFacts, accepted: readonly string[
     const withoutFix = { id, title, severity, fix: null, commands: [], accepted: false }
     const skipped = explainNotChecked(facts, id, answer)
     if (skipped !== null) return [{ ...withoutFix, result: 'NOT_CHECKED', evidence: skipped }]
-    if (!('fix' in answer)) return [{ ...withoutFix, ...answer }]
-    const unseen = answer.fix === null && explainUnseen(facts)
-    return [{ id, title, ...answer, ...unseen, severity: answer.severity ?? severity, accepted: accepted.includes(id) }]
+    const { detail: evidence, commands = [], ...outcome } = answer
+    const result = { ...withoutFix, ...outcome, evidence, commands: uniqueMessages(commands) }
+    if (answer.result === 'PASS') return [result]
+    return [{ ...result, ...(result.fix === null && explainUnseen(facts)), accepted: accepted.includes(id) }]
   }).sort(compareResults)
 
 /**

@@ -2,10 +2,10 @@
 // read.
 import { describe, expect, it } from 'vitest'
 import {
+  type CheckGrade,
   computeOverallGrade,
   DEFAULT_HEALTH_THRESHOLDS,
   type GradedCheck,
-  type HealthGrade,
 } from '../../../src/judgement/findings.ts'
 import { checkClusterHealth } from '../../../src/judgement/health.ts'
 import type { PlainWord } from '../../../src/model/evidence.ts'
@@ -45,7 +45,7 @@ const skewed = (count: number, of: number): Survey => ({
     Array.from({ length: of }, (_, p) => makeRow('orders', p, [1, 2, 3], { leader: p < count ? 2 : 1 })),
   ),
 })
-const resultOf = (survey: Survey, id: string): HealthGrade | undefined =>
+const resultOf = (survey: Survey, id: string): CheckGrade | undefined =>
   checkClusterHealth(survey).find((check) => check.id === id)?.result
 
 /** `imok` from every server proves three processes. */
@@ -63,7 +63,7 @@ const leaderless = (mode: 'not-serving' | 'follower'): Survey => {
   })
 }
 
-const CASES: readonly (readonly [string, string, Survey, PlainWord<HealthGrade>])[] = [
+const CASES: readonly (readonly [string, string, Survey, PlainWord<CheckGrade>])[] = [
   ['brokers-registered', 'a dead broker', withDeadBroker(makeHealthySurvey(), 2), 'FAIL'],
   [
     'brokers-registered',
@@ -174,7 +174,7 @@ const CASES: readonly (readonly [string, string, Survey, PlainWord<HealthGrade>]
   ['canary', 'a produce error', canary({ problem: 'NOT_ENOUGH_REPLICAS' }), 'FAIL'],
   ['canary', 'an unknown round trip', { ...makeHealthySurvey(), canary: UNKNOWN_VALUE }, 'UNKNOWN'],
   ...['leaderless', 'under-min-isr', 'under-replicated', 'internal-topics', 'leader-balance'].map(
-    (id): readonly [string, string, Survey, HealthGrade] => [
+    (id): readonly [string, string, Survey, CheckGrade] => [
       id,
       'unreadable partitions',
       { ...makeHealthySurvey(), partitions: UNKNOWN_VALUE },
@@ -223,7 +223,7 @@ describe('checkClusterHealth', () => {
 })
 
 describe('computeOverallGrade', () => {
-  const check = (result: PlainWord<HealthGrade>): GradedCheck => ({
+  const check = (result: PlainWord<CheckGrade>): GradedCheck => ({
     id: result,
     title: '',
     result: toGrade(result),

@@ -88,7 +88,7 @@ export const printDoctorReport = (
     terminal.out(
       ...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${each.detail}`, terminal.columns, '', '        '),
     )
-    if (each.fix === null) continue
+    if (!each.fix) continue
     const [advice = '', ...manifest] = each.fix.split('\n')
     terminal.out(...wrapText(`fix: ${advice}`, terminal.columns, '        '))
     // A manifest is not wrapped, so that it can be copied.

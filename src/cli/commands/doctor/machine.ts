@@ -1,31 +1,25 @@
 // Defines a finding, which is the result of one check of `kdr doctor`, with advice on how to fix a problem. This file
 // also has the checks of this machine: whether it can run kdr, and whether it can run a lab.
+
 import fs from 'node:fs'
 import os from 'node:os'
 import { dirname, join } from 'node:path'
 import { compact } from '../../../collections.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import { errorMessage } from '../../../errors.ts'
+import type { CheckGrade, CheckResult } from '../../../judgement/findings.ts'
 import { advise, asNext, kdr, type Message } from '../../../model/advice.ts'
 import { findMissingLibraries, NATIVE_PACKAGES } from '../../../model/batches/native-libraries.ts'
-import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../../model/evidence.ts'
+import { claimGoodNews, type Evidence, toEvidence } from '../../../model/evidence.ts'
 import { formatBytes, GIB } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
 import { findLabTools } from '../../wiring/labs.ts'
 import { inspectStateFolder } from '../../wiring/world.ts'
 
-export interface DoctorFinding {
-  /** A stable id in kebab-case. */
-  readonly id: string
-  readonly title: string
+export interface DoctorFinding extends CheckResult {
   /** Whether a recovery needs this check to pass. If false, a failure only limits other features, such as drills. */
   readonly required: boolean
-  /** NOT_CHECKED means that the check does not apply, as on a managed service. Such a finding is never required. */
-  readonly result: GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
-  readonly detail: Message
-  /** How to fix the problem; null if there is none. */
-  readonly fix: Message | null
   /** The id of the finding whose problem kept kdr from checking this one. */
   readonly blockedBy?: 'brokers'
 }
@@ -33,7 +27,7 @@ export interface DoctorFinding {
 /** Returns the functions that make the findings of one check. */
 export const defineDoctorCheck = (id: string, title: string, need: 'required' | 'optional') => {
   const toFinding =
-    (result: DoctorFinding['result']) =>
+    (result: CheckGrade) =>
     (detail: Message, fix: Message | null = null): DoctorFinding => ({
       id,
       title,

@@ -7,6 +7,7 @@ import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import { advise, kdrNext } from '../model/advice.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import type { DiskPodSettings } from '../model/disks.ts'
+import { decodeText } from '../model/formats/text.ts'
 import type { Known } from '../model/known.ts'
 import type { PodSelectors, ServiceRoles } from '../model/node.ts'
 import type { ConfiguredObjectives } from '../model/objectives.ts'
@@ -23,30 +24,15 @@ interface ConfigFileText {
 }
 
 /**
- * Detects whether the file is UTF-8 or UTF-16, as editors and PowerShell save it. kdr guesses no other encoding. UTF-16
- * has a byte-order mark, or else one of its first two bytes is zero if the text begins with a plain character.
- */
-const detectConfigEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
-  const [first, second] = bytes
-  if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
-  if ((first === 0xfe && second === 0xff) || (first === 0 && second !== 0 && second !== undefined)) return 'utf-16be'
-  return 'utf-8'
-}
-
-/**
  * Decodes the file without its byte-order mark. Line ends become `\n`, and no-break spaces from web pages become plain
  * blanks. Throws RangeError.
  */
 const decodeConfigText = (bytes: Uint8Array): string => {
   try {
-    const text = new TextDecoder(detectConfigEncoding(bytes), { fatal: true }).decode(bytes)
-    return text.replace(/\r\n?/g, '\n').replaceAll('\u00a0', ' ')
+    return decodeText(bytes, { fatal: true }).replace(/\r\n?/g, '\n').replaceAll('\u00a0', ' ')
   } catch (cause) {
-    // Find the first bad line for the message. Decoding as Latin-1 cannot fail, so it can split the file into lines.
-    const lines = new TextDecoder('latin1').decode(bytes).split(/\r\n?|\n/)
-    const isUtf8 = (line: string) =>
-      Buffer.from(Buffer.from(line, 'latin1').toString('utf8')).equals(Buffer.from(line, 'latin1'))
-    throw new RangeError(`line ${lines.findIndex((line) => !isUtf8(line)) + 1} is not UTF-8 text`, { cause })
+    const lines = decodeText(bytes).split(/\r\n?|\n/)
+    throw new RangeError(`line ${lines.findIndex((line) => line.includes('\ufffd')) + 1} is not UTF-8 text`, { cause })
   }
 }
 

@@ -8,6 +8,7 @@ import * as v from 'valibot'
 import { unique } from '../../collections.ts'
 import { errorMessage, type KdrError, usageError } from '../../errors.ts'
 import { formatHostPort } from '../../model/connection.ts'
+import { decodeText } from '../../model/formats/text.ts'
 import { findExceededYamlLimit } from '../../model/formats/yaml-limits.ts'
 import { resolveProxyUrl } from '../http/proxy.ts'
 import {
@@ -56,17 +57,10 @@ const YAML_SCHEMA = CORE_SCHEMA.extend({
   implicit: [new Type('tag:yaml.org,2002:merge', { kind: 'scalar', resolve: (key) => key === '<<' })],
 })
 
-/** Reads a file as UTF-8, or as UTF-16 if it begins with that byte order mark, as PowerShell writes it. */
-const readKubeconfigText = (file: string): string => {
-  const bytes = readFileSync(file)
-  if (bytes[0] === 0xfe && bytes[1] === 0xff) bytes.swap16()
-  return bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf16le' : 'utf8')
-}
-
 /** Errors name a line or a field, but never quote it, because it may have a token. */
 const readKubeconfigFile = (file: string): KubeconfigFile => {
   try {
-    const text = readKubeconfigText(file)
+    const text = decodeText(readFileSync(file))
     // Only the first document counts. With `json`, the last of two equal keys wins.
     const content = loadAll(text, null, { json: true, schema: YAML_SCHEMA })[0] ?? {}
     const limit = findExceededYamlLimit(content, text)

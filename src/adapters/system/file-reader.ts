@@ -5,6 +5,7 @@ import { type FileHandle, open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createGunzip } from 'node:zlib'
 import { errorMessage, KdrError, onCode, usageError } from '../../errors.ts'
+import { decodeText } from '../../model/formats/text.ts'
 import { MAX_ZK_COPY_BYTES, MAX_ZK_SNAPSHOT_BYTES, type ZooKeeperFile } from '../../model/formats/zookeeper-data.ts'
 import type { InputFileReader } from '../../ports/world.ts'
 import { formatBytes, MIB } from '../../units.ts'
@@ -229,14 +230,11 @@ const readFileBytes = async (path: string): Promise<Buffer> => {
   }
 }
 
-/**
- * Reads a UTF-8 file, and drops its byte-order mark. Throws `file-unreadable`, also for another encoding, which would
- * be misread.
- */
+/** Reads a file in UTF-8 or UTF-16. Throws `file-unreadable`, also for another encoding, which would be misread. */
 const readFileText = async (path: string): Promise<string> => {
   const bytes = await readFileBytes(path)
   try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes)
+    return decodeText(bytes, { fatal: true })
   } catch {
     throw unreadableFileError(path, new Error('it is not UTF-8: save it in that encoding'))
   }

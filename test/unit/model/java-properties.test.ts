@@ -34,10 +34,15 @@ describe('a Java properties file', () => {
   it('is refused if it has an invalid Unicode escape, as in Java', () =>
     expect(() => read('path=C:\\users')).toThrow(RangeError))
 
+  it('is refused without quoting the value', () =>
+    expect(() => read('password=\\usecret')).toThrow(/^\\u without four hexadecimal digits$/))
+
   it('may be UTF-8 with or without a BOM, UTF-16 or ISO-8859-1', () => {
     expect(decodeJavaProperties(Buffer.from('\ufeffa=é'))).toBe('a=é')
     expect(decodeJavaProperties(Buffer.from('a=é'))).toBe('a=é')
     expect(decodeJavaProperties(Buffer.from('a=é', 'latin1'))).toBe('a=é')
+    // Windows-1252 would have the euro sign here.
+    expect(decodeJavaProperties(Buffer.from('a=\x80', 'latin1'))).toBe('a=\x80')
     expect(decodeJavaProperties(Buffer.from('\ufeffa=é', 'utf16le'))).toBe('a=é')
   })
 })

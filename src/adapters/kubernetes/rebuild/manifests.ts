@@ -6,6 +6,7 @@ import { isNumeric } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import type { Message } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { decodeText } from '../../../model/formats/text.ts'
 import { findExceededYamlLimit } from '../../../model/formats/yaml-limits.ts'
 import { formatBytes, MIB } from '../../../units.ts'
 import { isKubeJsonObject, type KubeJsonObject, type KubeManifest } from '../objects.ts'
@@ -114,16 +115,6 @@ const expandAliases = (document: unknown): unknown => {
   }
 
   return copy(document)
-}
-
-/** Decodes UTF-8, or UTF-16 with a byte order mark, which `>` writes in Windows PowerShell. */
-const decodeText = (bytes: Buffer): string => {
-  const mark = bytes.subarray(0, 2).toString('hex')
-  if (mark === 'fffe') return new TextDecoder('utf-16le').decode(bytes)
-  if (mark === 'feff')
-    // Big-endian text is swapped into little-endian. `& ~1` drops an odd last byte, on which `swap16` would throw.
-    return new TextDecoder('utf-16le').decode(Buffer.from(bytes.subarray(0, bytes.length & ~1)).swap16())
-  return new TextDecoder().decode(bytes)
 }
 
 /** Splits JSON objects that follow each other without `---`, as jq prints them. */

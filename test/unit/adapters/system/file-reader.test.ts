@@ -17,9 +17,11 @@ it('reads a file unchanged, as text and as bytes', async () => {
   expect(await createFileReader().bytes(path)).toEqual(Buffer.from('Größe\n'))
 })
 
-it('strips a byte-order mark, and rejects text that is not UTF-8', async () => {
+it('strips a byte-order mark, and rejects text that is neither UTF-8 nor UTF-16', async () => {
   const path = join(folder, 'schemas.json')
   writeFileSync(path, '\ufeff{}')
+  expect(await createFileReader().read(path)).toBe('{}')
+  writeFileSync(path, '\ufeff{}', 'utf16le')
   expect(await createFileReader().read(path)).toBe('{}')
   writeFileSync(path, Buffer.from('Größe', 'latin1'))
   await expect(createFileReader().read(path)).rejects.toMatchObject({

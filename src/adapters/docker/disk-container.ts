@@ -90,7 +90,7 @@ export const withDiskContainer = <T>(
       execInContainerRaw(engine, { id: temporary.id, name: `a container for ${name}` }, argv, signal)
     return async (argv, input) => {
       if (input === undefined) return exec(argv)
-      const tar = buildOneFileTar(INPUT_FILE, input)
+      const tar = await buildOneFileTar(INPUT_FILE, input)
       await engine.call(`write to the volumes of ${name}`, signal, (abortSignal) =>
         temporary.putArchive(tar, { path: '/', abortSignal }),
       )

@@ -1,6 +1,7 @@
-// A minimal tar reader and writer. The reader streams, so that kdr can get one small file or a list of names from a
-// container's folder without keeping the rest: a broker's disk may hold terabytes.
-import { KIB, TAR_BLOCK_BYTES } from '../../units.ts'
+// Reads tar streams, and writes an archive of one file. The reader streams, so that kdr can get one small file or a
+// list of names from a container's folder without keeping the rest: a broker's disk may hold terabytes.
+import type { ReadEntry } from 'tar'
+import { KIB, seconds, TAR_BLOCK_BYTES } from '../../units.ts'
 
 export interface TarEntry {
   readonly name: string
@@ -12,10 +13,7 @@ export interface TarEntry {
   readonly content: Buffer
 }
 
-/**
- * By default, only files up to this size are kept. That is enough for files such as meta.properties, and for tar's long
- * names.
- */
+/** By default, only files up to this size are kept. That is enough for files such as meta.properties. */
 const SMALL_FILE_BYTES = 64 * KIB
 
 /** Receives the content of one file as it arrives. */
@@ -41,103 +39,60 @@ export type TarEntrySource = (options: Required<TarReadOptions>) => AsyncIterabl
 
 const collectIfSmall: NonNullable<TarReadOptions['chooseCollector']> = (_, size) =>
   size <= SMALL_FILE_BYTES ? createChunkCollector() : null
-const EMPTY_BUFFER = Buffer.alloc(0)
-
-const readStringField = (block: Buffer, from: number, length: number): string => {
-  const field = block.subarray(from, from + length)
-  const end = field.indexOf(0)
-  return field.subarray(0, end < 0 ? length : end).toString('utf8')
-}
-
-/** Reads the size from a header. It is octal, or in base 256 if its first bit is set (GNU tar, star). */
-const readSizeField = (block: Buffer): number => {
-  const field = block.subarray(124, 136)
-  if (((field[0] ?? 0) & 0x80) === 0) return Number.parseInt(readStringField(block, 124, 12).trim() || '0', 8)
-  return Number(field.subarray(1).reduce((sum, byte) => sum * 256n + BigInt(byte), 0n))
-}
-
-/** Returns the path from a PAX header, whose records have the form `length path=name\n`. */
-const parsePaxPath = (content: Buffer): string | null =>
-  /(?:^|\n)\d+ path=([^\n]*)\n/.exec(content.toString('utf8'))?.[1] ?? null
 
 /**
  * Yields the entries of a tar stream as they arrive, with the content of the files that `chooseCollector` selects. It
- * destroys the stream when the caller stops reading, and throws if the data is not tar.
+ * chooses no collector before the caller has taken the previous entry. It destroys the stream when the caller stops
+ * reading, and throws if the data is not tar, or ends inside a file.
  */
 export async function* readTarEntries(
   stream: AsyncIterable<Uint8Array>,
   { chooseCollector = collectIfSmall, requireEndMark = false }: TarReadOptions = {},
 ): AsyncGenerator<TarEntry> {
-  const source = stream[Symbol.asyncIterator]()
-  let buffered: Buffer = Buffer.alloc(0)
-  /** Reads `length` bytes, fewer only at the end. Without a collector, they are dropped as they arrive. */
-  const take = async (length: number, collector: ChunkCollector | null): Promise<Buffer> => {
-    for (let left = length; left > 0; ) {
-      if (buffered.length === 0) {
-        const next = await source.next()
-        if (next.done === true && requireEndMark) throw new Error('the archive is cut off')
-        if (next.done === true) break
-        buffered = Buffer.from(next.value)
-      }
-      const part = buffered.subarray(0, left)
-      buffered = buffered.subarray(part.length)
-      left -= part.length
-      collector?.add(part)
-    }
-    return collector?.finish() ?? EMPTY_BUFFER
+  const { Parser } = await import('tar')
+  const state: { entry?: ReadEntry | undefined; collector?: ChunkCollector | null; hasEnded?: true } = {}
+  const collect = (entry: ReadEntry): void => {
+    state.entry = entry
+    state.collector = chooseCollector(entry.path, entry.size)
+    // The parser would skip the types that it does not know, such as a sparse log of ZooKeeper.
+    entry.ignore = false
+    entry.on('data', (part) => state.collector?.add(part))
   }
-  try {
-    for (let longName: string | null = null; ; ) {
-      // Each entry begins with a header block, and a block of zeros ends the archive. A header has the name at byte 0,
-      // the time at 136, the type at 156, the format at 257, and the name's prefix at 345.
-      const block = await take(TAR_BLOCK_BYTES, createChunkCollector())
-      if (block.length < TAR_BLOCK_BYTES || block[0] === 0) return
-      const size = readSizeField(block)
-      if (readStringField(block, 257, 5) !== 'ustar' || !Number.isSafeInteger(size) || size < 0)
-        throw new Error('the archive is not tar')
-      const padding = (TAR_BLOCK_BYTES - (size % TAR_BLOCK_BYTES)) % TAR_BLOCK_BYTES
-      const type = String.fromCharCode(block[156] ?? 0)
+  // The ratio of 0 keeps the parser from unpacking compressed data by itself.
+  const parser = new Parser({ strict: true, zstd: false, maxDecompressionRatio: 0 })
+  parser.on('entry', collect).on('ignoredEntry', collect)
+  parser.on('nullBlock', () => {
+    state.hasEnded = true
+  })
+  parser.on('error', (cause) => {
+    throw new Error('the archive is not tar', { cause })
+  })
 
-      // These entries (PAX and GNU) only carry the long name of the next entry.
-      if (type === 'x' || type === 'L') {
-        const content = await take(size, collectIfSmall('', size))
-        await take(padding, null)
-        longName = type === 'x' ? parsePaxPath(content) : readStringField(content, 0, content.length)
-        continue
-      }
+  for await (const chunk of stream) {
+    for (let rest = Buffer.from(chunk); rest.length > 0; ) {
+      // The parser gets one header, or the rest of one file, so that it never runs ahead of the caller.
+      const part = rest.subarray(0, state.entry?.blockRemain ?? TAR_BLOCK_BYTES)
+      rest = rest.subarray(part.length)
+      parser.write(part)
+      if (state.hasEnded) return
+      if (state.entry?.blockRemain !== 0) continue
 
-      const prefix = readStringField(block, 345, 155)
-      const name = longName ?? `${prefix === '' ? '' : `${prefix}/`}${readStringField(block, 0, 100)}`
-      longName = null
-      const content = await take(size, chooseCollector(name, size))
-      await take(padding, null)
-      yield {
-        name,
-        folder: type === '5',
-        size,
-        modifiedAt: Number.parseInt(readStringField(block, 136, 12).trim() || '0', 8) * 1000,
-        content,
-      }
+      const { path: name, type, size, mtime = 0 } = state.entry
+      state.entry = undefined
+      const modifiedAt = seconds(Math.floor(Number(mtime) / 1000))
+      const content = state.collector?.finish() ?? Buffer.alloc(0)
+      yield { name, folder: type === 'Directory', size, modifiedAt, content }
     }
-  } finally {
-    await source.return?.()
   }
+  if (requireEndMark || state.entry !== undefined) throw new Error('the archive is cut off')
 }
 
 /** Builds an archive of one file that every user may read. `name` must have at most 100 bytes. */
-export const buildOneFileTar = (name: string, content: Buffer): Buffer => {
-  const header = Buffer.alloc(TAR_BLOCK_BYTES)
-  const size = content.length.toString(8).padStart(11, '0')
-  // The header's fields by their offset: name, mode, size, checksum (blanks while it is computed), type and format.
-  const fields = { 0: name, 100: '0000644', 124: size, 148: ' '.repeat(8), 156: '0', 257: 'ustar\u000000' }
-  for (const [at, text] of Object.entries(fields)) header.write(text, Number(at))
-  header.write(
-    `${header
-      .reduce((sum, byte) => sum + byte, 0)
-      .toString(8)
-      .padStart(6, '0')}\0`,
-    148,
-  )
-  const padding = (TAR_BLOCK_BYTES - (content.length % TAR_BLOCK_BYTES)) % TAR_BLOCK_BYTES
-  return Buffer.concat([header, content, Buffer.alloc(padding + 2 * TAR_BLOCK_BYTES)])
+export const buildOneFileTar = async (name: string, content: Buffer): Promise<Buffer> => {
+  const { Header } = await import('tar')
+  // Zeros fill the file's last block, and two blocks of them end the archive.
+  const archive = Buffer.alloc((Math.ceil(content.length / TAR_BLOCK_BYTES) + 3) * TAR_BLOCK_BYTES)
+  new Header({ path: name, type: 'File', mode: 0o644, size: content.length }).encode(archive)
+  content.copy(archive, TAR_BLOCK_BYTES)
+  return archive
 }

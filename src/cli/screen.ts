@@ -2,18 +2,6 @@
 // that is rewritten in place) or a question that waits for an answer. Every write and every resize erases the footer
 // and draws it again below the output. While a question is shown, live lines are hidden.
 
-/** Characters that take two columns on every terminal, and characters that take none. */
-const WIDE_CHARACTER_PATTERN =
-  /[\p{Script=Han}\p{Script=Hiragana}\p{Script=Katakana}\p{Script=Hangul}\p{Emoji_Presentation}\u3000-\u303f\uff01-\uff60]/gu
-const ZERO_WIDTH_PATTERN = /[\p{Mn}\p{Me}\p{Cf}]/gu
-const countMatches = (text: string, pattern: RegExp): number => text.match(pattern)?.length ?? 0
-
-/** The number of columns that a text without colours takes. */
-export const countColumns = (plain: string): number =>
-  /^[ -~]*$/.test(plain)
-    ? plain.length
-    : [...plain].length + countMatches(plain, WIDE_CHARACTER_PATTERN) - countMatches(plain, ZERO_WIDTH_PATTERN)
-
 export interface Footer {
   readonly isQuestion: boolean
   /** Returns the lines of the footer. It is called for every redraw, so they can adapt to the size of the terminal. */

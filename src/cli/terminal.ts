@@ -8,6 +8,7 @@
 import { readFileSync } from 'node:fs'
 import { SourceMap } from 'node:module'
 import { fileURLToPath } from 'node:url'
+import stringWidth from 'fast-string-width'
 import { mapStrings } from '../engine/journal-values.ts'
 import { createRedactor, findEnvSecrets, type Redactor, UNAMBIGUOUS_SECRET_CHARS } from '../engine/redact.ts'
 import {
@@ -23,7 +24,7 @@ import {
 import { advise, kdr, listTextParts, type Message, spellCommands, spellParts } from '../model/advice.ts'
 import { escapeControlChars } from '../model/escaping.ts'
 import { type CommandSelection, spellCommand } from '../model/kdr-command.ts'
-import { countColumns, type Footer, type PinnedFooter, Screen } from './screen.ts'
+import { type Footer, type PinnedFooter, Screen } from './screen.ts'
 
 /**
  * The secrets to hide. `guessedSecrets` are the values of environment variables whose names suggest a secret. The sets
@@ -235,7 +236,7 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
     lines.map((line) => `${toTerminalText(spell(line))}\n`).join('')
   const screen = new Screen(host, (line) => ({
     text: toTerminalText(line),
-    width: countColumns(stripColours(sanitiseText(line))),
+    width: stringWidth(stripColours(sanitiseText(line))),
   }))
   const terminal: Terminal = {
     format,

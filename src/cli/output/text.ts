@@ -1,11 +1,11 @@
 // Text layout for a terminal: wrapping, tables, Markdown pages, symbols with an ASCII fallback. Every status is a word
 // or a symbol; colour only repeats it.
 
+import stringWidth from 'fast-string-width'
 import { joinTruncated } from '../../collections.ts'
 import { type Message, spellCommands } from '../../model/advice.ts'
 import { escapeControlChars } from '../../model/escaping.ts'
 import { splitOutsideCommands } from '../../model/kdr-command.ts'
-import { countColumns } from '../screen.ts'
 import { createPainter, sanitiseText, stripColours, type Terminal } from '../terminal.ts'
 
 type Paint = (text: string) => string
@@ -48,7 +48,7 @@ export const loadTextStyle = async (terminal: Pick<Terminal, 'colour' | 'unicode
 }
 
 /** Returns the number of columns that a line takes. */
-export const measureColumns = (text: string): number => countColumns(stripColours(text))
+export const measureColumns = (text: string): number => stringWidth(stripColours(text))
 
 // The next patterns only choose where a line may break. They work on finished texts, also on those from a journal.
 

@@ -7,7 +7,13 @@ import { basename, dirname, join, normalize, sep } from 'node:path'
 import { hasCode, KdrError, usageError } from '../../errors.ts'
 import { kdr } from '../../model/advice.ts'
 import type { JournalFile, RunFolder, RunStore, StateFiles } from '../../ports/run-store.ts'
-import { describeUnwritable, probeJournalSpace, requireJournalReserve, stateFolderError } from './state-folder.ts'
+import {
+  describeUnwritable,
+  probeJournalSpace,
+  replaceFileAtomically,
+  requireJournalReserve,
+  stateFolderError,
+} from './state-folder.ts'
 
 /** Syncs a folder to disk. A new file in it survives a crash only after that. */
 const syncFolder = (path: string): void => {
@@ -206,13 +212,7 @@ export const createFileRunStore = (root: string): RunStore => {
 
 const replaceFile = (path: string, text: string): void => {
   makeFolderDurably(dirname(path))
-  const temporary = join(dirname(path), `.${basename(path)}.${process.pid}`)
-  try {
-    fs.writeFileSync(temporary, text, { mode: 0o600, flush: true })
-    fs.renameSync(temporary, path)
-  } finally {
-    fs.rmSync(temporary, { force: true })
-  }
+  replaceFileAtomically(path, text)
 }
 
 /**

@@ -1,7 +1,7 @@
 // Helpers for writing to the state folder, where kdr keeps its journals and locks. They check its free space, explain
 // why it cannot be written, suggest another folder, and replace small files atomically. This matters because the state
 // folder is often on the same disk as a broker's data, which may be full.
-import fs, { closeSync, fsyncSync, openSync, renameSync, writeFileSync } from 'node:fs'
+import fs from 'node:fs'
 import { homedir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import type { ErrorCode } from '../../error-codes.ts'
@@ -142,13 +142,12 @@ export const checkStateFolderWritable = (root: string): KdrError | null => {
 /** Replaces a small file of kdr's own in one step: a reader sees the old file or the new one, never half of it. */
 export const replaceFileAtomically = (file: string, text: string, mode = 0o600): void => {
   const temporary = join(dirname(file), `.${basename(file)}.${process.pid}`)
-  const handle = openSync(temporary, 'w', mode)
   try {
-    // A single write may be short on a nearly full disk. This function writes everything, or throws.
-    writeFileSync(handle, text)
-    fsyncSync(handle)
+    // A single write may be short on a nearly full disk, which the package write-file-atomic does not notice. This
+    // function writes everything, or throws.
+    fs.writeFileSync(temporary, text, { mode, flush: true })
+    fs.renameSync(temporary, file)
   } finally {
-    closeSync(handle)
+    fs.rmSync(temporary, { force: true })
   }
-  renameSync(temporary, file)
 }

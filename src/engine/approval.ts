@@ -280,7 +280,10 @@ export class ApprovalMissingError extends KdrError {
     super(`approval is missing, and there is no terminal to ask for it: ${all}`, {
       code: 'approval-missing',
       exit: 'approvalMissing',
-      hint: referTo('approval', `run the command in a terminal, or add --non-interactive ${all}${manual}`),
+      hint: unmet.some(({ broker }) => broker !== undefined)
+        ? `only kdr's own timing shows that the broker is slow. Run the command in a terminal, or run the scenario ` +
+          `partitions without --if-needed, and with --non-interactive ${all}`
+        : referTo('approval', `run the command in a terminal, or add --non-interactive ${all}${manual}`),
     })
     const missing = new Set(flags)
     this.flags = flags

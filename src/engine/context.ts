@@ -225,6 +225,7 @@ export const createReadWorld = (
   rto: deps.scenario.objectives.rto,
   stallTimeout: DEFAULT_STALL_TIMEOUT_MS,
   selection: deps.selection,
+  interruptSignal: deps.interrupt.signal,
   survey: async (aspects?: readonly SurveyAspect[]) => {
     const toRead = aspects ?? [...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])]
     const base = aspects === undefined ? null : memory.last
@@ -492,7 +493,6 @@ export class RunContext {
         journal.record({ type: 'schema-ids.reserved', highestId, contexts }),
       journalConfirmedChange: (task, target) =>
         journal.record({ type: 'change.confirmed', task, target: encodeJournalValue(target, deps.selection) }),
-      interruptSignal: deps.interrupt.signal,
     }
   }
 

@@ -74,6 +74,8 @@ export interface GateRequirements {
   readonly allow?: Effect | undefined
   readonly confirm?: string | undefined
   readonly unfenced?: string | undefined
+  /** No grant meets this. The operator has to begin a run that names this broker, without `--if-needed`. */
+  readonly broker?: number | undefined
   /** Partitions such as `orders-3`, or `all`. */
   readonly acceptLoss?: readonly string[] | undefined
   /** The id of a team's own step, for `--step ID=done`. */

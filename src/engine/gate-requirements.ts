@@ -16,6 +16,7 @@ export const formatRequirements = ({
   allow,
   confirm,
   unfenced,
+  broker,
   acceptLoss = [],
   doneByHand,
 }: GateRequirements): readonly string[] =>
@@ -23,6 +24,7 @@ export const formatRequirements = ({
     allow !== undefined && `--allow ${allow}`,
     confirm !== undefined && `--confirm ${shellQuote(confirm)}`,
     unfenced !== undefined && `--unfenced ${unfenced}`,
+    broker !== undefined && `--broker ${broker}`,
     ...unique(acceptLoss).map(formatAcceptLossFlag),
     doneByHand !== undefined && `--step ${doneByHand}=done`,
   ])
@@ -48,6 +50,7 @@ export const findUnmetRequirements = (
     allow: grants.allow.some((effect) => effect === requires.allow) ? undefined : requires.allow,
     confirm: grants.confirm === name ? undefined : requires.confirm,
     unfenced: grants.unfenced === requires.unfenced ? undefined : requires.unfenced,
+    broker: requires.broker,
     acceptLoss: requires.acceptLoss?.filter((partition) => !accepted.has(partition)),
     // If the operator had given `--step`, kdr would not be asking.
     doneByHand: requires.doneByHand,

@@ -1,5 +1,5 @@
-// Defines the temporary changes that a run may leave behind if it ends early. A finished run takes them back. A repair,
-// such as the start of a broker, is not among them.
+// Defines the temporary changes that a run may leave behind if it ends early. A finished run takes them back, apart
+// from `moved-leaders`. A repair, such as the start of a broker, is not among them.
 //
 // The list is made in three parts: engine/left-changes/journal.ts reads it from a journal, check.ts compares it with a
 // survey, and describe.ts adds the sentences and commands.
@@ -48,6 +48,8 @@ interface ItemDetails {
     readonly temporary: readonly number[]
     readonly replicas: readonly number[] | null
   }
+  /** Partitions in which kdr has put a slow broker last. Only the operator gives it its leaderships back. */
+  'moved-leaders': ItemDetails['changed-replicas'] & { readonly replicas: readonly number[] }
   /** Brokers on which kdr was cut off while it changed log.cleaner.backoff.ms by 1 ms and back. */
   'cleaner-backoff': unknown
   /** The name is the URL of the Schema Registry, and `mode` is its mode before the run. */
@@ -74,6 +76,7 @@ export const LEFT_KINDS = [
   'suspended-retention',
   'postponed-quotas',
   'changed-replicas',
+  'moved-leaders',
   'throttles',
   'parallel-sets',
   'unclean-election-off',
@@ -111,6 +114,9 @@ export type DescribedChange<Text = Message> = LeftChange & {
   /** The commands that take the change back. */
   readonly commands: readonly Text[]
 }
+
+/** Whether the change is still to be taken back after its run has finished. */
+export const outlastsRun = ({ kind }: TemporaryChange): boolean => kind === 'moved-leaders'
 
 export const formatLeftChange = (change: DescribedChange<unknown>): string =>
   change.state === 'unchecked' ? `${change.what} (not checked: ${change.why})` : change.what

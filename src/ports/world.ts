@@ -104,7 +104,10 @@ export interface ReadWorld
    * The few Kafka requests that a step sends itself, because they depend on what it has read. All others are part of a
    * survey.
    */
-  readonly kafka: Pick<KafkaReader, 'endOfEpoch' | 'offsets' | 'fetch' | 'capabilities' | 'partialMetadata' | 'configs'>
+  readonly kafka: Pick<
+    KafkaReader,
+    'endOfEpoch' | 'offsets' | 'fetch' | 'capabilities' | 'partialMetadata' | 'configs' | 'ping'
+  >
   /** The diagnosis of a survey, from the same table as `kdr diagnose`. Pure. */
   readonly diagnose: (now: Survey) => Diagnosis
   /**
@@ -144,6 +147,11 @@ export interface ReadWorld
   readonly rto?: Millis
   /** How long the run waits for a missed answer. */
   readonly stallTimeout: Millis
+  /**
+   * Aborted by the first Ctrl-C. An `act` may then stop early, provided that a resume can see on the cluster how far it
+   * got.
+   */
+  readonly interruptSignal: AbortSignal
   /** Shows the progress of long work. It may be called as often as is convenient. */
   readonly reportProgress: (update: ProgressUpdate) => void
 }
@@ -157,11 +165,6 @@ export interface SchemaIdStores {
 
 /** What a step's `act` gets in addition. `change` has the ports that change the cluster. */
 export interface WriteWorld extends ReadWorld {
-  /**
-   * Aborted by the first Ctrl-C. An `act` may then stop early, provided that a resume can see on the cluster how far it
-   * got.
-   */
-  readonly interruptSignal: AbortSignal
   /** The id of the run. kdr's test topics have it in their names, so that a resumed run finds them. */
   readonly run: string
   readonly kafka: KafkaReader

@@ -3,13 +3,16 @@
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { type DecideSpec, type Decision, decide, type StepResolution } from '../engine/step.ts'
 import { listCutOffBrokers } from '../judgement/brokers/cut-off.ts'
-import { hasFacts } from '../model/facts.ts'
+import { nameBrokers } from '../model/broker-names.ts'
+import type { SlowBroker } from '../model/client-view.ts'
+import { hasFacts, type SurveyWith } from '../model/facts.ts'
 import { buildLossFinding } from '../model/loss.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
 import { type PollOptions, poll } from '../ports/retry.ts'
 import type { ReadWorld } from '../ports/world.ts'
+import { confirmSlowBrokers } from '../survey/broker-latency.ts'
 import { isProjected } from '../survey/projection.ts'
-import { type Millis, seconds } from '../units.ts'
+import { type Instant, type Millis, seconds } from '../units.ts'
 
 interface SurveyUntilOptions extends Partial<Omit<PollOptions<Survey>, 'until' | 'every'>> {
   /** The parts of the cluster's state to read. By default, kdr reads the standard ones. */
@@ -57,6 +60,19 @@ export const createRejoinWait = (aspects?: readonly SurveyAspect[]) => {
         world.reportProgress({ detail: `waiting to see whether ${name} recovers by itself` })
       },
     })
+}
+
+/** Watches whether these brokers, which are suspected since `since`, stay slow. Returns all slow brokers. */
+export const timeBrokers = async (
+  world: ReadWorld,
+  now: SurveyWith<'brokers'>,
+  brokers: readonly number[],
+  since: Instant,
+): Promise<readonly SlowBroker[]> => {
+  if (isProjected(now)) return []
+  world.reportProgress({ detail: `watching whether ${nameBrokers(brokers, 'answers', 'answer')} slowly` })
+  const suspects = brokers.map((broker) => ({ broker, since }))
+  return confirmSlowBrokers({ ...world, surveySignal: world.interruptSignal }, now, suspects)
 }
 
 /** Limits the incident's loss to acks=all if a broker is cut off from a working quorum. */

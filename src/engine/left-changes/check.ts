@@ -54,6 +54,14 @@ export const findRaisedBackoff = ({ rights }: Survey, broker: string): Known<num
     return value % 10 === 1 ? value : null
   })
 
+const REPLICA_ORDER_CHECK = {
+  aspects: ['partitions'] as const,
+  createTest:
+    ({ partitions }: Survey) =>
+    (item: LeftItem<'changed-replicas'>) =>
+      ifKnown(partitions, (table) => table.find(item)?.replicas.join() === item.temporary.join()),
+}
+
 const CHECKS: { readonly [Kind in LeftKind]: KindCheck<Kind> } = {
   'deleted-sets': {
     aspects: ['members'],
@@ -196,13 +204,8 @@ const CHECKS: { readonly [Kind in LeftKind]: KindCheck<Kind> } = {
           return topic !== undefined && ifKnown(topic.uncleanElection, (isOn) => !isOn)
         }),
   },
-  'changed-replicas': {
-    aspects: ['partitions'],
-    createTest:
-      ({ partitions }) =>
-      (item) =>
-        ifKnown(partitions, (table) => table.find(item)?.replicas.join() === item.temporary.join()),
-  },
+  'changed-replicas': REPLICA_ORDER_CHECK,
+  'moved-leaders': REPLICA_ORDER_CHECK,
   'cleaner-backoff': {
     aspects: ['rights'],
     createTest:

@@ -57,6 +57,12 @@ const GIVE_UP = 'To give the restore up'
 const alterTopic = ({ commands }: Context, name: string, settings: Readonly<Record<string, string | null>>) =>
   formatAlterConfigCommand(commands, { type: 'topic', name }, settings)
 
+const formatAssignment = (commands: Commands, partitions: readonly object[]) =>
+  commands.kafka('kafka-reassign-partitions', ['--execute', '--reassignment-json-file', '/dev/stdin'], {
+    version: 1,
+    partitions,
+  })
+
 const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind>, context: Context) => Description } =
   {
     'deleted-sets': ({ items, run }, { names, commands, findFolder, openRun }) => {
@@ -176,13 +182,28 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
         replicas ? [{ topic, partition, replicas }] : [],
       )
       const isShorter = items.some(({ temporary, replicas }) => temporary.length < (replicas?.length ?? 0))
-      const args = ['--execute', '--reassignment-json-file', '/dev/stdin']
       return {
         what: isShorter ? `kdr has removed a replica of ${names}` : `the replicas of ${names} are in another order`,
-        commands:
-          partitions.length === 0
-            ? []
-            : [commands.kafka('kafka-reassign-partitions', args, { version: 1, partitions })],
+        commands: partitions.length === 0 ? [] : [formatAssignment(commands, partitions)],
+      }
+    },
+    'moved-leaders': ({ items }, { names, commands }) => {
+      const broker = `broker ${items[0]?.temporary.at(-1)}`
+      const orders = items.map(({ topic, partition, replicas }) => ({ topic, partition, replicas }))
+      return {
+        what: `kdr has moved the leaderships of ${names} off slow ${broker}`,
+        undo: `To give them back once ${broker} is fast again`,
+        commands: [
+          formatAssignment(commands, orders),
+          commands.kafka(
+            'kafka-leader-election',
+            ['--election-type', 'preferred', '--path-to-json-file', '/dev/stdin'],
+            {
+              version: 1,
+              partitions: items.map(({ topic, partition }) => ({ topic, partition })),
+            },
+          ),
+        ],
       }
     },
     'cleaner-backoff': ({ items }, { names, survey, commands }) => ({

@@ -2,7 +2,7 @@
 
 import { EXIT_CODES } from '../../errors.ts'
 import { kdr, spellCommands } from '../../model/advice.ts'
-import { type DescribedChange, listLeftItems } from '../../model/left-changes.ts'
+import { type DescribedChange, listLeftItems, outlastsRun } from '../../model/left-changes.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import type { RunFolder } from '../../ports/run-store.ts'
@@ -33,10 +33,13 @@ export const reportLeftChanges = async (context: RunContext, folder: RunFolder, 
   const { deps, changed, failure, surveyMemory } = context
   const isFinal = isRunFinal({ outcome: end.outcome, exitCode: EXIT_CODES[end.exit].code })
   const inherited = deps.scenario.inheritedChanges?.(deps.options)
-  if (inherited === undefined && (isFinal || !changed)) return end
+  if (inherited === undefined && !changed) return end
+  const isComplete = inherited === undefined && isFinal
+  const made = readTemporaryChanges(readJournal(folder).lines).filter((each) => !isComplete || outlastsRun(each))
+  if (isComplete && made.length === 0) return end
 
   const { signal } = deps.interrupt
-  const changes = [...(inherited ?? []), ...readTemporaryChanges(readJournal(folder).lines)]
+  const changes = [...(inherited ?? []), ...made]
   const mayHaveMarks = deps.ports.platform.declarations !== undefined && !isPairRunKind(deps.scenario.id)
   const described = await observeLeftChanges(mayHaveMarks ? [...changes, MARKED_TOPICS] : changes, {
     ports: deps.ports,

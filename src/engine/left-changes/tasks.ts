@@ -80,6 +80,7 @@ const keepApplicationsStopped = (ledger: ChangeLedger): void => {
 
 type Assigned = TopicPartition & { readonly assigned?: readonly number[] }
 type Election = Assigned & { readonly reordered?: readonly number[] | null }
+type Reordering = TopicPartition & Readonly<Record<'order' | 'replicas', readonly number[]>>
 type Refetch = TopicPartition & Readonly<Record<'kept' | 'replicas', readonly number[]>>
 
 const toPartitionItem = ({ topic, partition }: TopicPartition) => ({
@@ -260,6 +261,13 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
     done: (ledger, { orders }: { orders: readonly TopicPartition[] }) =>
       ledger.remove('changed-replicas', orders.map(toPartitionItem)),
   }),
+  'leave-slow-broker': {
+    begun: (ledger, { moves }: { moves: readonly Reordering[] }) =>
+      ledger.add(
+        'moved-leaders',
+        moves.map((each) => ({ ...toPartitionItem(each), temporary: each.order, replicas: each.replicas })),
+      ),
+  },
   'fetch-again': {
     begun: (ledger, { refetches }: { refetches: readonly Refetch[] }) =>
       ledger.add(

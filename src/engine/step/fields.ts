@@ -235,7 +235,7 @@ export interface StepEffect<T> {
    * Returns an extra flag that a run without a terminal needs for this step, because `--allow` and `--confirm` do not
    * cover what the operator would have to type.
    */
-  readonly requires?: (target: T) => { readonly unfenced: string }
+  readonly requires?: (target: T) => { readonly unfenced: string } | { readonly broker?: number }
 }
 
 /** The fields of a step that changes nodes, or their Kubernetes operator. */

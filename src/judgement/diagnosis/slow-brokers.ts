@@ -1,25 +1,58 @@
-// Lets a broker that keeps answering slowly decide the verdict. A survey shows such a broker as healthy, or shows only
-// the consequences: replicas that lag, and requests that time out.
+// Lets a broker that keeps answering slowly decide the verdict, and plans its repair. A survey shows such a broker as
+// healthy, or shows only the consequences: replicas that lag, and requests that time out.
 
 import { compact } from '../../collections.ts'
 import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { LASTING_SLOWNESS_MS, type SlowBroker } from '../../model/client-view.ts'
 import { hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
-import { NO_RECOVERY } from '../../model/recovery.ts'
+import { formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
+import { NO_RECOVERY, nameRecovery } from '../../model/recovery.ts'
 import { type Diagnosis, type DiagnosisAdvice, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { formatDuration, plural } from '../../units.ts'
 import { isBrokerUp } from '../brokers/status.ts'
-import { evidenceFor, sortIds } from '../findings.ts'
+import { evidenceFor, joinTruncated, sortIds } from '../findings.ts'
+import type { LeaderChange } from '../plans/replica-repairs.ts'
 import { findStopRefusal } from './at-risk.ts'
 import { KEEP_OTHER_BROKERS } from './warnings.ts'
 
 const CHECK_THE_MACHINE = 'CPU, garbage collection, disk and network'
 
+/**
+ * Plans the moves of the partitions that the broker leads, or is preferred for. A slow follower drops out of the ISR, so
+ * a partition moves only if the others meet its min ISR. `staying` has the rest, and `unread` says why kdr cannot tell.
+ */
+export const planSlowLeaderMoves = (now: SurveyWith<'partitions'>, from: number) => {
+  const plan = { moves: [] as LeaderChange[], staying: [] as string[], unread: null as string | null }
+  for (const row of listAllPartitions(now)) {
+    const { topic, partition, leader, replicas, isr } = row
+    if (leader !== from && replicas[0] !== from) continue
+    const others = replicas.filter((id) => id !== from && isr.includes(id) && isBrokerUp(now, id))
+    const to = others.includes(leader) ? leader : others[0]
+    const minIsr = getEffectiveMinIsr(now.partitions.value, { ...row, leader: to ?? from })
+    if (to !== undefined && !minIsr.known)
+      plan.unread = `kdr could not read min.insync.replicas of ${topic}: ${minIsr.why}`
+    else if (to === undefined || !minIsr.known || others.length < minIsr.value) plan.staying.push(formatPartition(row))
+    else plan.moves.push({ topic, partition, from, to, because: `broker ${from} is slow` })
+  }
+  return plan
+}
+
+export const describeStayingLeaders = (staying: readonly string[]): string =>
+  `${joinTruncated(staying, 3)} cannot move, because too few other replicas are in sync`
+
+/** Counts the partitions whose leaders wait for this follower before they acknowledge a write with acks=all. */
+export const countFollowedPartitions = (now: SurveyWith<'partitions'>, broker: number): number =>
+  listAllPartitions(now).filter(({ leader, isr }) => leader !== broker && isr.includes(broker)).length
+
 /** Says what still waits for the broker, and offers its stop unless a guard would refuse that. */
 export const adviseOnSlowBroker = (now: SurveyWith<'partitions'>, broker: number): Message => {
-  const check = `check the ${CHECK_THE_MACHINE} of broker ${broker}`
-  const waiting = listAllPartitions(now).filter(({ leader, isr }) => leader !== broker && isr.includes(broker)).length
+  const { staying } = planSlowLeaderMoves(now, broker)
+  const check = compact([
+    `check the ${CHECK_THE_MACHINE} of broker ${broker}`,
+    staying.length > 0 && `Its leadership of ${describeStayingLeaders(staying)}`,
+  ]).join('. ')
+  const waiting = countFollowedPartitions(now, broker)
   if (waiting === 0) return check
   const cause = `${check}. Writes with acks=all can wait for it, because it is still in the ISR of ${plural(waiting, 'partition')}`
   const refusal = findStopRefusal(now, broker)
@@ -47,6 +80,10 @@ const chooseAdvice = (
 ): DiagnosisAdvice => {
   const [broker = -1, second] = slow
   const { recovery, next, instead } = diagnosis
+  const { moves, unread } = planSlowLeaderMoves(now, broker)
+  const repair = { scenario: 'partitions', broker, ifNeeded: true, cluster: now.target.cluster }
+  // The recovery reads a missing min ISR again.
+  if (second === undefined && (moves.length > 0 || unread !== null)) return { ...nameRecovery(repair), instead: null }
   if (!isConsequence(diagnosis, now, slow)) return { recovery, next, instead }
   const ofSeveral = `check the ${CHECK_THE_MACHINE} of these brokers, and kdr's own link to them`
   return { ...NO_RECOVERY, instead: second === undefined ? adviseOnSlowBroker(now, broker) : ofSeveral }

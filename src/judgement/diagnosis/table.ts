@@ -26,15 +26,16 @@ export interface ScenarioDiagnosis {
 /** The parts of a recovery scenario that the table is built from. */
 interface DiagnosableScenario {
   readonly id: string
+  readonly verdict: string
   readonly diagnosis: ScenarioDiagnosis | null
-  /** The scenario's flags by name. If it has `broker`, the advice names the broker. */
+  /** The scenario's flags by name. If a recovery of a failed broker has `broker`, the advice names the broker. */
   readonly flags: object
 }
 
 export interface DiagnosisTable {
   /** The first rule that holds gives the verdict. */
   readonly rows: readonly DiagnosisTableRule[]
-  /** Scenarios with the flag `--broker`. */
+  /** Scenarios whose flag `--broker` names the failed broker. */
   readonly scenariosWithBrokerFlag: ReadonlySet<string>
   /** Scenarios with the flag `--if-needed`. */
   readonly scenariosWithIfNeededFlag: ReadonlySet<string>
@@ -62,7 +63,9 @@ export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): 
       (one, other) => getRuleRank(one) - getRuleRank(other),
     ),
     decisions: new Map(scenarios.flatMap(({ id, diagnosis }) => (diagnosis ? [[id, diagnosis.applies]] : []))),
-    scenariosWithBrokerFlag: new Set(scenarios.flatMap(({ id, flags }) => ('broker' in flags ? [id] : []))),
+    scenariosWithBrokerFlag: new Set(
+      scenarios.flatMap(({ id, verdict, flags }) => ('broker' in flags && verdict === 'single-broker' ? [id] : [])),
+    ),
     scenariosWithIfNeededFlag: new Set(scenarios.flatMap(({ id, flags }) => ('ifNeeded' in flags ? [id] : []))),
   }
 }

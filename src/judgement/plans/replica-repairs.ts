@@ -37,10 +37,14 @@ interface PartitionRepair extends TopicPartition {
   readonly because: string
 }
 
-export interface LeaderMove extends PartitionRepair {
-  /** The broker with the damaged copy. */
+export interface LeaderChange extends Omit<PartitionRepair, 'replicas'> {
+  /** The broker that gives the leadership up. */
   readonly from: number
   readonly to: number
+}
+
+/** Takes the leadership from a damaged copy. */
+export interface LeaderMove extends PartitionRepair, LeaderChange {
   /** The offset at which a follower stood still, or null if none did. */
   readonly offset: number | null
 }

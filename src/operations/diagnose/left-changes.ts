@@ -8,7 +8,7 @@ import { describeLeftChanges } from '../../engine/left-changes/describe.ts'
 import { readTemporaryChanges } from '../../engine/left-changes/journal.ts'
 import { observeLeftChanges } from '../../engine/left-changes/observe.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
-import type { DescribedChange, TemporaryChange } from '../../model/left-changes.ts'
+import { type DescribedChange, outlastsRun, type TemporaryChange } from '../../model/left-changes.ts'
 import { isSameCluster } from '../../model/node.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
@@ -20,7 +20,7 @@ import { type Millis, parseInstant } from '../../units.ts'
 import type { DiagnosisPorts } from '../ports.ts'
 import type { World } from '../world.ts'
 
-/** Reads the temporary changes of these runs, which are ordered newest first. What a finished run leaves is meant. */
+/** Reads the temporary changes of these runs, which are ordered newest first. A finished run leaves few. */
 const readChangesOfRuns = (runs: readonly RunSummary[]) => {
   const byId = new Map(runs.map((summary) => [summary.run, summary]))
   const holdsFor = (run: string | null, test: (summary: RunSummary) => boolean) => {
@@ -29,7 +29,9 @@ const readChangesOfRuns = (runs: readonly RunSummary[]) => {
   }
   const all = readTemporaryChanges(...runs.map(({ lines }) => lines).reverse())
   return {
-    changes: all.filter(({ run }) => holdsFor(run, ({ finished }) => finished === null || !isRunFinal(finished))),
+    changes: all.filter(
+      (each) => outlastsRun(each) || holdsFor(each.run, ({ finished }) => finished === null || !isRunFinal(finished)),
+    ),
     findFolder: (run: string) => byId.get(run)?.path ?? run,
     isAbandoned: (run: string) => !holdsFor(run, acceptsResume),
     hasEndedBefore: (run: string | null, time: number) =>

@@ -1,5 +1,5 @@
 // Defines the scenario in which every broker serves, but partitions are stuck: a replica does not catch up, a
-// transaction hangs, a log cleaner has stopped, or a coordinator cannot load its partition.
+// transaction hangs, a log cleaner has stopped, a coordinator cannot load its partition, or their leader is slow.
 
 import { unique } from '../../collections.ts'
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
@@ -53,8 +53,12 @@ export const partitionsScenario: Scenario = {
     'A compacted topic grows on one broker',
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
-  flags: { ifNeeded: 'if no partition is stuck any more, verify the cluster instead of refusing' },
-  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --if-needed'],
+  flags: {
+    broker: 'the id or name of a slow broker: kdr moves its leaderships away, and repairs nothing else',
+    ifNeeded:
+      'if no partition is stuck any more, verify the cluster instead of refusing; with --broker, act only if it is still slow',
+  },
+  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --if-needed', '--cluster prod --broker 2'],
   diagnosis: { rules: [stoppedCleanerRule], applies: (now) => resolveStuckPartitions(now) },
   example: projectThrottleLeft,
   // kdr needs only read permissions on the platform, because it makes every repair through Kafka.
@@ -77,6 +81,11 @@ export const partitionsScenario: Scenario = {
   page: async () => (await import('./page.ts')).writePartitionsPage,
   steps: async (sources) => {
     const { wirePartitions } = await import('./tasks.ts')
-    return (options) => arrangeTasks(PARTITIONS_STEPS, wirePartitions(options, sources))
+    const { wireSlowBroker } = await import('./slow-broker.ts')
+    return (options) =>
+      arrangeTasks(
+        PARTITIONS_STEPS,
+        options.broker === null ? wirePartitions(options, sources) : wireSlowBroker(options.broker, options),
+      )
   },
 }

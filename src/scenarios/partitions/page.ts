@@ -76,6 +76,10 @@ export const writePartitionsPage = (site: PageSite): PageTexts<typeof PARTITIONS
           warning: "Do not delete a replica's folder by hand. It may have records that the leader lacks.",
           commands: [recover],
         },
+        {
+          text: 'If one broker keeps answering slowly, let kdr move its leaderships away:',
+          commands: [kdrLine('recover', 'partitions', '--broker', 'BROKER_ID')],
+        },
       ],
       workedIf: 'no partition is under-replicated.',
       check: [underReplicated],

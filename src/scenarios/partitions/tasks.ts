@@ -1,6 +1,7 @@
 // Builds the tasks that repair stuck partitions, which steps.ts arranges into numbered steps. The tasks that find and
 // abort hanging transactions are defined here too.
 
+import type { Tasks } from '../../engine/outline.ts'
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { findMissedFact } from '../../judgement/brokers/status.ts'
 import {
@@ -217,7 +218,8 @@ const requireCleanersWork = (): Step =>
     summary: (text) => text,
   })
 
-export type PartitionsTasks = ReturnType<typeof wirePartitions>
+/** The repair of a slow broker has only some of these tasks. */
+export type PartitionsTasks = Partial<Record<keyof ReturnType<typeof wirePartitions>, Tasks>>
 
 export const wirePartitions = ({ thresholds, stability, ifNeeded }: RecoveryOptions, sources: ScenarioSources) => {
   const stuck = identifyStuckPartitions(ifNeeded)

@@ -374,6 +374,7 @@ export const planCanary = (
   clock: Clock,
   required: readonly number[],
   concurrent: boolean,
+  follower?: number,
 ): StepResolution<CanaryTarget> => {
   if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}` }
   const unreachable = now.brokers.value.find(
@@ -389,6 +390,7 @@ export const planCanary = (
   // topic shows whether it is alive.
   const isLive = ({ registered }: SurveyedBroker) => isKnownTrue(registered) || (concurrent && !registered.known)
   const live = now.brokers.value
+    .filter(({ id }) => id !== follower)
     .filter((broker) => isLive(broker) && (required.includes(broker.id) || isReachableByClients(broker)))
     .map(({ id }) => id)
   const missing = required.filter((id) => !live.includes(id))
@@ -399,9 +401,11 @@ export const planCanary = (
   if (live.length === 0)
     return { unknown: now.brokers.value.some(isLive) ? 'no registered broker answers' : 'no broker is registered' }
 
-  return {
-    target: { topic: generateCanaryTopicName(clock, concurrent), assignments: assignCanaryReplicas(live) },
-  }
+  const follows = now.brokers.value.some((broker) => broker.id === follower && isLive(broker))
+  const assignments = assignCanaryReplicas(live).map((replicas) =>
+    follower !== undefined && follows ? [...replicas.slice(0, 2), follower] : replicas,
+  )
+  return { target: { topic: generateCanaryTopicName(clock, concurrent), assignments } }
 }
 
 /** Sends one round through a cluster that looks healthy. A slow write counts as one that works. */
@@ -440,6 +444,8 @@ interface CanaryStepOptions {
   /** Returns the brokers that the canary must test. The step does not pass unless they are all registered. */
   readonly through: () => readonly number[]
   readonly thresholds: HealthThresholds
+  /** A slow broker that leads no partition of the canary, and follows in each. */
+  readonly follower?: number
   readonly id?: 'canary' | 'canary-when-built'
   /** Whether other kdr runs may be active at the same time, as with `kdr verify`. */
   readonly concurrent?: boolean
@@ -448,6 +454,7 @@ interface CanaryStepOptions {
 export const sendCanaryRecords = ({
   through,
   thresholds,
+  follower,
   id = 'canary',
   concurrent = false,
 }: CanaryStepOptions): Step =>
@@ -462,7 +469,7 @@ export const sendCanaryRecords = ({
     waitsFor: 'canary',
     budget: { expected: seconds(5), scalesWithCluster: true },
     guards: [],
-    resolve: async (world) => planCanary(await world.survey(), world.clock, through(), concurrent),
+    resolve: async (world) => planCanary(await world.survey(), world.clock, through(), concurrent, follower),
     preview: ({ topic, assignments }) => ({
       sentence:
         `create ${topic} with ${assignments.length} partitions, send ${CANARY_RECORDS_PER_PARTITION} records to each, ` +

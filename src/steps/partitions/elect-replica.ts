@@ -71,7 +71,7 @@ const listReorderings = (choices: readonly ChosenLeader[]): readonly ReplicaOrde
  * once, even without an ISR (KIP-455; ReplicationControlManager.changePartitionReassignment). Returns Kafka's error
  * for each partition that it has refused.
  */
-const reorderReplicas = async (
+export const reorderReplicas = async (
   world: WriteWorld,
   requested: readonly ReplicaOrder[],
   signal: AbortSignal,

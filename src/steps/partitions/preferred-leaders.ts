@@ -9,6 +9,7 @@ import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { describeTrimmedReplica } from '../../judgement/loss/removed-segments.ts'
 import { listNonPreferredLeaders, needsPreferredElection } from '../../judgement/plans/reassignment.ts'
 import { findUnread } from '../../judgement/unread-facts.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
@@ -18,6 +19,7 @@ import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectPreferredLeaders } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
+import { timeBrokers } from '../polling.ts'
 import type { LeaderStarts } from './log-starts.ts'
 import { formatElectionCommand } from './tool-commands.ts'
 
@@ -130,6 +132,16 @@ interface PreferredElectionTarget {
 const listUnreachableBrokers = ({ brokers }: SurveyWith<'brokers'>): readonly SurveyedBroker[] =>
   brokers.value.filter(({ advertised }) => advertised !== undefined && !isKnownTrue(advertised))
 
+/** A canary that takes this long is a reason to time the brokers before they get leaderships. */
+const SUSPECT_CANARY_MS = seconds(1)
+
+/** Returns those of these brokers that keep answering slowly. Their leaderships would slow the clients down again. */
+const findSlowCandidates = async (world: ReadWorld, now: SurveyWith<'brokers'>, candidates: readonly number[]) => {
+  const isSuspect = now.canary.known && now.canary.value.p99 >= SUSPECT_CANARY_MS
+  const slow = isSuspect && candidates.length > 0 ? await timeBrokers(world, now, candidates, world.clock.now()) : []
+  return slow.flatMap(({ broker, isLasting }) => (isLasting && candidates.includes(broker) ? [broker] : []))
+}
+
 const describePreferred = (broker: number | null): string =>
   broker === null ? 'the preferred replicas' : `broker ${broker}`
 const describeLeading = (broker: number | null): string =>
@@ -187,13 +199,15 @@ export const electPreferredLeaders = ({
       const unreachable = listUnreachableBrokers(now)
       const ledByOthers = listNonPreferredLeaders(now, broker ?? undefined)
       // Leave out the partitions whose preferred leader clients could not reach.
-      const preferred = ledByOthers
+      const reachable = ledByOthers
         .map(({ topic, partition }) => ({
           topic,
           partition,
           broker: table.find({ topic, partition })?.replicas[0] ?? -1,
         }))
         .filter((replica) => !unreachable.some(({ id }) => id === replica.broker))
+      const slow = await findSlowCandidates(world, now, unique(reachable.map((replica) => replica.broker)))
+      const preferred = reachable.filter((replica) => !slow.includes(replica.broker))
 
       // Also leave out those whose preferred leader lacks old records, because the others would then delete them too.
       const trimmed = await leaderStarts.findRunning(world, now, isProjected(now) ? [] : preferred)
@@ -208,6 +222,8 @@ export const electPreferredLeaders = ({
           nothing: `NOT ELECTED: ${joinTruncatedBy(trimmed.value, describeTrimmedReplica, 3)}`,
           warning: 'followed-up',
         }
+      if (slow.length > 0)
+        return { nothing: `NOT ELECTED: ${nameBrokers(slow, 'is', 'are')} still slow`, warning: 'notice' }
 
       const [first] = ledByOthers.length === 0 ? [] : unreachable
       if (first === undefined) return { nothing: `${describeLeading(broker)} every partition where that is possible` }

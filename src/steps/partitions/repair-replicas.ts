@@ -6,7 +6,16 @@
 // A "copy" is the log that one broker has of a partition, and a "refetch" is the planned deletion of such copies.
 
 import { compact } from '../../collections.ts'
-import { act, type Decision, doneWith, type Guard, nothingUnless, type Step } from '../../engine/step.ts'
+import type { WriteStepSpec } from '../../engine/step/kinds.ts'
+import {
+  act,
+  type Decision,
+  doneWith,
+  type Guard,
+  nothingUnless,
+  type Step,
+  type StepResolution,
+} from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -22,7 +31,7 @@ import {
 import { createLinkWatch } from '../../judgement/plans/link-progress.ts'
 import {
   createDeletionCheck,
-  type LeaderMove,
+  type LeaderChange,
   type ReplicaRefetch,
   type ReplicaRepairPlan,
 } from '../../judgement/plans/replica-repairs.ts'
@@ -57,7 +66,9 @@ import {
 import { checkLeaderRecords } from '../../survey/stalls.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
+import { reorderReplicas } from './elect-replica.ts'
 import { createLeaderStarts } from './log-starts.ts'
+import { electInBatches } from './preferred-leaders.ts'
 import { noReassignmentGuard } from './reassign.ts'
 import { readLeaderEpochEndOffsets } from './replica-disks.ts'
 import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
@@ -86,30 +97,38 @@ export const assignReplicas = async (world: WriteWorld, all: readonly ReplicaAss
 
 const unreadablePartitions = (why: string) => ({ unknown: `the partitions could not be read: ${why}` })
 
-interface OrderedLeaderMove extends LeaderMove {
-  /** The new replica order. The damaged copy comes last, so that no election prefers it. */
+interface OrderedLeaderMove extends LeaderChange {
+  /** The replica order before the move. */
+  readonly replicas: readonly number[]
+  /** The new replica order. The old leader comes last, so that no election prefers it. */
   readonly order: readonly number[]
 }
 
-export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
+interface LeaderMoveSpec extends Pick<WriteStepSpec<unknown>, 'id' | 'title' | 'why' | 'requires'> {
+  readonly planMoves: (world: ReadWorld) => Promise<StepResolution<readonly LeaderChange[]>>
+  /** What the operator should know before the answer. */
+  readonly listNotes: (moves: readonly LeaderChange[]) => readonly string[]
+}
+
+/** Builds a step that puts the old leader last in the order of the replicas, and elects the new one. */
+export const buildLeaderMoveStep = ({ planMoves, listNotes, ...spec }: LeaderMoveSpec): Step =>
   act<{ readonly moves: readonly OrderedLeaderMove[] }>({
-    id: 'leave-damaged-copies',
-    title: 'Move leadership off damaged copies',
-    why: 'Followers and consumers cannot read past the damage. Another replica in sync has the same records.',
+    ...spec,
     effect: 'change',
     aspects: ['partitions'],
     budget: { expected: seconds(5) },
     guards: [hasQuorumGuard(), noReassignmentGuard(({ moves }) => moves.map(formatPartition))],
     resolve: async (world) => {
-      if (plan.value().moves.length === 0) return { nothing: 'no leader has a damaged copy' }
+      const planned = await planMoves(world)
+      if (!('target' in planned)) return planned
       const now = await world.survey()
       if (!hasFacts(now, 'partitions')) return explainUnread(now, 'partitions')
-      const moves = plan.value().moves.flatMap((move) => {
+      const moves = planned.target.flatMap((move) => {
         const { replicas = [], leader } = findRow(now, move) ?? {}
-        // `move.from` has the damaged copy. The move is needed while that broker leads or is the preferred leader.
+        // The move is needed while the old leader leads, or is the preferred leader.
         if (leader !== move.from && replicas[0] !== move.from) return []
         const order = [move.to, ...without(replicas, [move.to, move.from]), move.from]
-        return replicas.includes(move.to) ? [{ ...move, order }] : []
+        return replicas.includes(move.to) ? [{ ...move, replicas, order }] : []
       })
       if (moves.length === 0) return { nothing: 'other brokers lead already' }
 
@@ -126,7 +145,7 @@ export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
     },
     preview: ({ moves }, commands) => ({
       sentence: `make ${joinTruncatedBy(moves, (each) => `broker ${each.to} leader of ${formatPartition(each)}`, 3)}`,
-      changes: [...moves.slice(0, MAX_LISTED).map(({ because }) => because), 'clients follow within seconds'],
+      changes: [...listNotes(moves), 'clients follow within seconds'],
       commands: [
         formatReassignCommand(
           commands,
@@ -136,16 +155,16 @@ export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
       ],
     }),
     act: async (world, { moves }, signal) => {
-      await assignReplicas(
-        world,
-        moves.map((each) => toAssignment(each, each.order)),
-        signal,
-      )
-      // Repeat the election, because it has no effect until the new order has arrived.
+      const orders = moves.map((each) => toAssignment(each, each.order))
+      const refused = await reorderReplicas(world, orders, signal)
+      if (refused.size > 0) throw new KdrError(describeKafkaRefusals(refused), { code: 'reassignment-refused' })
+      // Repeat the election, because it has no effect until the controller has finished the reassignment.
+      let pending = moves
       const elect = async () => {
-        await world.change.kafka.electLeaders('preferred', moves, signal)
+        await electInBatches(world, pending, signal)
         const now = await world.survey(['partitions'])
-        return moves.every((each) => findRow(now, each)?.leader !== each.from)
+        pending = pending.filter((each) => findRow(now, each)?.leader === each.from)
+        return pending.length === 0
       }
       await poll(world.clock, elect, { ...PROPAGATION, until: Boolean, signal })
     },
@@ -161,8 +180,18 @@ export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
       })
       return left.length === 0
         ? { state: 'done', detail: `${joinTruncatedBy(moves, formatPartition)}: another replica leads` }
-        : { state: 'not-started', detail: `the damaged copy still leads ${joinTruncatedBy(left, formatPartition)}` }
+        : { state: 'not-started', detail: `the old leader still leads ${joinTruncatedBy(left, formatPartition)}` }
     },
+  })
+
+export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
+  buildLeaderMoveStep({
+    id: 'leave-damaged-copies',
+    title: 'Move leadership off damaged copies',
+    why: 'Followers and consumers cannot read past the damage. Another replica in sync has the same records.',
+    planMoves: async () =>
+      plan.value().moves.length === 0 ? { nothing: 'no leader has a damaged copy' } : { target: plan.value().moves },
+    listNotes: (moves) => moves.slice(0, MAX_LISTED).map(({ because }) => because),
   })
 
 /** Restarts a broker's cleaner threads by changing a setting of the cleaner, and then changing it back. */

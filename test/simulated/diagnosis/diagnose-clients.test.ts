@@ -481,10 +481,10 @@ describe('kdr recover without a scenario', () => {
   it.each([
     [300, 'ok'],
     [seconds(4), 'refused'],
-  ])('ends, if a broker takes %s ms to answer, with the status %s', async (delay, exit) => {
+  ])('ends, if a broker takes %s ms to answer and kdr may not watch it, with the status %s', async (delay, exit) => {
     const simulation = await openCluster()
     const kafka = delayPings(simulation, (id) => (id === 2 ? delay : 0))
-    expect(await recoverWithoutRun(simulation, { kafka })).toMatchObject({ exit })
+    expect(await recoverWithoutRun(simulation, { kafka, mayWait: false })).toMatchObject({ exit })
   })
 
   it('does not fail for an abandoned group or an open transaction', async () => {

@@ -311,7 +311,7 @@ describe('flags that apply to some scenarios only', () => {
     ['recover topic orders --first orders', '--first applies to complete-loss only'],
     ['recover complete-loss --workers 2', '--workers needs --in-cluster'],
     ['recover complete-loss --image kdr', '--image needs --in-cluster'],
-    ['recover complete-loss --broker 1', '--broker applies to single-broker, disk-full only'],
+    ['recover complete-loss --broker 1', '--broker applies to single-broker, disk-full, partitions only'],
     ['recover complete-loss --gone ,', 'Write broker ids'],
     ['recover complete-loss --accept-loss everything', 'does not name partitions'],
   ])('are rejected with exit code 2 in kdr %s', async (line, says) => {

@@ -310,7 +310,7 @@ export const formatDiagnosis = (
   const width = columns - LABEL_COLUMNS
   const entries = listStoryEntries(view, width, verbose)
   const { verdict } = view.diagnosis
-  const leftChanges = formatLeftChanges(view.left ?? [], width, view.command).flatMap((lines) =>
+  const leftChanges = formatLeftChanges(view.left ?? [], width, view.command, !verbose).flatMap((lines) =>
     labelLines('Left:', lines),
   )
 

@@ -1,0 +1,136 @@
+// Builds the tasks of `kdr recover partitions --broker`, which move the leaderships of a slow broker away. Nothing is
+// restarted, so the broker stays slow, and the usual verification of the whole cluster could not pass.
+
+import { compact } from '../../collections.ts'
+import { type Decision, decide, doneWith, type Step, verify } from '../../engine/step.ts'
+import {
+  adviseOnSlowBroker,
+  countFollowedPartitions,
+  describeStayingLeaders,
+  planSlowLeaderMoves,
+} from '../../judgement/diagnosis/slow-brokers.ts'
+import { joinTruncated, sortIds } from '../../judgement/findings.ts'
+import { kdr } from '../../model/advice.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
+import { isUnresponsive, LASTING_SLOWNESS_MS } from '../../model/client-view.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions } from '../../model/facts.ts'
+import { nameCommand } from '../../model/kdr-command.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { explainUnlistedBrokers, findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
+import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+import { buildLeaderMoveStep } from '../../steps/partitions/repair-replicas.ts'
+import { timeBrokers } from '../../steps/polling.ts'
+import { isProjected } from '../../survey/projection.ts'
+import { formatDuration, type Millis, plural, seconds } from '../../units.ts'
+import type { RecoveryOptions } from '../shared/scenario.ts'
+import type { PartitionsTasks } from './tasks.ts'
+
+interface SlowBrokerFinding {
+  readonly broker: number
+  /** Neither the operator nor a leader, by dropping it from an ISR, confirms that the broker is slow. */
+  readonly isOnlyTimed: boolean
+}
+
+/** With `ifNeeded`, the diagnosis has chosen the broker. It has watched for long enough, so kdr only looks again. */
+const checkSlowBroker = (broker: number, ifNeeded: boolean): Decision<SlowBrokerFinding> =>
+  decide<SlowBrokerFinding>({
+    id: 'find-slow',
+    title: 'Check the slow broker',
+    brief: true,
+    why: 'The other brokers take over its load, so they must be fast.',
+    budget: { expected: seconds(10) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      const problem = findCoordinationProblem(now)
+      if (problem !== null) return problem
+      if (!hasFacts(now, 'brokers', 'partitions')) return explainUnread(now, 'brokers', 'partitions')
+      if (!listAllBrokerIds(now).includes(broker)) return explainUnlistedBrokers(now, [broker], listAllBrokerIds(now))
+      if (!ifNeeded || isProjected(now)) return { target: { broker, isOnlyTimed: false } }
+
+      const slow = await timeBrokers(world, now, [broker], world.clock.now() - LASTING_SLOWNESS_MS)
+      if (!slow.some((each) => each.broker === broker))
+        return { blocked: `broker ${broker} is not slow any more: there is nothing to recover`, nothingToRecover: true }
+      const others = sortIds(
+        slow.filter((each) => each.broker !== broker && isUnresponsive(each)).map((each) => each.broker),
+      )
+      if (others.length > 0)
+        return {
+          blocked: `${nameBrokers(others, 'is', 'are')} slow too, and kdr relieves one broker at most`,
+          hint: kdr('diagnose'),
+        }
+      const hasDroppedOut = listAllPartitions(now).some(
+        ({ replicas, isr }) => replicas.includes(broker) && !isr.includes(broker),
+      )
+      return { target: { broker, isOnlyTimed: !hasDroppedOut } }
+    },
+    summary: () => (ifNeeded ? `broker ${broker} is still slow` : `you have named broker ${broker} as slow`),
+  })
+
+const moveLeadersOffSlowBroker = (slow: Decision<SlowBrokerFinding>): Step =>
+  buildLeaderMoveStep({
+    id: 'leave-slow-broker',
+    title: 'Move the leaderships off the slow broker',
+    why: 'Clients wait for a slow leader. As the last replica, it does not get its leaderships back from Kafka.',
+    planMoves: async (world) => {
+      const now = await world.survey()
+      if (!hasFacts(now, 'brokers', 'partitions')) return explainUnread(now, 'brokers', 'partitions')
+      const { broker } = slow.value()
+      const { moves, staying, unread } = planSlowLeaderMoves(now, broker)
+      if (unread !== null) return { unknown: unread }
+      if (moves.length > 0) return { target: moves }
+      return staying.length === 0 || world.hasSettled('leave-slow-broker')
+        ? { nothing: `broker ${broker} has no leadership to move` }
+        : { blocked: describeStayingLeaders(staying), hint: adviseOnSlowBroker(now, broker) }
+    },
+    requires: () => (slow.value().isOnlyTimed ? { broker: slow.value().broker } : {}),
+    listNotes: (moves) =>
+      compact([
+        `slow broker ${slow.value().broker} stays the last replica of ${plural(moves.length, 'partition')} until you undo that`,
+        slow.value().isOnlyTimed &&
+          "only kdr's own timing shows that it is slow, so kdr's link to it may be at fault. Check that clients suffer",
+      ]),
+  })
+
+/** Builds the step that says whether writes are fast again. The canary has given the broker time to leave its ISRs. */
+const verifyWriteTimes = (broker: number, limit: Millis): Step =>
+  verify<null>({
+    id: 'verify-write-times',
+    title: 'Check that writes are fast again',
+    brief: true,
+    why: 'A write with acks=all waits for every replica in the ISR, and so also for a slow follower.',
+    proves: 'recovery',
+    aspects: ['members', 'brokers', 'partitions'],
+    budget: { expected: seconds(3) },
+    resolve: async () => ({ target: null }),
+    preview: () => `check that broker ${broker} has given up its leaderships, and how long writes take`,
+    examined: ({ canary }) => (canary.known ? toEvidence(canary.value.received, 'record') : null),
+    done: doneWith(['brokers', 'partitions'], (now) => {
+      const { moves, staying } = planSlowLeaderMoves(now, broker)
+      if (!now.canary.known) return { state: 'unknown', detail: now.canary.why }
+      const kept = [...staying, ...moves.map(formatPartition)]
+      const leads = kept.length > 0 ? `; broker ${broker} keeps ${joinTruncated(kept, 3)}` : ''
+      const time = formatDuration(now.canary.value.p99)
+      const warning = leads !== '' && 'notice'
+      if (now.canary.value.p99 < limit) return { state: 'done', detail: `test writes take ${time}${leads}`, warning }
+      const waiting = countFollowedPartitions(now, broker)
+      if (waiting === 0) return { state: 'done', detail: `no other leader waits for broker ${broker}${leads}`, warning }
+      return {
+        state: 'done',
+        detail: `broker ${broker} is still in the ISR of ${plural(waiting, 'partition')}, and test writes that wait for it take ${time}${leads}`,
+        warning: {
+          toDo: `writes stay slow until broker ${broker} is repaired or stopped. ${nameCommand('diagnose')} offers its stop`,
+        },
+      }
+    }),
+  })
+
+export const wireSlowBroker = (broker: number, { ifNeeded = false, thresholds }: RecoveryOptions): PartitionsTasks => {
+  const slow = checkSlowBroker(broker, ifNeeded)
+  return {
+    findStuckPartitions: slow.step,
+    repairReplicas: moveLeadersOffSlowBroker(slow),
+    sendCanary: sendCanaryRecords({ through: () => [], thresholds, follower: broker }),
+    verify: verifyWriteTimes(broker, thresholds.roundTripP99),
+  }
+}

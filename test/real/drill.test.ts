@@ -51,7 +51,10 @@ it('simulates a drill with --non-interactive only if --simulated asks for that',
 
 it('lets an operator practise answering the approval prompts of a complete-loss recovery on a simulated cluster', async () => {
   const { code, screen } = await runInTerminal(sandbox.home, `${KDR_COMMAND} drill complete-loss --simulated --ask`, [
-    [/will\s+be\s+lost[\s\S]*Type "lose [\d.]+ s of data"/, (shown) => `${/at most ([\d.]+) s/.exec(shown)?.[1]}s\r`],
+    [
+      /will\s+be\s+lost[\s\S]*Type "lose [\d.]+ s of data"/,
+      (shown) => `lose ${/at most ([\d.]+) s/.exec(shown)?.[1]} s of data\r`,
+    ],
     ['Type drill-simulated-4', 'drill-simulated-4\r'],
     ['Do it now?', 'a\r'],
   ])

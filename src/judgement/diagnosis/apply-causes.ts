@@ -26,7 +26,7 @@ import { type DiagnosisFacts, groupBrokersNotUp } from './rules.ts'
 import { hasOnlyAccessHint, UNKNOWN_BESIDE_CURE_WARNING } from './unknown.ts'
 
 /** A finding that says why something fails, and what a person can do about it. */
-interface Cause {
+interface CurableCause {
   /** What has the fault, such as a node, a StatefulSet or a znode. */
   readonly subject: string
   readonly because: Message
@@ -37,7 +37,7 @@ interface Cause {
   readonly proves?: Pick<Incident, 'layer' | 'verdict' | 'brokers'>
 }
 
-type CauseFinder = (facts: DiagnosisFacts, diagnosis: Diagnosis) => Cause | null
+type CauseFinder = (facts: DiagnosisFacts, diagnosis: Diagnosis) => CurableCause | null
 
 /** The pods that a recovery creates would fail too. */
 const findRolloutCause: CauseFinder = ({ survey }) => {
@@ -78,7 +78,7 @@ const findOldRevisionCause: CauseFinder = ({ survey }, { verdict }) => {
  * Returns the failure of the brokers, if these nodes are all that has left the rules in doubt about it. That needs a
  * quorum, without which nothing is known of the other brokers.
  */
-const proveBrokerFailure = (facts: DiagnosisFacts, failedNodes: readonly string[]): Cause['proves'] => {
+const proveBrokerFailure = (facts: DiagnosisFacts, failedNodes: readonly string[]): CurableCause['proves'] => {
   const { survey } = facts
   const { down, unknown, nodesWithoutId } = groupBrokersNotUp(facts)
   const isExplained = nodesWithoutId.length > 0 && nodesWithoutId.every((name) => failedNodes.includes(name))
@@ -118,7 +118,11 @@ const isFallback = (diagnosis: Diagnosis, survey: Survey): boolean =>
   diagnosis.verdict === 'healthy' || hasOnlyAccessHint(diagnosis, survey)
 
 /** Replaces a fallback with the failure that the cause proves. What kdr could not see stays in `notSeen`. */
-const toFailure = (fallback: Diagnosis, { subject, because, cure }: Cause, failure: NonNullable<Cause['proves']>) => {
+const toFailure = (
+  fallback: Diagnosis,
+  { subject, because, cure }: CurableCause,
+  failure: NonNullable<CurableCause['proves']>,
+) => {
   const { layer, verdict, brokers } = failure
   const problem = { verdict, brokers, because, ...NO_RECOVERY, instead: cure }
   return {
@@ -133,7 +137,7 @@ const toFailure = (fallback: Diagnosis, { subject, because, cure }: Cause, failu
 }
 
 /** Carries out the first two points of this file's header. Returns null if the cause changes nothing. */
-const decideByCause = (diagnosis: Diagnosis, cause: Cause, survey: Survey): Diagnosis | null => {
+const decideByCause = (diagnosis: Diagnosis, cause: CurableCause, survey: Survey): Diagnosis | null => {
   const { verdict, instead } = diagnosis
   // A lesser failure must not hide that kdr cannot see the brokers.
   const mayDecide = verdict === 'healthy' || (cause.proves?.layer === 'brokers' && isFallback(diagnosis, survey))
@@ -146,7 +150,7 @@ const decideByCause = (diagnosis: Diagnosis, cause: Cause, survey: Survey): Diag
 }
 
 /** Adds to the reason the causes and the versions that it does not name yet, with the cures that the advice lacks. */
-const describeCauses = ({ verdict, because, instead }: Diagnosis, causes: readonly Cause[], survey: Survey) => {
+const describeCauses = ({ verdict, because, instead }: Diagnosis, causes: readonly CurableCause[], survey: Survey) => {
   const addNew = (reason: Message, clauses: readonly Message[]) =>
     joinAdvice([reason, ...clauses.filter((clause) => !spellCommands(reason).includes(spellCommands(clause)))], '; ')
   const withStarts = addNew(because, describeFailingStarts(survey, spellCommands(because)))

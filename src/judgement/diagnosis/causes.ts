@@ -33,7 +33,7 @@ interface NodeCause {
   readonly advice: Message | null
 }
 
-type Cause = Pick<NodeCause, 'kind' | 'because' | 'advice'>
+type DowntimeReason = Pick<NodeCause, 'kind' | 'because' | 'advice'>
 
 /** Kinds of failure that only restate that the broker does not serve. */
 const KINDS_WITHOUT_CAUSE: readonly BrokerFailureKind[] = ['unknown', 'hung', 'running-unregistered', 'log-recovery']
@@ -42,7 +42,7 @@ const KINDS_WITHOUT_CAUSE: readonly BrokerFailureKind[] = ['unknown', 'hung', 'r
  * Turns a broker's failure into a cause, or returns null if it adds nothing to the fact that the broker is down. The
  * advice is kept only if the operator has to act before a start.
  */
-const toBrokerCause = (now: Survey, node: ClusterNode, failure: BrokerFailure): Cause | null => {
+const toBrokerCause = (now: Survey, node: ClusterNode, failure: BrokerFailure): DowntimeReason | null => {
   const { kind, restart, because, instead, confirm, mayRecur } = failure
   if (KINDS_WITHOUT_CAUSE.includes(kind) || (instead === null && kind !== 'network')) return null
 
@@ -52,7 +52,7 @@ const toBrokerCause = (now: Survey, node: ClusterNode, failure: BrokerFailure): 
   return { kind, because: damage ?? stripLogTimestamp(because), advice: needsRepair ? instead : null }
 }
 
-const findCauseInLog = (now: Survey, node: ClusterNode): Cause | null => {
+const findCauseInLog = (now: Survey, node: ClusterNode): DowntimeReason | null => {
   if (!node.signals.known) return null
   const damage = findLoggedDamage(now, node.signals.value)?.damage.cause
   if (damage !== undefined) return { kind: 'damaged-file', because: damage, advice: null }
@@ -62,13 +62,13 @@ const findCauseInLog = (now: Survey, node: ClusterNode): Cause | null => {
   return { kind: 'exited', because: stripLogTimestamp(line), advice: findLoggedCure(now, node) }
 }
 
-const findObstacleCause = (now: Survey, node: ClusterNode): Cause | null => {
+const findObstacleCause = (now: Survey, node: ClusterNode): DowntimeReason | null => {
   // With KRaft, a node whose id is taken keeps running, and tries to register again.
   const obstacle = findStartObstacle(now, node) ?? findSharedIdObstacle(now, node)
   return obstacle && { kind: obstacle.kind, because: obstacle.because, advice: obstacle.cure }
 }
 
-const findCutOff = (now: Survey, broker: number | null): Cause | null => {
+const findCutOff = (now: Survey, broker: number | null): DowntimeReason | null => {
   if (broker === null || !hasFacts(now, 'brokers') || !listCutOffBrokers(now).includes(broker)) return null
   const quorum = getKraftView(now) === null ? 'ZooKeeper' : 'the controllers'
   return {
@@ -79,7 +79,7 @@ const findCutOff = (now: Survey, broker: number | null): Cause | null => {
 }
 
 /** Shows how an unregistered broker's setting differs from a working quorum, where that proves no fault. */
-const findQuorumDifference = (now: Survey, node: ClusterNode, broker: number | null): Cause | null => {
+const findQuorumDifference = (now: Survey, node: ClusterNode, broker: number | null): DowntimeReason | null => {
   const registered = broker === null ? undefined : findBrokerById(now, broker)?.registered
   if (registered === undefined || !isKnownFalse(registered) || !hasQuorum(now)) return null
   const missing = findMissingLeader(now, node)
@@ -92,7 +92,7 @@ const findQuorumDifference = (now: Survey, node: ClusterNode, broker: number | n
 }
 
 /** Detects that the platform starts the node again and again. Such a node may run at this moment. */
-const findCrashLoop = (node: ClusterNode, hasLoggedCause: boolean): Cause | null => {
+const findCrashLoop = (node: ClusterNode, hasLoggedCause: boolean): DowntimeReason | null => {
   const restartCount = valueForDisplay(node.restarts, 0)
   const isLooping =
     isWaitingFor(node, 'Restarting') ||
@@ -123,7 +123,7 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
   const logged = classified === null || classified.kind === 'blank-disk' ? findCauseInLog(now, node) : null
   const repeated = areVotersMissing(now) ? null : describeRepeatedError(node)
   const lockOut = broker !== null && isKnownAs(node.state, 'running') && explainLockOut(now, broker, node)
-  const causes = compact<Cause>([
+  const causes = compact<DowntimeReason>([
     findCutOff(now, broker),
     findCrashLoop(node, findExitCause(node) !== undefined),
     logged?.because !== classified?.because && logged,

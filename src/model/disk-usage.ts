@@ -21,8 +21,8 @@ export const sumTopicSizes = (sizes: readonly TopicSize[]): readonly TopicSize[]
     .map(([topic, all]) => ({ topic, bytes: sumBy(all, ({ bytes }) => bytes) }))
     .sort((one, other) => other.bytes - one.bytes)
 
-/** The topics in the log directories `paths`, the largest first. Without `paths`, all directories count. */
-export const rankTopicsBySize = (
+/** The size of each partition in the log directories `paths`. Without `paths`, all directories count. */
+export const listPartitionsIn = (
   { partitions }: { readonly partitions: readonly (TopicSize & { readonly path: string })[] },
   paths: readonly string[] = [],
-): readonly TopicSize[] => sumTopicSizes(partitions.filter(({ path }) => paths.length === 0 || paths.includes(path)))
+): readonly TopicSize[] => partitions.filter(({ path }) => paths.length === 0 || paths.includes(path))

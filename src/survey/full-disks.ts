@@ -2,7 +2,7 @@
 //
 // `leftovers` are the files that Kafka has marked for deletion, but has not deleted yet.
 import { compact, sumBy } from '../collections.ts'
-import { type FullDiskUsage, rankTopicsBySize } from '../model/disk-usage.ts'
+import { type FullDiskUsage, listPartitionsIn, sumTopicSizes } from '../model/disk-usage.ts'
 import { isFullVolume } from '../model/disks.ts'
 import type { ClusterNode } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
@@ -19,7 +19,7 @@ const readUsage = async (context: SurveyContext, { name, volumes }: ClusterNode)
   const fullPaths = volumes.filter(isFullVolume).map(({ path }) => path)
   return {
     member: name,
-    topics: rankTopicsBySize(usage.value, fullPaths),
+    topics: sumTopicSizes(listPartitionsIn(usage.value, fullPaths)),
     leftovers: sumBy(usage.value.leftovers, ({ bytes }) => bytes),
   }
 }

@@ -16,13 +16,8 @@ import type { Survey } from '../../model/survey.ts'
 import type { VolumeClaimSize } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatBytes, seconds } from '../../units.ts'
-import {
-  type DiskMeasurement,
-  type LeftoverDeletion,
-  type MeasuredDiskInputs,
-  type RetentionAdvice,
-  readBoundClaims,
-} from './measure.ts'
+import { type DiskMeasurement, type LeftoverDeletion, type MeasuredDiskInputs, readBoundClaims } from './measure.ts'
+import { describeRetentionAdvice } from './retention-advice.ts'
 
 export interface StillFullDisk {
   readonly measured: DiskMeasurement
@@ -34,12 +29,6 @@ export interface StillFullDisk {
  * less, the disk would be full again too soon.
  */
 const MIN_RESERVED_FRACTION = 0.01
-
-/** Returns a sentence that says whether the advised shorter retention would lose records. */
-export const describeRetentionCost = (advice: RetentionAdvice | null): string =>
-  advice !== null && 'keepsRecords' in advice && advice.keepsRecords
-    ? 'A local retention frees only segments that the remote store has'
-    : 'These records are lost, so that is your decision'
 
 /** Names the volume claims that kdr cannot grow, grouped by reason. Returns null if it can grow all of them. */
 export const describeFixedSizeClaims = (claims: readonly VolumeClaimSize[]): string | null => {
@@ -92,11 +81,13 @@ const describeManualOptions = (full: readonly StillFullDisk[]): string => {
   ])
 
   const retentionAdvice = all.find((each) => each.expiring !== null)?.expiring ?? null
-  const later = retentionAdvice === null ? '' : `: ${retentionAdvice.words} (${retentionAdvice.command})`
+  const later =
+    retentionAdvice === null
+      ? '. Their records are lost, so that is your decision'
+      : `: ${describeRetentionAdvice(retentionAdvice)}`
   return (
     `${ways.join('; or ')}. Then run this again. Never delete segments by hand. ` +
-    `Once ${runs}, make a backup. Then delete topics or lower their retention, else ${disk} fills up again${later}. ` +
-    describeRetentionCost(retentionAdvice)
+    `Once ${runs}, make a backup. Then delete topics or lower their retention, else ${disk} fills up again${later}`
   )
 }
 

@@ -20,7 +20,7 @@ import {
 } from '../../judgement/plans/reassignment.ts'
 import { isMeasured, listVolumeSizes } from '../../judgement/survey-views.ts'
 import { advise } from '../../model/advice.ts'
-import { rankTopicsBySize } from '../../model/disk-usage.ts'
+import { listPartitionsIn } from '../../model/disk-usage.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
@@ -35,16 +35,15 @@ import type { FailedBroker } from '../brokers/failed-broker.ts'
 import { listNodeVolumes, withVolumesChanged } from '../nodes.ts'
 import { moveReplicas, type ReplicaMovePlan } from '../partitions/reassign.ts'
 import { planThrottles, removeReplicationThrottle, setReplicationThrottle } from '../partitions/throttle.ts'
-import { describeFixedSizeClaims, describeRetentionCost, listGrownClaims } from './check-room.ts'
+import { describeFixedSizeClaims, listGrownClaims } from './check-room.ts'
 import {
   type DiskStepInputs,
   listBoundClaims,
   type MeasuredDiskInputs,
-  type RetentionAdvice,
   readClaimSizes,
   readNodeDiskUsage,
-  suggestShorterRetention,
 } from './measure.ts'
+import { describeRetentionAdvice, type RetentionAdvice, suggestShorterRetention } from './retention-advice.ts'
 
 interface GrowVolumeTarget extends Pick<FailedBroker, 'broker' | 'member'> {
   /** Each claim as kdr has read it (`seen`), and its new size in bytes (`to`). */
@@ -210,17 +209,18 @@ const planLargestMoves = ({ from: owner, diskUsed }: DiskStepInputs): Decision<L
       const now = await world.survey(PLAN_ASPECTS)
       const { broker, member } = owner.value()
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
-      if (findOverfullDisks(now, broker, diskUsed).size === 0) return { target: NO_MOVES }
+      const overfull = [...findOverfullDisks(now, broker, diskUsed).keys()]
+      if (overfull.length === 0) return { target: NO_MOVES }
 
       const usage = await readNodeDiskUsage(world, member)
       // Without a move the disk stays nearly full, which a later task reports.
       if (!usage.known || !hasFacts(now, 'partitions', 'reassigning') || !(now.throttles.known || isProjected(now)))
         return findMissedFact(now, 'partitions', 'reassigning', 'throttles') ?? { target: NO_MOVES }
       const moves = planMovesOffFullDisk(now, broker, usage.value.partitions, diskUsed)
-      if (moves.length === 0)
-        return {
-          target: { ...NO_MOVES, expiring: await suggestShorterRetention(world, now, rankTopicsBySize(usage.value)) },
-        }
+      if (moves.length === 0) {
+        const expiring = await suggestShorterRetention(world, now, listPartitionsIn(usage.value, overfull))
+        return { target: { ...NO_MOVES, expiring } }
+      }
       const throttled = hasFacts(now, 'throttles') ? planThrottles(now, unique(moves.map(({ topic }) => topic))) : []
       return { target: { ...NO_MOVES, moves, throttled } }
     },
@@ -233,10 +233,7 @@ const planLargestMoves = ({ from: owner, diskUsed }: DiskStepInputs): Decision<L
     summary: ({ moves, expiring }) => {
       if (moves.length > 0) return joinTruncatedBy(moves, formatReplicaMove, 20)
       if (expiring === null) return 'nothing is moved: the disk has room, or no broker can take a replica'
-      return (
-        `the disk stays nearly full, and no broker can take a replica: ${expiring.words}. ` +
-        `${describeRetentionCost(expiring)}: ${expiring.command}`
-      )
+      return `the disk stays nearly full, and no broker can take a replica: ${describeRetentionAdvice(expiring)}`
     },
   })
 

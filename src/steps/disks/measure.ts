@@ -7,24 +7,23 @@ import { onCode } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
-import { isTopicTiered } from '../../judgement/loss/tiering.ts'
 import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
 import { isMeasured, listVolumeSizes } from '../../judgement/survey-views.ts'
 import { kdr } from '../../model/advice.ts'
-import { rankTopicsBySize, sumTopicSizes, type TopicSize } from '../../model/disk-usage.ts'
+import { listPartitionsIn, sumTopicSizes, type TopicSize } from '../../model/disk-usage.ts'
 import { isDiskFull } from '../../model/disks.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
-import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { type Known, toKnown, unknown, valueForDisplay } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { BrokerDiskUsage, PathSize, VolumeClaimSize } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { formatBytes, formatDuration, hours, minutes, seconds } from '../../units.ts'
+import { formatBytes, minutes, seconds } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
 import { listNodeVolumes } from '../nodes.ts'
 import { surveyUntil } from '../polling.ts'
+import { type RetentionAdvice, suggestShorterRetention } from './retention-advice.ts'
 
 /** The step that deletes the files which Kafka has marked for deletion (see delete-leftovers.ts), and its result. */
 export interface LeftoverDeletion {
@@ -68,69 +67,6 @@ export const readBoundClaims = (world: ReadWorld, now: Survey, node: string): Pr
   readClaimSizes(world, listBoundClaims(now, node)).catch(onCode([], 'forbidden', 'not-found'))
 
 type TopicSizes = readonly TopicSize[]
-
-// The functions below find the topic that would free the most space with a shorter retention. kdr only suggests this,
-// because the records would be lost for good.
-
-/** A suggestion to shorten the retention of one topic. `words` is the sentence for the operator. */
-export interface RetentionAdvice {
-  readonly words: string
-  /** The command that would halve its retention. */
-  readonly command: string
-  /** Whether only the local copies of a tiered topic would be deleted. Older journals do not have this field. */
-  readonly keepsRecords: boolean
-}
-
-const hasDeletePolicy = ({ partitions }: Survey, name: string): boolean => {
-  const topic = partitions.known ? partitions.value.topic(name) : undefined
-  return topic?.internal === false && topic.cleanupPolicy.known && topic.cleanupPolicy.value.includes('delete')
-}
-
-const describeRetentionPeriod = (retention: number | null): string => {
-  if (retention === null) return 'as long as the brokers say'
-  return retention < 0 ? 'forever' : `for ${formatDuration(retention)}`
-}
-
-/**
- * Suggests a shorter retention for the largest topic whose cleanup policy includes `delete`. Returns null if there is
- * no such topic, or if its settings cannot be read. `topics` must be sorted with the largest first.
- */
-export const suggestShorterRetention = async (
-  world: Pick<ReadWorld, 'backup' | 'clock' | 'platform'>,
-  now: Survey,
-  topics: TopicSizes,
-): Promise<RetentionAdvice | null> => {
-  const largest = topics.find(({ topic }) => hasDeletePolicy(now, topic))
-  if (largest === undefined) return null
-  const { topic, bytes } = largest
-  const reading = callWithin(world.clock, seconds(10), (signal) => world.backup.topicOverrides([topic], signal))
-  const overrides = (await reading.catch(() => null))?.get(topic)
-  // Without the topic's own retention, the suggested one might be the longer one.
-  if (!overrides?.known) return null
-  const getOwn = (key: string) => (overrides.value.has(key) ? Number(overrides.value.get(key)) : null)
-  const formatCommand = (key: string, value: number) =>
-    formatAlterConfigCommand(world.platform.commands, { type: 'topic', name: topic }, { [key]: `${value}` })
-  // A shorter retention.ms would delete the remote segments first, which frees no disk.
-  if (isTopicTiered(now, topic) === true) {
-    const local = getOwn('local.retention.ms') ?? -1
-    return {
-      words: `shorter local retention of the tiered topic ${topic} would free most: it has ${formatBytes(bytes)} here`,
-      command: formatCommand('local.retention.ms', local < 0 ? hours(1) : Math.floor(local / 2)),
-      keepsRecords: true,
-    }
-  }
-
-  const retention = getOwn('retention.ms')
-  const kept = describeRetentionPeriod(retention)
-  const shorter = retention === null || retention < 0 ? hours(24) : Math.floor(retention / 2)
-  return {
-    words:
-      `shorter retention of ${topic} would free most: it has ${formatBytes(bytes)} here and keeps records ${kept}. ` +
-      `A retention of ${formatDuration(shorter)} deletes all its older records, on every replica`,
-    command: formatCommand('retention.ms', shorter),
-    keepsRecords: false,
-  }
-}
 
 interface MeasuredVolume {
   readonly path: string
@@ -185,18 +121,20 @@ const countInSyncCopies = ({ partitions }: Survey, broker: number): DiskMeasurem
   }
 }
 
-/** Estimates topic sizes from what other brokers report, for a disk that kdr cannot read, as in a crashing pod. */
-const estimateTopicSizes = async ({ backup, clock }: ReadWorld, now: Survey, broker: number): Promise<TopicSizes> => {
+/** Takes the partitions' sizes from other brokers, for a disk that kdr cannot read, as in a crashing pod. */
+const estimatePartitionSizes = async (
+  { backup, clock }: ReadWorld,
+  now: Survey,
+  broker: number,
+): Promise<TopicSizes> => {
   const hosted = [...(valueForDisplay(now.partitions, null)?.rows() ?? [])].filter(({ replicas }) =>
     replicas.includes(broker),
   )
   const sizes = await callWithin(clock, seconds(10), async (signal) => backup.sizes?.(signal)).catch(() => undefined)
-  return sumTopicSizes(
-    hosted.flatMap((row) => {
-      const bytes = sizes?.get(formatPartition(row))
-      return bytes === undefined ? [] : [{ topic: row.topic, bytes }]
-    }),
-  )
+  return hosted.flatMap((row) => {
+    const bytes = sizes?.get(formatPartition(row))
+    return bytes === undefined ? [] : [{ topic: row.topic, bytes }]
+  })
 }
 
 const describeVolume = ({ path, usable, total }: MeasuredVolume): string =>
@@ -295,22 +233,22 @@ export const measureBrokerDisk = (
       const usageReading = await readNodeDiskUsage(world, member, true)
       const diskUsage = valueForDisplay(usageReading, null)
       const disks = listVolumeSpace(now, member)
-      const topics =
+      const partitions =
         diskUsage === null
-          ? await estimateTopicSizes(world, now, broker)
-          : rankTopicsBySize(diskUsage, listFullPaths(disks))
+          ? await estimatePartitionSizes(world, now, broker)
+          : listPartitionsIn(diskUsage, listFullPaths(disks))
 
       return {
         target: {
           broker,
           member,
           disks,
-          topics: topics.slice(0, MAX_LISTED_DISK_TOPICS),
+          topics: sumTopicSizes(partitions).slice(0, MAX_LISTED_DISK_TOPICS),
           leftovers: diskUsage === null ? null : sumBy(diskUsage.leftovers, ({ bytes }) => bytes),
           others: diskUsage?.others ?? [],
           reserved: diskUsage?.reserved ?? [],
           unseen: usageReading.known ? null : usageReading.why,
-          expiring: await suggestShorterRetention(world, now, topics),
+          expiring: await suggestShorterRetention(world, now, partitions),
           copies: countInSyncCopies(now, broker),
           claims: (await readBoundClaims(world, now, member)).map(({ claim, bytes }) => ({ claim, bytes })),
         },

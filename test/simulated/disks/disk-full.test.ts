@@ -181,7 +181,7 @@ describe('the recovery from a full disk', () => {
     const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(settledIn(events, 'plan-largest')).toMatch(
-      /shorter retention of orders would free most.*of 24 h deletes all its older records.*retention\.ms=/,
+      /size limit for orders .* on every replica.*--add-config retention\.bytes=\d+.*--delete-config retention\.bytes/,
     )
     expect(done(simulation).filter((each) => !each.includes('__kdr_canary'))).toEqual([])
   })

@@ -62,8 +62,10 @@ const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun, cure =
  * repair that a person must make.
  */
 const askDiagnosis = ({ scenario, options, diagnose }: AdviceDeps, now: Survey) => {
-  const { recovery, next, instead: manualRepair, verdict } = diagnose(now)
+  const diagnosis = diagnose(now)
+  const { recovery, next, instead: manualRepair, verdict } = diagnosis
   return {
+    diagnosis,
     command: recovery === null ? null : formatKdrCommand(nameNextCommand(next, now)),
     isThisRun: recovery !== null && scenario.isOwnRecovery?.(recovery, options) === true,
     byHand: recovery === null && verdict !== 'unknown' ? manualRepair : null,
@@ -191,7 +193,9 @@ export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promi
     : await world.survey(needsCauses ? DIAGNOSIS_ASPECTS : undefined).catch(() => null)
   if (now === null) return fallback
 
-  const { command, isThisRun, byHand } = askDiagnosis(deps, now)
+  const { diagnosis, command, isThisRun, byHand } = askDiagnosis(deps, now)
+  const leftToDo = isRecovered && deps.scenario.adviseAfterRecovery?.(now, diagnosis, deps.options)
+  if (leftToDo) return leftToDo
 
   // The diagnosis wins if it names another command. If it names this run's own, a resume is better than a new run,
   // except after a second failure.

@@ -10,7 +10,7 @@ import type { RecoveryObjectives } from '../../model/objectives.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { RebuildQuery } from '../../model/rebuild.ts'
 import type { Recovery } from '../../model/recovery.ts'
-import type { Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
+import type { Diagnosis, Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import type { Instant, Millis } from '../../units.ts'
@@ -169,6 +169,8 @@ export interface Runbook<Options> {
   readonly isOwnRecovery?: (recovery: Recovery, options: Options) => boolean
   /** Names those of these nodes that are still down and need a person, each with its repair. Null if there is none. */
   readonly adviseOnFailedNodes?: (now: Survey, names: readonly string[]) => Message | null
+  /** What is left to do after a recovery, if the run knows better than the diagnosis. Otherwise null. */
+  readonly adviseAfterRecovery?: (now: Survey, diagnosis: Diagnosis, options: Options) => Message | null
   /**
    * True if the run recovers the cluster. Its reported loss then includes that of earlier runs for the same failure.
    */

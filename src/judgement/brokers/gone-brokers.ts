@@ -1,13 +1,15 @@
 // Checks the operator's `--gone` against the cluster as it is now. A broker can return at any time, such as during a
 // question or before a resume. It then counts like any other broker: it keeps its replicas, and may lead.
 
+import { compact } from '../../collections.ts'
 import type { Guard, StepResolution } from '../../engine/step.ts'
-import { kdr } from '../../model/advice.ts'
+import { advise, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { explainUnread, hasFacts, listAllPartitions } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
-import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
-import { buildRefusal, buildUnknownRefusal } from '../findings.ts'
+import { listRecoveryArguments } from '../../model/recovery.ts'
+import { type Diagnosis, findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../findings.ts'
 import { defineGuard } from '../guards/define.ts'
 import { findUnknownStatus, getBrokerStatus, isBrokerUp, isBrokerWithoutNode, isHungWhileRegistered } from './status.ts'
 
@@ -90,3 +92,25 @@ export const stillGoneGuard = <T>(
       return doubt && buildUnknownRefusal('still-gone', doubt.unknown, [])
     },
   })
+
+/**
+ * Advises removing the nodes, if the diagnosis would only start brokers that the operator has given up, and that have no
+ * replica left. Otherwise returns null. `wereGivenUp` is asked last, because it may have to read journals.
+ */
+export const adviseOnGivenUpNodes = (
+  now: Survey,
+  { brokers, verdict, recovery }: Diagnosis,
+  wereGivenUp: (brokers: readonly number[]) => boolean,
+): Message | null => {
+  const startsBrokers = (verdict === 'single-broker' || verdict === 'multi-broker') && recovery?.scenario === verdict
+  if (!startsBrokers || !hasFacts(now, 'partitions')) return null
+  const nodes = compact(brokers.map((id) => findBrokerNode(now, id)))
+  const hasReplicas = listAllPartitions(now).some(({ replicas }) => replicas.some((id) => brokers.includes(id)))
+  if (nodes.length === 0 || hasReplicas || !wereGivenUp(brokers)) return null
+
+  const voters = listNames(nodes.filter(({ roles }) => roles.includes('controller')))
+  const first = voters.length === 0 ? '' : `replace ${joinTruncated(voters)} in the quorum of controllers, then `
+  const undo = kdr('recover', ...listRecoveryArguments({ ...recovery, ifNeeded: false }))
+  return advise`${first}remove ${joinTruncated(listNames(nodes))} from the deployment:
+    ${nameBrokers(brokers, 'was given up, and has', 'were given up, and have')} no replica left. To use ${nodes.length === 1 ? 'it' : 'them'} again instead: ${undo}`
+}

@@ -1,16 +1,18 @@
 // Adds to a diagnosis what changes its advice, but never its verdict: the open run, the mirror, and what earlier runs
 // have left changed.
+import { adviseOnGivenUpNodes } from '../../judgement/brokers/gone-brokers.ts'
 import { advise, formatKdrCommand, spellCommands } from '../../model/advice.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
 import { listRecoveryArguments, NO_RECOVERY } from '../../model/recovery.ts'
-import { DIAGNOSIS_ASPECTS, type Diagnosis, type DiagnosisAdvice } from '../../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, type DiagnosisAdvice, type Survey } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
+import type { RunStore } from '../../ports/run-store.ts'
 import { type Millis, seconds } from '../../units.ts'
 import type { DiagnosisPorts } from '../ports.ts'
 import { withAbandonedRestore } from '../waiting-restore.ts'
 import { type DiagnosisRequest, diagnose } from './diagnose.ts'
 import { findLeftChanges } from './left-changes.ts'
-import { adviseWithRun, findOpenRun } from './open-run.ts'
+import { adviseWithRun, findOpenRun, wereGivenUp } from './open-run.ts'
 import { buildDiagnosisView, type DiagnosisView } from './view.ts'
 
 /**
@@ -38,6 +40,15 @@ export const withManualRecovery = (diagnosis: Diagnosis): Diagnosis => ({
   incidents: diagnosis.incidents.map(toManualAdvice),
 })
 
+/** A broker that the operator has given up is not started again. */
+const withGivenUpNodes = (diagnosis: Diagnosis, store: RunStore, survey: Survey): Diagnosis => {
+  const instead = adviseOnGivenUpNodes(survey, diagnosis, (brokers) => wereGivenUp(store, survey.target, brokers))
+  if (instead === null) return diagnosis
+  const advice = { ...NO_RECOVERY, instead }
+  const incidents = diagnosis.incidents.map((each) => (each.layer === 'brokers' ? { ...each, ...advice } : each))
+  return { ...diagnosis, ...advice, incidents, doNot: [] }
+}
+
 export const diagnoseAndAdvise = async (
   { selection, ...request }: DiagnosisRequest & Pick<DiagnosisView, 'selection'>,
   ports: DiagnosisPorts,
@@ -63,7 +74,7 @@ export const diagnoseAndAdvise = async (
     problem === null ? [] : `whether a colleague works on it: kdr could not read the shared runs (${problem.message})`,
   )
   const withUnreadRuns = {
-    ...withAbandonedRestore(ofServers, history.store, survey),
+    ...withAbandonedRestore(withGivenUpNodes(ofServers, history.store, survey), history.store, survey),
     notSeen: [...ofServers.notSeen, ...unreadRuns],
   }
   const hasPlatform = world.settings.platform.kind !== 'none'

@@ -24,6 +24,7 @@ import {
   isLineType,
 } from '../../report/journal-summary.ts'
 import { SCENARIOS } from '../../scenarios/index.ts'
+import type { RecoveryOptions } from '../../scenarios/shared/scenario.ts'
 import { formatDuration, type Instant, parseInstant } from '../../units.ts'
 import { advisesServerRepair, findWaitingRestore, needsRunningServers } from '../waiting-restore.ts'
 
@@ -80,6 +81,12 @@ const findLatestRecovery = (
 export const findResumableRestore = (store: RunStore, target: TargetIdentity): RunSummary | null => {
   const summary = findLatestRecovery(store, target, isRestoring)
   return summary !== null && isResumable(summary) ? summary : null
+}
+
+/** Whether runs on this cluster have named each of these brokers with `--gone`. */
+export const wereGivenUp = (store: RunStore, target: TargetIdentity, brokers: readonly number[]): boolean => {
+  const listGone = ({ started }: RunSummary) => (started?.options as Partial<RecoveryOptions> | null)?.gone ?? []
+  return brokers.every((id) => findLatestRecovery(store, target, (run) => listGone(run).includes(id)) !== null)
 }
 
 /**

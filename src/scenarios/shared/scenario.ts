@@ -7,6 +7,7 @@ import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options
 import { refuseSupersededRun } from '../../backup/restore/past-restores.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { type Outline, type Runbook, type RunbookPart, UndecidedError } from '../../engine/step.ts'
+import { adviseOnGivenUpNodes } from '../../judgement/brokers/gone-brokers.ts'
 import type { ScenarioDiagnosis } from '../../judgement/diagnosis/table.ts'
 import type { HealthThresholds } from '../../judgement/findings.ts'
 import { adviseOnFailedNodes } from '../../judgement/starts/cures.ts'
@@ -20,7 +21,7 @@ import type { RecoveryObjectives } from '../../model/objectives.ts'
 import { DEPLOYING_TASKS, type RebuildQuery } from '../../model/rebuild.ts'
 import type { Recovery } from '../../model/recovery.ts'
 import type { ScenarioFlag } from '../../model/scenario-flags.ts'
-import type { Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
+import type { Diagnosis, Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
 import type { Fault } from '../../ports/faults.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
 import { warnOfAffectedGroups } from '../../steps/checks/affected-groups.ts'
@@ -227,6 +228,9 @@ export interface Scenario {
   readonly steps: (sources: ScenarioSources) => Promise<(options: RecoveryOptions) => readonly RunbookPart[]>
 }
 
+const adviseAfterRecovery = (now: Survey, diagnosis: Diagnosis, { gone }: RecoveryOptions) =>
+  adviseOnGivenUpNodes(now, diagnosis, (brokers) => brokers.every((id) => gone.includes(id)))
+
 /** Fills in the broker id of a node that has lost it, from the operator's `--broker` or `--gone`. */
 const assignNamedBrokers = (now: Survey, { broker, gone }: RecoveryOptions): Survey =>
   assignBrokersToIdlessNodes(now, broker === null ? gone : [broker])
@@ -258,7 +262,7 @@ export const loadRunbook = async (
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? listNamedTopics(data) : []) }),
     // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
-    ...(!subject && !rebuilds && { adviseOnFailedNodes }),
+    ...(!subject && !rebuilds && { adviseOnFailedNodes, adviseAfterRecovery }),
     ...(!subject && { isOwnRecovery: isRecoveryOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
     ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
     ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage }, asksOnce: true }),

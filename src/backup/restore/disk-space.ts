@@ -38,7 +38,7 @@ const isSameDisk = (a: IdentifiedDir, b: IdentifiedDir): boolean =>
 
 /**
  * Returns the free space in all log directories of a broker, which is null if one does not report it. Failed
- * directories do not count. With the key `totalBytes`, the result is the space once the disks are empty.
+ * directories do not count, and neither do cordoned ones beside others, because they get no new replica. With the key `totalBytes`, the result is the space once the disks are empty.
  */
 export const measureBrokerSpace = (
   broker: number,
@@ -46,7 +46,8 @@ export const measureBrokerSpace = (
   key: keyof DiskSize = 'usableBytes',
 ): BrokerFreeSpace => {
   const online = dirs.filter(({ error }) => error === null)
-  const disks = online.filter((dir, at) => !online.slice(0, at).some((other) => isSameDisk(dir, other)))
+  const open = online.every(({ isCordoned }) => isCordoned) ? online : online.filter(({ isCordoned }) => !isCordoned)
+  const disks = open.filter((dir, at) => !open.slice(0, at).some((other) => isSameDisk(dir, other)))
   if (disks.some((disk) => disk[key] === null)) return { broker, freeBytes: null }
   const fileSystems = new Map<string, number>()
   for (const disk of disks) if (disk.fileSystem !== undefined) fileSystems.set(disk.fileSystem, disk[key] ?? 0)

@@ -103,6 +103,8 @@ describe('computing the free space of a broker from its log directories', () => 
       80 * GB,
     ],
     ['ignores a failed log directory', [dir(40 * GB, 100 * GB), dir(null, null, 'KAFKA_STORAGE_ERROR')], 40 * GB],
+    ['ignores a cordoned log directory', [dir(40 * GB, 100 * GB), { ...dir(GB, GB), isCordoned: true }], 40 * GB],
+    ['counts the space of a wholly cordoned broker', [{ ...dir(GB, GB), isCordoned: true }], GB],
     ['returns unknown if a log directory reports no size', [dir(40 * GB, 100 * GB), dir(null, null)], null],
   ])('%s', (_, dirs, free) => {
     expect(measureBrokerSpace(1, dirs).freeBytes).toBe(free)

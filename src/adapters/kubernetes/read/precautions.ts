@@ -155,8 +155,9 @@ const getAntiAffinity = (spec: V1PodSpec, labels: KubeLabels): NonNullable<NodeP
   return prefersApart || spread.length > 0 ? 'preferred' : 'never'
 }
 
-const getMemoryLimit = (container: V1Container): NodePrecautions['memory'] => {
-  const limit = container.resources?.limits?.['memory']
+/** A container without a limit of its own has that of its pod. */
+const getMemoryLimit = (container: V1Container, pod: V1PodSpec): NodePrecautions['memory'] => {
+  const limit = container.resources?.limits?.['memory'] ?? pod.resources?.limits?.['memory']
   if (limit === undefined) return known(null, SPEC_SOURCE)
   const bytes = parseKubeQuantity(limit)
   return bytes === null
@@ -214,7 +215,7 @@ const buildNodePrecautions = (
     grace: known(seconds(spec.terminationGracePeriodSeconds ?? 30), SPEC_SOURCE),
     start: computeStartTimeout(declaredContainer),
     heap: getHeapSize(declaredContainer, roles),
-    memory: getMemoryLimit(declaredContainer),
+    memory: getMemoryLimit(declaredContainer, spec),
     apart: getAntiAffinity(spec, labels),
     zone: getZone(pod, snapshot.nodes),
     evictions: getAllowedEvictions(labels, snapshot.budgets),

@@ -88,6 +88,14 @@ it.each<readonly [string, Partial<NodePrecautions> | object, Change]>([
   ],
   ['missing pod anti-affinity', { apart: 'never' }, (_, pod) => delete pod.affinity],
   ['a missing memory limit', { memory: { value: null } }, (_, pod) => delete pod.containers[0]!.resources],
+  [
+    'a memory limit of the whole pod',
+    { memory: { value: 1024 ** 3 } },
+    (_, pod) => {
+      delete pod.containers[0]!.resources
+      pod.resources = { limits: { memory: '1Gi' } }
+    },
+  ],
 ])('detects %s', (_, expected, change) => expect(ofKafka(change)).toMatchObject(expected))
 
 it('prints ready-to-run kubectl commands that fix the disruption budget and the grace period', () => {

@@ -90,8 +90,15 @@ export const resolveStoreLocation = (location: string, base: string, home: strin
   if (!REMOTE_PATTERN.test(location)) return resolveConfigPath(location, base, home)
 
   const address = location.replace(/\/+$/, '')
-  if (isBucketLocation(address)) return address
   const quoted = redactLocation(location)
+  const parsed = parseBucketLocation(address)
+  // Such a bucket lists only whole folders, and in no order.
+  if (parsed?.scheme === 's3' && parsed.bucket.endsWith('--x-s3'))
+    throw badStoreError(
+      `kdr cannot store backups in ${quoted}: it is a directory bucket`,
+      'use a general purpose bucket',
+    )
+  if (parsed !== null) return address
   const scheme = /^\s*(s3|gs|az)[an]?[:/]/i.exec(location)?.[1]?.toLowerCase()
   const what = scheme === 'az' ? 'container' : 'bucket'
   if (scheme !== undefined)

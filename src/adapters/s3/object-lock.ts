@@ -43,20 +43,22 @@ export const openS3Retention = (s3: S3Connection, settings: ObjectLockSettings):
   }
 }
 
-/** Describes a retention for an error message, or returns null if its date has passed. */
-const describeObjectRetention = (mode: string | undefined, date: Date | undefined): string | null => {
-  const until = date?.getTime() ?? 0
-  return until <= Date.now() ? null : `kept until ${formatInstant(until)} (${mode?.toLowerCase()})`
+/** Describes a retention for an error message, or returns null if it has ended. A hold has no end of its own. */
+const describeObjectRetention = ({ Mode, RetainUntilDate, EventHold }: sdk.ObjectLockRetention): string | null => {
+  if (EventHold === 'ON') return 'under an event hold'
+  const until = RetainUntilDate?.getTime() ?? 0
+  return until <= Date.now() ? null : `kept until ${formatInstant(until)} (${Mode?.toLowerCase()})`
 }
 
 /** Describes how Object Lock protects an object. Returns null if it does not, or if kdr may not see the lock. */
 const describeObjectLock = ({
-  ObjectLockMode,
-  ObjectLockRetainUntilDate,
+  ObjectLockMode: Mode,
+  ObjectLockRetainUntilDate: RetainUntilDate,
+  ObjectLockEventHold: EventHold,
   ObjectLockLegalHoldStatus,
 }: sdk.HeadObjectCommandOutput): string | null => {
   if (ObjectLockLegalHoldStatus === 'ON') return 'under legal hold'
-  return ObjectLockMode === undefined ? null : describeObjectRetention(ObjectLockMode, ObjectLockRetainUntilDate)
+  return Mode === undefined ? null : describeObjectRetention({ Mode, RetainUntilDate, EventHold })
 }
 
 /**
@@ -74,14 +76,14 @@ const readRetention = async (
       ? null
       : s3.onError(`read the retention of ${object.Key}`, signal)(error)
   })
-  return describeObjectRetention(answer?.Retention?.Mode, answer?.Retention?.RetainUntilDate)
+  return describeObjectRetention(answer?.Retention ?? {})
 }
 
 const objectLockedError = ({ where }: S3Connection, name: string, why: string, cause?: unknown): KdrError =>
   new KdrError(`${name} in ${where} cannot be removed: it is ${why} by Object Lock`, {
     code: 'object-locked',
     exit: 'refused',
-    hint: 'prune it after that time',
+    hint: 'prune it once that lock has ended; a hold ends only when a person releases it',
     cause,
   })
 

@@ -30,6 +30,10 @@ it.each([
   )
 })
 
+it('refuses a directory bucket of S3', () => {
+  expect(() => resolveStoreLocation('s3://backups--usw2-az1--x-s3/prod', '/base')).toThrow('it is a directory bucket')
+})
+
 it.each(['s3://KEY:s3cret/x@bucket', 'az://backups/prod?sig=s3cret', 'https://account.example/container?sig=s3cret'])(
   'does not repeat the secret of the store location %s in the error',
   (named) => {

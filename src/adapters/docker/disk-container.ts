@@ -5,7 +5,7 @@ import type { DiskShell } from '../log-dir/shell.ts'
 import { systemClock } from '../system/clock.ts'
 import { buildOneFileTar } from '../system/tar.ts'
 import { COMPOSE_ONE_OFF_LABEL, type DockerContainer, execInContainerRaw } from './containers.ts'
-import type { DockerEngine } from './engine.ts'
+import { type DockerEngine, getEngineStatus } from './engine.ts'
 import { isAnonymousVolume } from './volumes.ts'
 
 const DEFAULT_LIFETIME_SECONDS = 900
@@ -30,10 +30,21 @@ const listMounts = ({ inspected }: DockerContainer, mode: 'ro' | 'rw'): Docker.M
     return [{ ...mount, Type, Source: Name, VolumeOptions: options }]
   })
 
+/** The node's files belong to the ids of its user namespace. After `:Z`, SELinux opens them only to its level. */
+const copyIsolation = ({ inspected: { HostConfig, ProcessLabel } }: DockerContainer) => {
+  const level = /:(s\d.*)/.exec(ProcessLabel)?.[1]
+  // Podman shows `private` for a mapping of ids that this name alone does not repeat.
+  const UsernsMode = HostConfig.UsernsMode === 'private' ? '' : HostConfig.UsernsMode
+  return { UsernsMode, SecurityOpt: level === undefined ? [] : [`label=level:${level}`] }
+}
+
 /** The node whose disks a temporary container mounts. */
 interface DiskOwner {
   readonly name: string
   readonly image: string
+  /** The name to use if the image is gone. With the containerd image store, a rebuild removes even one that runs. */
+  readonly imageName?: string
+  readonly isolation?: Pick<Docker.HostConfig, 'UsernsMode' | 'SecurityOpt'>
   readonly user: string
   readonly groups: readonly string[]
   readonly mounts: Docker.MountSettings[]
@@ -42,7 +53,7 @@ interface DiskOwner {
 /** Runs `work` while a temporary container has the node's image, user and mounts. Throws if Docker refuses. */
 export const withTemporaryContainer = async <T>(
   engine: DockerEngine,
-  { name, image, user, groups, mounts }: DiskOwner,
+  { name, image, imageName, isolation, user, groups, mounts }: DiskOwner,
   work: (temporary: Docker.Container) => Promise<T>,
   signal: AbortSignal,
   lifetimeSeconds = DEFAULT_LIFETIME_SECONDS,
@@ -50,20 +61,25 @@ export const withTemporaryContainer = async <T>(
   const what = `mount the volumes of ${name}`
   signal.throwIfAborted()
   // The caller cannot abort the creation. kdr would not learn the container's id, and it would hold the volumes for good.
-  const temporary = await engine.call(what, systemClock.deadline(CREATE_TIMEOUT_MS), (abortSignal) =>
-    engine.docker.createContainer({
-      Image: image,
-      Entrypoint: ['sleep', String(lifetimeSeconds)],
-      Cmd: [],
-      User: user,
-      // An image that Compose has built has the project's label. The one-off label keeps kdr from listing this as a
-      // node.
-      Labels: { 'kdr.dev/purpose': 'disks', [COMPOSE_ONE_OFF_LABEL]: 'True' },
-      Healthcheck: { Test: ['NONE'] },
-      HostConfig: { Mounts: mounts, GroupAdd: [...groups], NetworkMode: 'none', AutoRemove: true },
-      abortSignal,
-    }),
-  )
+  const create = (Image: string) =>
+    engine.call(what, systemClock.deadline(CREATE_TIMEOUT_MS), (abortSignal) =>
+      engine.docker.createContainer({
+        Image,
+        Entrypoint: ['sleep', String(lifetimeSeconds)],
+        Cmd: [],
+        User: user,
+        // An image that Compose has built has the project's label. The one-off label keeps kdr from listing this as a
+        // node.
+        Labels: { 'kdr.dev/purpose': 'disks', [COMPOSE_ONE_OFF_LABEL]: 'True' },
+        Healthcheck: { Test: ['NONE'] },
+        HostConfig: { ...isolation, Mounts: mounts, GroupAdd: [...groups], NetworkMode: 'none', AutoRemove: true },
+        abortSignal,
+      }),
+    )
+  const temporary = await create(image).catch((error: unknown) => {
+    if (imageName === undefined || getEngineStatus(error) !== 404) throw error
+    return create(imageName)
+  })
 
   try {
     await engine.call(what, signal, (abortSignal) => temporary.start({ abortSignal }))
@@ -100,6 +116,8 @@ export const withDiskContainer = <T>(
   const owner = {
     name,
     image: inspected.Image,
+    imageName: inspected.Config.Image,
+    isolation: copyIsolation(container),
     user: inspected.Config.User,
     groups: inspected.HostConfig.GroupAdd ?? [],
     mounts: listMounts(container, mode),

@@ -11,7 +11,11 @@ import { seconds } from '../../src/units.ts'
 const FIRST_GROUP_ID = 42_400
 const TABLE = `inet kdr_chaos_${process.pid}`
 /** The kernel removes a table with an owner as soon as the process that created it ends. */
-const CREATE_TABLE = `add table ${TABLE} { flags owner; }; add chain ${TABLE} out { type filter hook output priority 0; }`
+const formatTable = (hook: Hook): string =>
+  `add table ${TABLE} { flags owner; }; add chain ${TABLE} drops { type filter hook ${hook} priority 0; }`
+
+/** Only `output` knows the sender's group. Only at `input` does the sender not notice the drop, as on a real link. */
+type Hook = 'input' | 'output'
 
 const succeeds = (program: string, ...args: string[]): boolean => spawnSync(program, args).status === 0
 
@@ -19,7 +23,7 @@ const succeeds = (program: string, ...args: string[]): boolean => spawnSync(prog
 export const explainNoFirewall = (): string | null => {
   if (!succeeds('setpriv', '--regid', String(FIRST_GROUP_ID), '--clear-groups', 'true'))
     return 'a network partition needs root and setpriv'
-  return succeeds('nft', '--check', CREATE_TABLE) ? null : 'a network partition needs nft and Linux 5.12'
+  return succeeds('nft', '--check', formatTable('output')) ? null : 'a network partition needs nft and Linux 5.12'
 }
 
 const getGroupId = ({ listeners }: ProcessNode, brokers: readonly ProcessNode[]): number =>
@@ -37,22 +41,19 @@ export const giveOwnGroup = (broker: ProcessNode, brokers: readonly ProcessNode[
   return { ...broker, argv: [getLauncher(broker), ...args] }
 }
 
-export const openFirewall = (brokers: readonly ProcessNode[]) => {
+/** A process can have one set of rules at a time. */
+export const openDropRules = (hook: Hook) => {
   // This nft owns the table. It ends with its input, so the rules also go if the test is killed.
   let nft: ChildProcess | undefined
   let rules = 0
-  const formatRule = (from: ProcessNode, to: ProcessNode): string => {
-    const ports = to.listeners.map((listener) => listener.split(':')[1])
-    return `add rule ${TABLE} out meta skgid ${getGroupId(from, brokers)} ip daddr 127.0.0.1 tcp dport { ${ports} } drop`
-  }
   const countRules = (): number =>
     String(spawnSync('nft', ['list', 'table', ...TABLE.split(' ')]).stdout).match(/ drop$/gm)?.length ?? 0
 
   return {
-    isolate: async (broker: ProcessNode): Promise<void> => {
-      const others = brokers.filter(({ name }) => name !== broker.name)
-      const added = others.flatMap((other) => [formatRule(broker, other), formatRule(other, broker)])
-      const lines = nft === undefined ? [CREATE_TABLE, ...added] : added
+    /** Drops the packets that meet one of these conditions. */
+    add: async (conditions: readonly string[]): Promise<void> => {
+      const added = conditions.map((condition) => `add rule ${TABLE} drops ${condition} drop`)
+      const lines = nft === undefined ? [formatTable(hook), ...added] : added
       nft ??= spawn('nft', ['--interactive'], { stdio: ['pipe', 'ignore', 'inherit'] })
       nft.stdin?.write(`${lines.join('\n')}\n`)
       rules += added.length
@@ -66,4 +67,17 @@ export const openFirewall = (brokers: readonly ProcessNode[]) => {
       if (owner?.kill()) await once(owner, 'exit')
     },
   }
+}
+
+export const openFirewall = (brokers: readonly ProcessNode[]) => {
+  const { add, remove } = openDropRules('output')
+  const formatLink = (from: ProcessNode, to: ProcessNode): string => {
+    const ports = to.listeners.map((listener) => listener.split(':')[1])
+    return `meta skgid ${getGroupId(from, brokers)} ip daddr 127.0.0.1 tcp dport { ${ports} }`
+  }
+  const isolate = (broker: ProcessNode): Promise<void> => {
+    const others = brokers.filter(({ name }) => name !== broker.name)
+    return add(others.flatMap((other) => [formatLink(broker, other), formatLink(other, broker)]))
+  }
+  return { isolate, remove }
 }

@@ -1,5 +1,5 @@
-// The changes of the outage sweep. They come from Kafka's and ZooKeeper's own settings and files, not from what kdr
-// can recognise. Each has the smallest cluster that can show it.
+// The changes of the outage sweep. They come from Kafka's and ZooKeeper's own settings and files, and from growth, not
+// from what kdr can recognise. Each has the smallest cluster that can show it.
 import { createHash } from 'node:crypto'
 import {
   brokerSetting,
@@ -16,6 +16,16 @@ import {
   wrongCertificate,
 } from './changes.ts'
 import { PORTS, SHAPES, type Shape, toAddress } from './cluster.ts'
+import {
+  badLink,
+  busyZooKeeper,
+  growingTopic,
+  leakToBroker,
+  leakToZooKeeper,
+  manyPartitions,
+  manyZnodes,
+  starvedBroker,
+} from './growth.ts'
 
 const UNUSED = toAddress(PORTS.unused(1))
 const advertise = (client: string, internal: string): string => `CLIENT://${client},INTERNAL://${internal}`
@@ -151,10 +161,32 @@ const INCIDENTS = [
   keylessRecords('zk-1'),
 ]
 
+export const GROWTH = [
+  growingTopic('kraft-3'),
+  manyPartitions('zk-3'),
+  busyZooKeeper('zk-1'),
+  manyZnodes('zk-1'),
+  badLink('zk-3', 'loses half of its packets'),
+  badLink('kraft-3', 'carries only 2 kB/s'),
+  badLink('kraft-3', 'drops packets above 576 bytes'),
+  starvedBroker('zk-3'),
+  leakToBroker('kraft-1', 'open files'),
+  leakToBroker('kraft-3', 'max.connections'),
+  leakToZooKeeper('zk-1'),
+]
+
 const toRank = ({ shape, title }: Change): string => createHash('sha256').update(`${shape} ${title}`).digest('hex')
 
 /** Seed 1 is the first. A new change moves the seeds after it, so quote a seed together with its title. */
-export const CHANGES: readonly Change[] = [NODE_SETTINGS, LIVE_SETTINGS, FILES, CERTIFICATES, TAKEN_PORTS, INCIDENTS]
+export const CHANGES: readonly Change[] = [
+  NODE_SETTINGS,
+  LIVE_SETTINGS,
+  FILES,
+  CERTIFICATES,
+  TAKEN_PORTS,
+  INCIDENTS,
+  GROWTH,
+]
   .flat()
   .sort((a, b) => (toRank(a) < toRank(b) ? -1 : 1))
 

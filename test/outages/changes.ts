@@ -34,10 +34,14 @@ export interface Change {
   readonly tls?: Listener
   /** It is made while the nodes run. All others are made before they start. */
   readonly isLive?: boolean
+  /** Clients fail by chance under it, so one that has worked and then fails is not blamed on kdr's looking. */
+  readonly isErratic?: boolean
+  /** Sets up what a live change needs, before the nodes start. */
+  prepare?(cluster: SweepCluster): void
   make(cluster: SweepCluster): MadeChange | Promise<MadeChange>
 }
 
-const findNode = ({ nodes }: SweepCluster, name: string): ProcessNode => {
+export const findNode = ({ nodes }: SweepCluster, name: string): ProcessNode => {
   const node = nodes.find((each) => each.name === name)
   if (node === undefined) throw new Error(`the cluster has no node ${name}`)
   return node
@@ -222,7 +226,7 @@ export const takenPort = (shape: Shape, use: string, port: number, node = 'kafka
   make: async (cluster) => {
     writeFileSync(getEnvironmentFile(findNode(cluster, node)), before)
     const server = await occupyPort(port)
-    cluster.servers.push(server)
+    cluster.cleanups.push(() => server.close())
     // An address alone also appears in every failed connection.
     const names = [new RegExp(`${port}.{0,200}(in use|taken|blocks)|(in use|taken|bind).{0,80}${port}`)]
     return { names, undo: () => server.close() }

@@ -137,6 +137,16 @@ def fill_customers():
         raise TimeoutError("no acknowledgement")
 
 
+def grow_topic(partitions, megabytes):
+    config = {"min.insync.replicas": "1", "segment.bytes": str(2**20)}
+    topic = NewTopic("clicks", partitions, replica_assignment=[[1]] * partitions, config=config)
+    admin.create_topics([topic], request_timeout=TIMEOUT)["clicks"].result()
+    producer = open_client(Producer, {"message.timeout.ms": TIMEOUT * 1000})
+    for _ in range(megabytes * 10):
+        producer.produce("clicks", os.urandom(2**20 // 10))
+    producer.flush(TIMEOUT)
+
+
 def send_without_key():
     errors, producer = [], open_client(Producer, {})
     for _ in range(3):
@@ -193,6 +203,8 @@ elif REQUEST["action"] == "create-topics":
     failed = attempt({name: (create_topic, name, len(PARTITIONS)) for name in ("orders", "payments")})
 elif REQUEST["action"] == "fill-customers":
     failed = attempt({"fill": (fill_customers,)})
+elif REQUEST["action"] == "grow-topic":
+    failed = attempt({"grow": (grow_topic, REQUEST["partitions"], REQUEST["megabytes"])})
 elif REQUEST["action"] == "forget-keys":
     failed = attempt({"write without a key": (send_without_key,)})
 elif REQUEST["action"] == "read-kept":

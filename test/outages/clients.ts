@@ -11,6 +11,8 @@ export type ClientRequest = { readonly timeoutSeconds?: number } & (
   | { readonly action: 'create-topics' }
   /** The first creates the compacted topic `customers` with old records. The second sends it records without a key. */
   | { readonly action: 'fill-customers' | 'forget-keys' }
+  /** Creates the topic `clicks` with its only replicas on broker 1, and writes to it. */
+  | { readonly action: 'grow-topic'; readonly partitions: number; readonly megabytes: number }
   /** Reads the records that are left once retention and compaction have run. */
   | { readonly action: 'read-kept'; readonly mayConfigure: boolean }
   | { readonly action: 'work'; readonly waitsForReplicas: boolean; readonly only?: readonly string[] }

@@ -62,8 +62,8 @@ export interface SweepCluster {
   readonly brokers: readonly ProcessNode[]
   readonly connection: ClientConnection
   readonly kdrConfig: string
-  /** The ports that a change has taken. */
-  readonly servers: Server[]
+  /** They run once the nodes have stopped, and release what a change has taken, such as a port or a mount. */
+  readonly cleanups: (() => unknown)[]
 }
 
 const openClusters = new Set<SweepCluster>()
@@ -184,7 +184,7 @@ const writeCluster = async (shape: Shape, folder: string, tls?: Listener) => {
     'bootstrap.servers': brokers.flatMap(({ listeners }) => listeners).join(),
     ...(ca && { 'security.protocol': 'SSL', 'ssl.ca.location': ca }),
   }
-  const cluster = { folder, nodes, brokers, connection, kdrConfig, servers: [], formats }
+  const cluster = { folder, nodes, brokers, connection, kdrConfig, cleanups: [], formats }
   openClusters.add(cluster)
   return cluster
 }
@@ -221,9 +221,9 @@ export const stopNodes = async (nodes: readonly ProcessNode[], grace: Millis): P
 }
 
 export const removeCluster = async (cluster: SweepCluster): Promise<void> => {
-  const { nodes, servers, folder } = cluster
+  const { nodes, cleanups, folder } = cluster
   while ((await listStoppedNodes(nodes)).length < nodes.length) await stopNodes(nodes, 0)
-  for (const server of servers) server.close()
+  for (const cleanUp of cleanups.splice(0)) await cleanUp()
   execFileSync('chmod', ['-R', 'u+rwX', folder])
   rmSync(folder, { recursive: true, force: true })
   openClusters.delete(cluster)
@@ -231,7 +231,7 @@ export const removeCluster = async (cluster: SweepCluster): Promise<void> => {
 
 export const removeOpenClusters = (): Promise<unknown> => Promise.all([...openClusters].map(removeCluster))
 
-const getDisk = ({ home }: ProcessNode): string => path.join(home, 'data')
+export const getDisk = ({ home }: ProcessNode): string => path.join(home, 'data')
 
 const fillDisks = async ({ connection }: SweepCluster): Promise<readonly string[]> => {
   const created = await runClients(connection, { action: 'create-topics', timeoutSeconds: 60 })

@@ -13,6 +13,8 @@ export interface Play {
   readonly written: readonly string[]
   /** The folder of a built kdr. */
   readonly checkout: string
+  /** Whether the team's monitoring looks at the outage before the operator does. */
+  readonly isMonitored: boolean
   log(text: string): void
 }
 

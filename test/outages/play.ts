@@ -195,23 +195,24 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
 /** Makes the change, and lets the team look at the outage. Returns it, and a client that has failed only since. */
 const breakAndLook = async (change: Change, play: Play, judge: Judge) => {
   const { cluster } = play
+  change.prepare?.(cluster)
   if (change.isLive) {
     await startNodes(cluster.nodes, minutes(3))
     const broken = await judge.listBroken()
     if (broken.length > 0) throw new Error(`broken before the change: ${broken.join('; ')}`)
   }
-  let monitoring = change.isLive ? await startMonitoring(play) : undefined
+  let monitoring = change.isLive && play.isMonitored ? await startMonitoring(play) : undefined
   try {
     await monitoring?.waitForBackup()
     const made = await change.make(cluster)
     if (!change.isLive) await startNodes(cluster.nodes, START_TIMEOUT_MS)
     const outage = [...(await judge.listBroken()), ...((await made.runWrongClient?.()) ?? [])]
     judge.handOver()
-    if (outage.length === 0 || judge.listWorking().length === 0) return { made, outage }
+    if (!play.isMonitored || outage.length === 0 || judge.listWorking().length === 0) return { made, outage }
 
     monitoring ??= await startMonitoring(play)
     await monitoring.look()
-    return { made, outage, victim: await judge.findNewFailure() }
+    return { made, outage, victim: change.isErratic ? undefined : await judge.findNewFailure() }
   } finally {
     await monitoring?.stop()
   }

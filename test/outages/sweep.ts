@@ -5,7 +5,7 @@ import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { compact } from '../../src/collections.ts'
 import { errorMessage } from '../../src/errors.ts'
-import { CHANGES, CONTROLS } from './catalogue.ts'
+import { CHANGES, CONTROLS, GROWTH } from './catalogue.ts'
 import type { Change } from './changes.ts'
 import { claimSweepPorts, copyCluster, removeCluster, removeOpenClusters } from './cluster.ts'
 import { type PlayResult, playChange } from './play.ts'
@@ -15,14 +15,16 @@ const { values: options, positionals } = parseArgs({
   options: {
     kdr: { type: 'string', default: path.join(import.meta.dirname, '../..') },
     out: { type: 'string', default: '.cache/outages' },
+    unmonitored: { type: 'boolean' },
     list: { type: 'boolean' },
   },
 })
 
-/** `word` is a seed, a range such as 1-40, or the name of a shape, which selects its control. */
+/** `word` is a seed, a range such as 1-40, `growth`, or the name of a shape, which selects its control. */
 const selectChanges = (word: string): readonly (readonly [seed: string, Change])[] => {
   const control = CONTROLS.find(({ shape }) => shape === word)
   if (control !== undefined) return [[word, control]]
+  if (word === 'growth') return GROWTH.map((change) => [String(CHANGES.indexOf(change) + 1), change])
   const [first = 0, last = first] = word.split('-').map(Number)
   if (!(first >= 1 && last >= first && last <= CHANGES.length))
     throw new Error(`"${word}" is no seed or range of seeds from 1 to ${CHANGES.length}`)
@@ -41,7 +43,7 @@ const playSeed = async (change: Change, out: string): Promise<PlayResult> => {
   const folder = realpathSync(mkdtempSync(path.join(tmpdir(), 'kdr-outage-')))
   const { cluster, written } = await copyCluster(change.shape, folder, change.tls)
   try {
-    return await playChange(change, { cluster, written, checkout: options.kdr, log })
+    return await playChange(change, { cluster, written, checkout: options.kdr, isMonitored: !options.unmonitored, log })
   } finally {
     for (const { name, home } of cluster.nodes)
       cpSync(home, path.join(out, name), { recursive: true, filter: (file) => file === home || file.endsWith('.log') })

@@ -66,8 +66,8 @@ export interface BackupStoreReader {
   readonly location: string
   /** The time by the clock that `modified` comes from. Omitted: the store does not tell it. */
   readonly now?: () => Instant
-  /** The objects of the store, sorted by name; with `prefix` only those that begin with it. */
-  list(options: { readonly prefix?: string }, signal: AbortSignal): AsyncIterable<StoredObject>
+  /** The objects of one folder, sorted by name: those that begin with `prefix`, and are sorted behind `after`. */
+  list(options: { readonly prefix?: string; readonly after?: string }, signal: AbortSignal): AsyncIterable<StoredObject>
   /** Like `list`, but in any order and with deleted objects. Omitted: the store keeps none. */
   readonly listVersions?: (prefix: string, signal: AbortSignal) => AsyncIterable<StoredVersion>
   readonly softDelete?: StoreSoftDelete

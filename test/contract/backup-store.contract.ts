@@ -140,6 +140,10 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       expect(await listObjectNames(store, 'a')).toEqual(['a-0', 'a.1', 'a_2'])
       expect(await listObjectNames(store, 'sub/')).toEqual(['sub/x', 'sub/y'])
       expect(await listObjectNames(store, 'none')).toEqual([])
+      const later: string[] = []
+      for (const after of ['a.1', 'a~'])
+        for await (const { name } of store.list({ after }, signal)) later.push(`${after} ${name}`)
+      expect(later).toEqual(['a.1 a_2', 'a.1 b', 'a~ b'])
     })
 
     it('lists more objects than fit on one page', async () => {

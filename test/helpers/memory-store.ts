@@ -34,9 +34,10 @@ export const createMemoryStore = (options: { readonly partLimit?: number } = {})
     objects,
     archived,
     location: 'memory',
-    async *list({ prefix = '' }) {
+    async *list({ prefix = '', after = '' }) {
       for (const [name, { length }] of [...objects].sort(([a], [b]) => (a < b ? -1 : 1)))
-        if (name.startsWith(prefix) && !name.includes('/', prefix.lastIndexOf('/') + 1)) yield describe(name, length)
+        if (name > after && name.startsWith(prefix) && !name.includes('/', prefix.lastIndexOf('/') + 1))
+          yield describe(name, length)
     },
     head: async (name) => {
       const bytes = objects.get(name)

@@ -53,7 +53,7 @@ async function* listBlobs(
   {
     maxPageSize = 5000,
     ...include
-  }: { includeVersions?: true; includeDeleted?: true; maxPageSize?: number | undefined },
+  }: { includeVersions?: true; includeDeleted?: true; startFrom?: string; maxPageSize?: number | undefined },
   abortSignal: AbortSignal,
 ): AsyncGenerator<BlobItem> {
   const query = { prefix: `${root}${prefix}`, ...include, abortSignal }
@@ -125,8 +125,9 @@ const toAzureBucket = (azure: AzureConnection): Bucket => {
     softDelete: openAzureSoftDelete(azure),
     lacksDeletionTimes: true,
     listExpiryRules: () => Promise.reject(unreadableRulesError()),
-    async *list(prefix, signal, maxPageSize) {
-      for await (const { name, properties } of listBlobs(azure, prefix, { maxPageSize }, signal))
+    async *list(prefix, signal, { pageSize: maxPageSize, after } = {}) {
+      const query = { maxPageSize, ...(after && { startFrom: `${azure.root}${after}` }) }
+      for await (const { name, properties } of listBlobs(azure, prefix, query, signal))
         yield toAzureStoredObject(name, properties)
     },
     async *listVersions(prefix, signal) {

@@ -114,13 +114,17 @@ class StoreDirectory {
   }
 }
 
-async function* listObjects(folder: StoreDirectory, prefix: string, signal: AbortSignal): AsyncGenerator<StoredObject> {
+async function* listObjects(
+  folder: StoreDirectory,
+  { prefix = '', after = '' },
+  signal: AbortSignal,
+): AsyncGenerator<StoredObject> {
   const subfolder = requirePrefixFolder(prefix)
   const entries = await folder.entries(subfolder)
   const names = entries
     .filter((entry) => entry.isFile() || entry.isSymbolicLink())
     .map((entry) => `${subfolder}${entry.name}`)
-    .filter((name) => name.startsWith(prefix) && isValidObjectName(name))
+    .filter((name) => name.startsWith(prefix) && compareBytewise(name, after) > 0 && isValidObjectName(name))
     .sort(compareBytewise)
   for (const chunk of inChunks(names, STAT_CONCURRENCY)) {
     signal.throwIfAborted()
@@ -198,7 +202,7 @@ export const openDirectoryStore = ({ path, create = false, forGroup = false }: D
     location: path,
     partLimit: MAX_DIRECTORY_PART_BYTES,
     chunkBytes: WRITE_CHUNK_BYTES,
-    list: ({ prefix = '' }, signal) => listObjects(folder, prefix, signal),
+    list: (options, signal) => listObjects(folder, options, signal),
     head: async (name, signal) => {
       signal.throwIfAborted()
       const filePath = folder.at(name)

@@ -168,9 +168,9 @@ const toGcsBucket = (gcs: GcsConnection): Bucket => {
   return {
     ...{ location, now, close },
     softDelete: openGcsSoftDelete(gcs),
-    async *list(prefix, signal, maxResults) {
-      for await (const item of listItems(gcs, prefix, omitUndefined({ maxResults }), signal))
-        yield toGcsStoredObject(gcs, item)
+    async *list(prefix, signal, { pageSize: maxResults, after } = {}) {
+      const query = omitUndefined({ maxResults, startOffset: after ? `${gcs.root}${after}` : undefined })
+      for await (const item of listItems(gcs, prefix, query, signal)) yield toGcsStoredObject(gcs, item)
     },
     async *listVersions(prefix, signal) {
       for await (const item of listItems(gcs, prefix, { versions: true }, signal))

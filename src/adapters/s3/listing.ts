@@ -102,8 +102,8 @@ export const openS3Listing = (s3: S3Connection): Pick<Bucket, 'list' | 'listVers
     Delimiter: '/',
   })
   return {
-    async *list(prefix, signal, MaxKeys) {
-      for (let nextPage = {}; ; ) {
+    async *list(prefix, signal, { pageSize: MaxKeys, after } = {}) {
+      for (let nextPage: object = after ? { StartAfter: s3.object(after).Key } : {}; ; ) {
         const command = new sdk.ListObjectsV2Command({ ...selectFolder(prefix), MaxKeys, ...nextPage })
         const page = await s3.send(command, signal).catch(s3.onError('list', signal))
         yield* await mapConcurrently(page.Contents ?? [], HEAD_CONCURRENCY, (entry) => toStoredObject(entry, signal))

@@ -85,8 +85,13 @@ export interface Bucket
   now(): Instant
   /**
    * Lists objects sorted by name, without those in subfolders. A caller that stops early can set a small `pageSize`.
+   * The bucket may leave out the names up to `after`.
    */
-  list(prefix: string, signal: AbortSignal, pageSize?: number): AsyncIterable<StoredObject>
+  list(
+    prefix: string,
+    signal: AbortSignal,
+    part?: { readonly pageSize?: number; readonly after?: string },
+  ): AsyncIterable<StoredObject>
   listVersions(prefix: string, signal: AbortSignal): AsyncIterable<StoredVersion>
   /** Returns an object's metadata and its mark (see `create`), or null if the object or the bucket does not exist. */
   head(name: string, signal: AbortSignal): Promise<(StoredObject & { readonly mark: string | undefined }) | null>

@@ -85,7 +85,7 @@ class BucketLease {
   /** Lists the lock's objects, newest first. */
   async #list(signal: AbortSignal): Promise<readonly LeaseObject[]> {
     const series: LeaseObject[] = []
-    for await (const object of this.#bucket.list(this.#folder, signal, MAX_LISTED_OBJECTS)) {
+    for await (const object of this.#bucket.list(this.#folder, signal, { pageSize: MAX_LISTED_OBJECTS })) {
       const digits = object.name.slice(this.#folder.length)
       if (/^\d{12}$/.test(digits) && series.push({ ...object, number: Number(digits) }) === MAX_LISTED_OBJECTS) break
     }

@@ -38,15 +38,16 @@ export const openBucketStore = (currentBucket: Bucket, { asOf, outage }: BucketO
     isKnownToExist = true
   }
 
-  async function* list(prefix: string, signal: AbortSignal) {
-    let lastName = ''
+  async function* list(prefix: string, signal: AbortSignal, after = '') {
+    let lastName = after
     const isRepeated = ({ name }: StoredObject) => compareBytewise(name, lastName) <= 0
     for await (const object of listThroughOutages(
       retryOutage,
-      (attemptSignal) => bucket.list(prefix, attemptSignal),
+      (attemptSignal) => bucket.list(prefix, attemptSignal, { after: lastName }),
       isRepeated,
       signal,
     )) {
+      if (compareBytewise(object.name, after) <= 0) continue
       lastName = object.name
       yield object
     }
@@ -101,7 +102,7 @@ export const openBucketStore = (currentBucket: Bucket, { asOf, outage }: BucketO
           retryOutage((attemptSignal) => retention.extend(names, until, attemptSignal), signal),
       },
     }),
-    list: ({ prefix = '' }, signal) => listValid(prefix, list(prefix, signal)),
+    list: ({ prefix = '', after }, signal) => listValid(prefix, list(prefix, signal, after)),
     ...(asOf === undefined && {
       listVersions: (prefix, signal) => listValid(prefix, listVersions(prefix, signal)),
     }),

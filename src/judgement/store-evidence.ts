@@ -16,7 +16,15 @@ import {
   NO_DELETIONS,
   type TopicDeletions,
 } from './deleted-topics.ts'
-import { evidenceAgainst, failCheck, type GradedOutcome, inconclusiveCheck, passCheck, skipCheck } from './findings.ts'
+import {
+  evidenceAgainst,
+  failCheck,
+  type GradedOutcome,
+  inconclusiveCheck,
+  passCheck,
+  skipCheck,
+  unknownCheck,
+} from './findings.ts'
 import { describeUndecodableTopics } from './schema-ids.ts'
 
 /** How many records only the backup has, and how many only the cluster. A number is null if kdr could not count it. */
@@ -220,8 +228,11 @@ export const toSchemaRestoreCommand = ({ backup }: LostSchemas) =>
 type StoreFinding =
   | { readonly kind: 'reset'; readonly reset: ClusterReset }
   | { readonly kind: 'lost-schemas'; readonly lost: LostSchemas }
-  /** With `unread-and-empty`, nothing speaks against a complete loss. */
-  | { readonly kind: 'unread' | 'unread-and-empty'; readonly what: string }
+  /**
+   * `uncompared`: kdr could not compare the topics. With `unread-and-empty`, nothing speaks against a complete loss
+   * either. `unread`: it lacks only a lesser fact.
+   */
+  | { readonly kind: 'unread' | 'uncompared' | 'unread-and-empty'; readonly what: string }
   | { readonly kind: 'small-loss'; readonly text: Message; readonly loss: SmallLoss | undefined }
   | { readonly kind: 'nothing-missing'; readonly compared: number; readonly omission?: string }
 
@@ -234,7 +245,7 @@ export const judgeStoreEvidence = ({ topics, lostSchemas, hasUserRecords }: Stor
     return { kind: 'lost-schemas', lost: lostSchemas.value }
   if (!topics.known) {
     const what = `whether the backup store has topics that the cluster lacks: ${topics.why}`
-    return { kind: isKnownTrue(hasUserRecords) ? 'unread' : 'unread-and-empty', what }
+    return { kind: isKnownTrue(hasUserRecords) ? 'uncompared' : 'unread-and-empty', what }
   }
   const { compared, unsearched, smallLoss, deletions } = topics.value
   const lost = describeOpenLosses(topics.value)
@@ -281,7 +292,12 @@ export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Di
       storedData: 'missing',
     }
   }
-  const unread: Diagnosis = { ...diagnosis, storedData: 'unread', notSeen: [finding.what, ...diagnosis.notSeen] }
+  const unread: Diagnosis = {
+    ...diagnosis,
+    storedData: 'unread',
+    ...(finding.kind !== 'unread' && { isUncompared: true }),
+    notSeen: [finding.what, ...diagnosis.notSeen],
+  }
   return finding.kind === 'unread-and-empty' && diagnosis.verdict === 'healthy'
     ? markDiagnosisUnknown(unread, `${EMPTY_CLUSTER_DOUBT}; not known: ${finding.what}`, adviseOnUnreadStore())
     : unread
@@ -310,6 +326,8 @@ export const checkStoredData = (evidence: StoreEvidence): GradedOutcome => {
       return { result: 'UNKNOWN', detail: `${EMPTY_CLUSTER_DOUBT}; not known: ${finding.what}` }
     case 'small-loss':
       return failCheck(advise`the cluster has lost ${finding.text}`)
+    case 'uncompared':
+      return unknownCheck(finding.what)
     case 'unread':
       return inconclusiveCheck(`not known: ${finding.what}`)
     case 'nothing-missing':

@@ -561,6 +561,8 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly unfinishedRestore?: UnfinishedRestore
   /** Set if the backup store has data that the cluster lacks, or if kdr could not compare the two. */
   readonly storedData?: 'missing' | 'unread'
+  /** Set if kdr could not even compare the topics with the store. */
+  readonly isUncompared?: true
   /** Set if topics lack records of a backup, but too few for a reset. That changes no verdict. */
   readonly lostRecords?: Message
   /** Set if backed-up topics were deleted recently. That changes no verdict. */

@@ -41,12 +41,16 @@ const BRIEF_STORE_TIMEOUT_MS = seconds(2)
 const readStore = (request: DiagnosisRequest, ports: DiagnosisPorts, survey: Survey, first: Diagnosis) => {
   const { verdict, recovery, brokers } = first
   const compare = (timeout?: Millis) => compareWithStore(ports, request.world, survey, request.signal, timeout)
-  if (request.needsStore) return compare()
+  const compareOrRetry = async () => {
+    const evidence = await compare()
+    return evidence?.topics.known === false && !isKafkaFailing(first) ? compare() : evidence
+  }
+  if (request.needsStore) return compareOrRetry()
   const needsKafkaRepair = isKafkaFailing(first) || (recovery !== null && recovery.scenario !== 'schema-registry')
   const isKafkaUnseen = verdict === 'unknown' && (brokers.length > 0 || !hasFacts(survey, 'clusterId', 'partitions'))
   if (needsKafkaRepair || isKafkaUnseen) return null
   const mayNeedRepair = recovery !== null || verdict === 'unknown' || brokers.length > 0
-  return compare(mayNeedRepair ? BRIEF_STORE_TIMEOUT_MS : undefined)
+  return mayNeedRepair ? compare(BRIEF_STORE_TIMEOUT_MS) : compareOrRetry()
 }
 
 /** Only the records of this machine are read, because the store must not delay the diagnosis of an outage. */

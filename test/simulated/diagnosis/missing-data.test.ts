@@ -206,7 +206,7 @@ it('says how many recent backups it has not searched for a loss without a note',
 })
 
 describe('a store that kdr cannot read', () => {
-  it('is named in the first line, and changes the exit only if the cluster has no records', async () => {
+  it('is named in the first line, passes no check, and fails a recovery only if the cluster has no records', async () => {
     const { run, deploy, store } = await stage()
     renameSync(store, `${store}.away`)
     for (const command of ['diagnose', 'recover']) {
@@ -214,7 +214,8 @@ describe('a store that kdr cannot read', () => {
       expect(out.split('\n')[0]).toMatch(/could not compare .* backup store/)
       expect(out).not.toContain('nothing to repair')
     }
-    expect((await run(0, 'verify system')).text).toContain('INCONCLUSIVE The backup store')
+    await run(7, 'diagnose --check')
+    expect((await run(7, 'verify system')).text).toContain('UNKNOWN The backup store')
     deploy(RECREATED)
     for (const command of ['diagnose', 'recover', 'verify system']) await run(7, command)
   })

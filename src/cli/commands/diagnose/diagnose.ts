@@ -33,7 +33,8 @@ import { formatDiagnosis, formatVerdict } from './screen.ts'
 
 export const spec = defineCommand({
   flags: {
-    '--check': 'exit with 1 if something is broken; the verdict unknown always exits with 7',
+    '--check':
+      'exit with 1 if something is broken, and with 7 if the backup store was not compared; the verdict unknown always exits with 7',
     '--watch [seconds]': {
       help: 'repeat (default: every 5 s); without a terminal, print a line per change',
       parse: parseIntervalFlag,
@@ -183,12 +184,13 @@ export const endDiagnosedIncident = async (
   runs === undefined || openRun?.state === 'running' ? null : endIncident(invocation, runs, survey, serverDiagnosis)
 
 export const getDiagnosisExit = (
-  { diagnosis: { verdict, lostRecords }, clients }: DiagnosisView,
+  { diagnosis: { verdict, lostRecords, isUncompared }, clients }: DiagnosisView,
   isCheck = false,
 ): ExitName => {
   if (verdict === 'unknown') return 'unknown'
   const isBroken = verdict !== 'healthy' || lostRecords !== undefined || clients.findings.some(needsRepair)
-  return isCheck && isBroken ? 'failed' : 'ok'
+  if (isCheck && isBroken) return 'failed'
+  return isCheck && isUncompared ? 'unknown' : 'ok'
 }
 
 const showDiagnosis = async (

@@ -60,7 +60,7 @@ export const SCHEDULE = [
       'unit/adapters/log-dir/(copy-replicas|replicas-by-shell|minimal-images|data-files)',
       'released/(commands|opens-*)',
       // They write or damage many archives.
-      'unit/backup/(protect/chains|read/unlisted-archives|shards/seal|prune/lost-records|choose/candidates)',
+      'unit/backup/(protect/chains|read/(unlisted-archives|busy-store)|shards/seal|prune/lost-records|choose/candidates)',
       'unit/operations/resets/truncations',
       'unit/backup/(create/create-backup|stored-files|damage|prune/remove|format/encryption)',
       // They search through random histories or damaged input.

@@ -119,7 +119,7 @@ const measureAll = async (machine, lab, backups) => {
     // The first kdr protect finds the store as an earlier release has left it.
     await inEach('upgrade', (bucket) => measureProtect(machine, lab, bucket, 0))
     await inEach('protect', (bucket) => measureProtect(machine, lab, bucket, STEADY_ROUNDS))
-    await inEach('list', ({ kdr }) => kdr(['backup', 'list']))
+    await inEach('list', ({ kdr }) => kdr(['backup', 'list', '--last', '10']))
     await inEach('metrics', ({ kdr }) => kdr(['readiness', '--format', 'prometheus']))
     await inEach('restore', (bucket) => measureRestore(machine, lab, bucket))
     await lab.remove(TOPIC)
@@ -154,7 +154,7 @@ export const busyStore = ({ backups }) => {
   return [
     ...readerRows('`kdr diagnose --check` finds a wiped cluster', 'wiped'),
     ...readerRows('the metrics job', 'metrics'),
-    ...readerRows('`kdr backup list`', 'list'),
+    ...readerRows('`kdr backup list --last 10`', 'list'),
     row('a steady round of `kdr protect`', 'protect', 'requests', 'requests', 10),
     row('`kdr protect` until its first backup', 'protect', 'first', 's', 30),
     row('the same in the store of an earlier release', 'upgrade', 'first', 's', undefined),

@@ -18,7 +18,7 @@ import {
 import { planStorePrune } from '../../src/backup/prune/plan-store.ts'
 import { listBackupRemovals, removeBackups } from '../../src/backup/prune/remove.ts'
 import type { PrunePolicy } from '../../src/backup/prune/retention-rules.ts'
-import { createCatalogCache } from '../../src/backup/read/catalog.ts'
+import { createCatalogCache } from '../../src/backup/read/catalog-cache.ts'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
 import { withBorrowedBuffer } from '../../src/backup/read/read-entries.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../src/backup/restore/options.ts'

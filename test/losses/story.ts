@@ -5,7 +5,8 @@ import { deleteSimTopic } from '../../src/adapters/simulated/controller.ts'
 import type { SimPartition } from '../../src/adapters/simulated/state.ts'
 import { planStorePrune } from '../../src/backup/prune/plan-store.ts'
 import { listBackupRemovals } from '../../src/backup/prune/remove.ts'
-import { createCatalogCache, scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { createCatalogCache } from '../../src/backup/read/catalog-cache.ts'
 import { compact, joinTruncated } from '../../src/collections.ts'
 import {
   addLostRecordsLine,

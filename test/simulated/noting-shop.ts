@@ -2,7 +2,7 @@
 import { expect } from 'vitest'
 import { planStorePrune } from '../../src/backup/prune/plan-store.ts'
 import { listBackupRemovals } from '../../src/backup/prune/remove.ts'
-import { createCatalogCache } from '../../src/backup/read/catalog.ts'
+import { createCatalogCache } from '../../src/backup/read/catalog-cache.ts'
 import { readAllNotes } from '../../src/backup/resets/notes.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { OperationPorts } from '../../src/operations/ports.ts'

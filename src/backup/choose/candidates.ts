@@ -15,7 +15,7 @@ import type { ArchiveKeyring } from '../format/encryption.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { listLegacyArchives } from '../legacy/loose-archives.ts'
 import { lacksOnlyMetadata } from '../moment/borrow.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { scanStoreFor } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { openRemainingChain } from '../read/chain-gaps.ts'
 import { findFormerClusterId, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
@@ -101,7 +101,7 @@ export const listRebuildCandidates = async (
   named: string | null = null,
 ): Promise<readonly BackupCandidate[]> => {
   // `loose` has the archives without a manifest file. Either kdr wrote them, or its predecessor, the old script.
-  const { backups, damaged: broken, loose } = await scanBackupStore(store, signal)
+  const { backups, damaged: broken, loose } = await scanStoreFor(store, { around: [named] }, signal)
   const unlisted = await classifyUnlistedArchives(store, loose, signal)
   const byName = new Map(backups.map((manifest) => [manifest.name, manifest]))
   const linked = linkBackups({ backups, damaged: broken })

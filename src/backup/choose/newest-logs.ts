@@ -1,5 +1,6 @@
 // Finds how far the newest backup or saved survey reaches in each partition, so that kdr can compare that with the logs
 // on the brokers' disks. No record is read, so no key is needed.
+
 import { unique } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import { iterateSavedPartitions, type SavedSurvey } from '../../model/saved-survey.ts'
@@ -8,7 +9,7 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { type ArchiveManifest, isGapBackupFault } from '../format/manifest.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { scanStoreFor } from '../read/catalog.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { canBelongToCluster, listSavedSurveys, readSavedSurvey } from '../saved-surveys.ts'
@@ -75,7 +76,7 @@ export const findNewestBackedUpLogs = async (
   run: { readonly began: Instant; readonly now: Instant },
   signal: AbortSignal,
 ): Promise<BackedUpLogs | null> => {
-  const { backups } = await scanBackupStore(store, signal)
+  const { backups } = await scanStoreFor(store, { around: [run.began] }, signal)
 
   // A saved copy, which `kdr recover topic` makes of one topic before it deletes it, is no regular backup.
   const own = orderBackups(backups.filter((one) => one.cluster_id === clusterId && one.topics > 0 && !isSavedCopy(one)))

@@ -4,6 +4,7 @@
 // Scheduled backups continue during a disaster. So a topic that was deleted or truncated shortly before the latest
 // backup may be part of the disaster, and makes the restore incomplete. Older losses are only mentioned, and so
 // is a deleted copy that kdr had restored under a new name.
+
 import { compact, groupBy, joinTruncated, omitUndefined, sumBy } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext } from '../../model/advice.ts'
@@ -14,7 +15,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { decodeGap } from '../format/stored-reasons.ts'
 import { findReplacedNames } from '../merge/replaced-archives.ts'
 import { isRestoredTopic } from '../protect/lost-cluster.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { scanStoreFor } from '../read/catalog.ts'
 import { orderBackups } from '../read/chain-ids.ts'
 import { type BackupListing, linkBackups } from '../read/links.ts'
 import { readFirstRecords } from '../recover/compare-records.ts'
@@ -358,7 +359,7 @@ export const withRebuildOmissions = async (
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RestoreOptions> => {
-  const listing = await scanBackupStore(opened.store, signal)
+  const listing = await scanStoreFor(opened.store, { around: [options.name] }, signal)
   const backup = listing.backups.find(({ name }) => name === options.name)
   if (backup === undefined) return options
   const afterReset = await findBackupAfterReset(opened.store, listing, backup, signal)

@@ -4,20 +4,17 @@
 //
 // The chains that cover a whole cluster are numbered from 1, and that number is the chain's generation. Other chains
 // have the generation 0. The `sequence` of a backup is its number in its chain, from 0 for the full backup.
+
 import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, hasCode, onCode, onKdrError } from '../../errors.ts'
+import { forEachConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
 import { type ArchiveEncrypter, formatRecipients, joinRecipients } from '../format/encryption.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import {
-  type CatalogCache,
-  createCatalogCache,
-  outlineArchive,
-  type ParentBackup,
-  readArchiveOutline,
-  scanBackupStore,
-} from '../read/catalog.ts'
+import { outlineArchive, type ParentBackup, readArchiveOutline, scanBackupStore } from '../read/catalog.ts'
+import { type CatalogCache, getCatalogCache } from '../read/catalog-cache.ts'
+import { PARALLEL_ARCHIVES } from '../read/chain.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import {
   type ChainLinks,
@@ -44,6 +41,10 @@ export const findKeyChange = async (
   signal: AbortSignal,
 ): Promise<string | null> => {
   const present = joinRecipients(encryption)
+  // The loop below reports the first failure.
+  await forEachConcurrently(archives, PARALLEL_ARCHIVES, async (archive) => {
+    await readArchiveOutline(store, archive, cache, signal).catch(onKdrError(signal, () => null))
+  })
   for (const archive of archives) {
     const { keys, identity } = await readArchiveOutline(store, archive, cache, signal)
     if (keys !== present)
@@ -135,7 +136,7 @@ export async function* listParentCandidates(
   { clusterId, encryption, isWhole }: ParentSearch,
   signal: AbortSignal,
 ): AsyncGenerator<ParentCandidate | string> {
-  const { store, cache = createCatalogCache() } = ports
+  const { store, cache = getCatalogCache(store) } = ports
   const listing = await scanBackupStore(store, signal, cache)
   const links = linkBackups(listing)
   const damage = new Map(listing.damaged.map(({ name, why }) => [name, `${name} cannot be used: ${why}`]))

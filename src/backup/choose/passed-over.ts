@@ -1,5 +1,6 @@
 // Describes the archives that are newer than the backup `latest`, and that kdr cannot use: backups whose chain lacks an
 // archive, and archives without their manifest file.
+
 import { compact, joinTruncatedBy } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
@@ -12,9 +13,9 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { filterUnlistedParts } from '../read/catalog.ts'
 import { formatGapRestore } from '../read/chain-gaps.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
+import { listShownObjects } from '../read/sealed-hours.ts'
 import { classifyUnlistedArchives, readFinalManifestOfPart, type UnlistedArchive } from '../read/unlisted-archives.ts'
 import { formatRestoreOfTopics, type NotRestoredItem, type RestoreOptions } from '../restore/options.ts'
-import { listStoredObjects } from '../small-objects.ts'
 import { parseBackupNameTime } from './history.ts'
 import { findRemainder, type LatestBackup } from './latest.ts'
 
@@ -59,7 +60,9 @@ const awaitUnlisted = async (store: BackupStoreReader, latest: LatestBackup, clo
   if (files.size === 0) return []
 
   const list = async () => {
-    const loose = filterUnlistedParts(await listStoredObjects(store, '', signal)).filter(({ name }) => files.has(name))
+    const loose = filterUnlistedParts((await listShownObjects(store, signal)).objects).filter(({ name }) =>
+      files.has(name),
+    )
     return findNewerUnlisted(store, loose, latest.backup, signal)
   }
   // A failed backup, a merge or a prune may delete a file while kdr reads it.

@@ -6,7 +6,7 @@ import type { SchemaKey } from '../../model/schema-registry.ts'
 import { toSchemaKey } from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
 import { hours, type Instant, parseInstant } from '../../units.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { scanBackupStore, unfoldBackups } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import type { BackupListing } from '../read/links.ts'
 import { readBackupSchemas } from '../read/saved-schemas.ts'
@@ -27,13 +27,15 @@ const TOMBSTONE_RETENTION_MS = hours(24)
  */
 export const findSchemaBackup = async (
   opened: OpenedStore & { readonly listing?: BackupListing },
-  { clusterId, takenAt }: Survey,
+  survey: Survey,
   listLost: (saved: readonly SchemaKey[], isNewest: boolean) => readonly SchemaKey[],
   signal: AbortSignal,
-) => {
+): Promise<{ readonly backup: string; readonly versions: readonly SchemaKey[] } | undefined> => {
+  const { clusterId, takenAt } = survey
+  const { backups } = opened.listing ?? (await scanBackupStore(opened.store, signal))
   // These are the backups that were the cluster's newest at some time in the last day, oldest first. Saved copies do
   // not count: those are the backups that `kdr recover topic` makes of a topic before it deletes it.
-  const names = (opened.listing ?? (await scanBackupStore(opened.store, signal))).backups
+  const names = backups
     .filter((one) => !isSavedCopy(one) && isKnownAs(clusterId, one.cluster_id))
     .filter(
       (_, at, { [at + 1]: next }) => next === undefined || takenAt - parseInstant(next.date) < TOMBSTONE_RETENTION_MS,
@@ -59,7 +61,12 @@ export const findSchemaBackup = async (
     if (older.versions.length === 0) firstWithout = at
     else [found, lastWith] = [older, at]
   }
-  return found
+  // A fold may hide later backups that still have the schemas.
+  const fold = backups.find(({ name, folded }) => lastWith >= 0 && name === names[firstWithout] && folded !== undefined)
+  if (fold === undefined) return found
+  const members = await unfoldBackups(opened.store, [fold], signal)
+  const listing = { backups: backups.flatMap((one) => (one === fold ? members : one)), damaged: [] }
+  return findSchemaBackup({ ...opened, listing }, survey, listLost, signal)
 }
 
 /** How many backups kdr opens in search of the ids that records use. */

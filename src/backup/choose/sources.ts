@@ -1,5 +1,6 @@
 // Chooses the other backups that a restore reads besides the chain of its own: for --to-time the chains on both sides
 // of that moment, and the backups that have metadata which these lack. None is newer than the restored backup.
+
 import { compact, omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, onCode } from '../../errors.ts'
 import { advise } from '../../model/advice.ts'
@@ -7,7 +8,7 @@ import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { createLenderTest, listMetadataLacks } from '../moment/borrow.ts'
 import { readCutTime } from '../moment/rewind.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { scanStoreFor } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { type ChainLinks, linkBackups, listChain } from '../read/links.ts'
@@ -149,7 +150,7 @@ export const withSources = async (
   current: CurrentRestore = options,
 ): Promise<RestoreOptions> => {
   const { name, toTime } = options
-  const listing = await scanBackupStore(opened.store, signal)
+  const listing = await scanStoreFor(opened.store, { around: [name, toTime] }, signal)
   const named = listing.backups.find((one) => one.name === name)
   // An archive of the old script and a saved copy stand alone.
   if (named === undefined || isSavedCopy(named)) return { ...options, sources: { lenders: [], chosenAt: now } }

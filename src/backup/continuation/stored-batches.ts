@@ -1,6 +1,7 @@
 // Compares the records of a log with those that a chain has at the same offsets. A node that starts from an old
 // snapshot of its disk repeats its leader epochs, so neither the epoch nor the end offset shows that its log has grown
 // again. The comparison needs only manifests, because the process that makes backups may have no private key.
+
 import { onCode, onKdrError } from '../../errors.ts'
 import {
   BATCH_ATTRIBUTE,
@@ -17,10 +18,10 @@ import type { Instant } from '../../units.ts'
 import { validateFetchedBatches } from '../create/batches.ts'
 import { SLOW_FETCH_WAIT_MS } from '../create/probe-log.ts'
 import {
-  ARCHIVE_FORMAT,
   type ArchiveManifest,
   type ArchiveSegment,
   type BackupManifest,
+  mayHaveRestarts,
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
@@ -49,23 +50,29 @@ export interface FoundSegment {
   readonly segment: ArchiveSegment
 }
 
-/** Yields the manifests of the chain, newest first. An empty backup of the first format changes no log. */
+/**
+ * Yields the manifests of the chain, newest first. An empty backup that restarts no topic changes no log. `isBeforeFold`
+ * says that hidden backups with records follow this one.
+ */
 async function* readManifestsBackwards(store: BackupStoreReader, { manifest, chain }: StoredLogs, signal: AbortSignal) {
-  yield manifest
-  for (const { name, records, format } of chain.slice(0, -1).reverse()) {
-    if (records === 0 && format === ARCHIVE_FORMAT) continue
+  yield { manifest, isBeforeFold: false }
+  for (const [at, backup] of [...chain.entries()].slice(0, -1).reverse()) {
+    const next = chain[at + 1] as BackupManifest
+    const isBeforeFold = next.folded !== undefined && next.records > 0
+    if (backup.records === 0 && !mayHaveRestarts(backup) && !isBeforeFold) continue
     // A merge may have replaced the archive meanwhile, and a verification reports damage.
-    const earlier = await readManifestPair(store, name, signal).catch(
+    const earlier = await readManifestPair(store, backup.name, signal).catch(
       onCode(null, 'no-such-backup', 'no-such-object', 'archive-corrupt', 'object-archived'),
     )
     if (earlier === null) return
-    yield earlier.manifest
+    yield { manifest: earlier.manifest, isBeforeFold }
   }
 }
 
 /**
  * Calls `visit` with the last segment that begins at or before each offset, or with null if the chain has no unexpired
- * record there. It skips the queries that it has not reached when `isLate`, and those behind an unreadable archive.
+ * record there. It skips the queries that it has not reached when `isLate`, those behind an unreadable archive, and
+ * those whose segment is in a hidden backup.
  */
 export const visitSegments = async <Query extends SegmentQuery>(
   store: BackupStoreReader,
@@ -77,7 +84,7 @@ export const visitSegments = async <Query extends SegmentQuery>(
   let pending = queries
   if (pending.length === 0) return
   // The last batch of a quiet partition is in an earlier archive.
-  for await (const manifest of readManifestsBackwards(store, stored, signal)) {
+  for await (const { manifest, isBeforeFold } of readManifestsBackwards(store, stored, signal)) {
     const findRow = createPartitionFinder(manifest.partitions)
     const restarted = new Set(manifest.restarts?.map(({ topic }) => topic))
     const earlier: Query[] = []
@@ -85,6 +92,7 @@ export const visitSegments = async <Query extends SegmentQuery>(
       if (stored.isLate?.()) return
       const row = findRow(query)
       if (row?.topicId !== query.topicId) return visit(query, null)
+      if (isBeforeFold && query.offset >= BigInt(row.end)) return
       const segment = row.segments.findLast(({ baseOffset }) => BigInt(baseOffset) <= query.offset)
       if (segment !== undefined) return visit(query, { manifest, row, segment })
       if (BigInt(row.start) <= query.logStart || restarted.has(query.topic)) return visit(query, null)

@@ -30,8 +30,9 @@ import {
   isGapBackupFault,
   type PartitionBackup,
 } from '../format/manifest.ts'
-import { filterUnlistedParts, scanBackupStore } from '../read/catalog.ts'
+import { filterUnlistedParts, scanBackupStore, updateStoreIndex } from '../read/catalog.ts'
 import { buildChainId } from '../read/chain-ids.ts'
+import { listShownObjects } from '../read/sealed-hours.ts'
 import { classifyUnlistedArchives, rebuildManifestFile, writeRebuiltManifest } from '../read/unlisted-archives.ts'
 import {
   isShardedBackupAbandoned,
@@ -39,7 +40,7 @@ import {
   listPendingShardedBackups,
   type PendingShardedBackup,
 } from '../shards/shard-files.ts'
-import { listStoredNames, listStoredObjects } from '../small-objects.ts'
+import { listStoredNames } from '../small-objects.ts'
 import { checkNewMetadata } from '../verify/check-manifest.ts'
 import { extendChainLock } from '../write/chain-lock.ts'
 import { withStoreLock } from '../write/store-lock.ts'
@@ -73,7 +74,9 @@ const relistCompleteArchives = async (
   tryCleanup: CleanupRunner,
   signal: AbortSignal,
 ): Promise<Message | null> => {
-  const parts = filterUnlistedParts(await listStoredObjects(store, '', signal)).filter(({ name }) => ours.test(name))
+  const parts = filterUnlistedParts((await listShownObjects(store, signal)).objects).filter(({ name }) =>
+    ours.test(name),
+  )
   const unlisted = await classifyUnlistedArchives(store, parts, signal)
   // An archive is `whole` if it ends with its final manifest, so that the manifest file can be derived from that.
   for (const { name } of unlisted.filter(({ kind }) => kind === 'whole'))
@@ -381,6 +384,7 @@ export const createBackup = (
   const create = async (): Promise<CreateBackupResult> => {
     const result = await retry(ports.clock, (attempt) => attemptBackup(context, supervisor, attempt), schedule)
     await extendChainLock(context, result)
+    if (supervisor === undefined) await updateStoreIndex(store, [result.name], context.signal)
     return result
   }
   return supervisor === undefined ? withStoreLock(store, { holder: options.holder }, context.signal, create) : create()

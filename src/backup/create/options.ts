@@ -17,7 +17,7 @@ import type {
   InconsistentApplication,
   OffsetGap,
 } from '../format/manifest.ts'
-import type { CatalogCache } from '../read/catalog.ts'
+import type { CatalogCache } from '../read/catalog-cache.ts'
 
 export interface CreateBackupOptions {
   /** `auto` makes an incremental backup if kdr can continue a chain of this cluster, and else a full one. */

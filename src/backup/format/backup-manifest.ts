@@ -51,7 +51,7 @@ export const mergeRecordSchema = v.strictObject({
   earlier_gaps: v.boolean(),
 })
 
-const backupManifestSchema = v.object({
+export const backupManifestSchema = v.object({
   format: v.picklist(ARCHIVE_FORMATS, `expected ${ARCHIVE_FORMATS.join(' or ')}: a later kdr may have written it`),
   name: fileNameSchema,
   type: v.picklist(['full', 'incremental'], 'expected full or incremental'),

@@ -414,5 +414,13 @@ export interface BackupManifest extends Pick<Version2Fields, 'mends_parent' | 'm
    * without opening them.
    */
   readonly max_timestamp: number
+  /**
+   * Only in a listing, never in the file: the number of backups that this entry stands for (see read/folds.ts). Its
+   * parent, records, bytes and latest timestamp are then those of them all.
+   */
+  readonly folded?: number
   readonly encrypted: boolean
 }
+
+/** Returns whether the archive may have `restarts`. The manifest file of `kdr-archive/2` does not say. */
+export const mayHaveRestarts = ({ format }: BackupManifest): boolean => format === 'kdr-archive/2'

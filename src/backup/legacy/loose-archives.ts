@@ -5,7 +5,7 @@
 import { compact } from '../../collections.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { STORE_READ_CONCURRENCY } from '../read/catalog.ts'
+import { STORE_READ_CONCURRENCY } from '../read/manifest-files.ts'
 import type { UnlistedArchive } from '../read/unlisted-archives.ts'
 import { listScriptFolders, nameLegacyArchive } from './find-archives.ts'
 import { isLegacyArchive, summarizeLegacyFile } from './read-legacy.ts'

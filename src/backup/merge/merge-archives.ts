@@ -7,6 +7,7 @@
 // 3. Write its manifest file. Only from then on does it count.
 //
 // Nothing here deletes a member: see `listReplacedArchives`.
+
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
@@ -19,7 +20,8 @@ import type { ArchiveEncrypter, ArchiveKeyring } from '../format/encryption.ts'
 import { CorruptArchiveError, formatArchiveProblem } from '../format/errors.ts'
 import { IDENTITY_ENTRY_PATH, MERGED_FILE_PATTERN, METADATA_ENTRY_PATHS, parseSegmentPath } from '../format/layout.ts'
 import { type ArchiveManifest, type BackupManifest, chooseArchiveFormat, type MergeRecord } from '../format/manifest.ts'
-import { type CatalogCache, scanBackupStore } from '../read/catalog.ts'
+import { scanBackupStore, scanStoreFor } from '../read/catalog.ts'
+import type { CatalogCache } from '../read/catalog-cache.ts'
 import { requireLink } from '../read/chain.ts'
 import { getFirstSequence, getOriginal, linkBackups } from '../read/links.ts'
 import { type IndexedArchive, openArchive } from '../read/read-archive.ts'
@@ -120,7 +122,7 @@ const finishKilledMerges = async (context: MergeContext): Promise<void> => {
 
 /** Returns whether the plan is still valid: the store has all its members, and no other merge has replaced them. */
 const isStillDue = async ({ store, cache, signal }: MergeContext, { members }: MergePlan): Promise<boolean> => {
-  const listing = await scanBackupStore(store, signal, cache)
+  const listing = await scanStoreFor(store, { around: members.map(({ name }) => name), cache }, signal)
   const links = linkBackups(listing)
   const [listed, replaced] = [new Set(listing.backups.map(({ name }) => name)), findReplacedNames(listing, links)]
   return members.every(({ name }) => listed.has(name) && links.isUsable(name) && !replaced.has(name))

@@ -13,7 +13,7 @@
 import { groupBy, sumBy } from '../../collections.ts'
 import { days, GIB, hours, type Instant, MIB, type Millis, minutes, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import type { ArchiveOutline } from '../read/catalog.ts'
+import type { ArchiveOutline } from '../read/catalog-cache.ts'
 
 /** An undamaged archive that has not been merged into another one yet. `listMergeCandidates` finds these archives. */
 export interface MergeCandidate extends ArchiveOutline {
@@ -58,11 +58,13 @@ const LARGE_INCREMENT_BYTES = 48 * MIB
  */
 const MAX_MANIFEST_SHARE = 0.05
 
-const isLargeIncrement = ({ type, merged, bytes, manifest }: BackupManifest): boolean =>
-  type === 'incremental' &&
-  merged === undefined &&
-  bytes >= LARGE_INCREMENT_BYTES &&
-  manifest.bytes < bytes * MAX_MANIFEST_SHARE
+/** Whether an archive has the right size for a merge. A fold is judged by its average backup. */
+export const isMergeable = ({ type, merged, manifest, folded = 1, ...archive }: BackupManifest): boolean => {
+  const bytes = archive.bytes / folded
+  const isLargeIncrement =
+    merged === undefined && bytes >= LARGE_INCREMENT_BYTES && manifest.bytes < bytes * MAX_MANIFEST_SHARE
+  return type === 'incremental' && bytes < LARGE_ARCHIVE_BYTES && !isLargeIncrement
+}
 
 const getTime = ({ backupManifest }: MergeCandidate): Instant => parseInstant(backupManifest.date)
 const sumArchiveBytes = (archives: readonly MergeCandidate[]): number =>
@@ -83,9 +85,6 @@ const findWindow = (archive: MergeCandidate, now: Instant): string | null => {
 /** Returns whether `before` is the last backup of a topic: the next one lacks it, or begins it again. */
 const isLastBackupOfTopic = (before: ArchiveOutline, next: ArchiveOutline): boolean =>
   next.restartsTopics || (before.topics !== next.topics && [...before.topics].some((topic) => !next.topics.has(topic)))
-
-const isMergeable = ({ backupManifest: archive }: MergeCandidate): boolean =>
-  archive.type === 'incremental' && archive.bytes < LARGE_ARCHIVE_BYTES && !isLargeIncrement(archive)
 
 type ChildrenByName = ReadonlyMap<string | null, readonly MergeCandidate[]>
 
@@ -113,7 +112,7 @@ const listRuns = (backups: readonly MergeCandidate[], children: ChildrenByName, 
   const runsByLast = new Map<string | null, MergeCandidate[]>()
   for (const archive of backups.toSorted((a, b) => a.backupManifest.chain.sequence - b.backupManifest.chain.sequence)) {
     const window = findWindow(archive, now)
-    if (window === null || !isMergeable(archive)) continue
+    if (window === null || archive.backupManifest.folded !== undefined || !isMergeable(archive.backupManifest)) continue
     const run = runsByLast.get(archive.parent) ?? []
     const previous = run.at(-1)
     // An archive joins the run of its parent only if it is the parent's only child, because a merge would take the

@@ -3,6 +3,7 @@
 // after kdr has verified it. So the listing of the backup store alone shows what is replaced, even after a crash.
 //
 // A lease is a file in the store by which a restore or a verification announces the archives that it reads.
+
 import { groupBy, sumBy } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -13,7 +14,8 @@ import type { BackupManifest } from '../format/manifest.ts'
 import type { BackupRemoval } from '../prune/inventory.ts'
 import { toBackupRemoval } from '../prune/remove.ts'
 import type { BackupInUse, PrunePolicy } from '../prune/retention-rules.ts'
-import { type CatalogCache, readArchiveOutline, scanBackupStore } from '../read/catalog.ts'
+import { readArchiveOutline, scanBackupStore, scanStoreFor } from '../read/catalog.ts'
+import type { ArchiveOutline, CatalogCache } from '../read/catalog-cache.ts'
 import {
   type BackupListing,
   type ChainLinks,
@@ -25,6 +27,7 @@ import { listLeasedArchives } from '../read/read-leases.ts'
 import { isShardedBackupAbandoned, listPendingShardedBackups } from '../shards/shard-files.ts'
 import { verifyArchiveFiles } from '../verify/verify-file.ts'
 import type { MergeCandidate } from './plan-merges.ts'
+import { isMergeable } from './plan-merges.ts'
 
 /**
  * How long kdr keeps the members after their merge. A command that has just listed the store needs that time to write
@@ -59,6 +62,12 @@ export interface MergeScope {
   readonly cache: CatalogCache
 }
 
+/** Small increments are folded only if nothing has merged them in time. Each pass catches up on so many hours. */
+const MAX_UNFOLDED_HOURS = 2
+
+/** An archive that is never merged matters only as the child of its parent. */
+const NO_OUTLINE: ArchiveOutline = { topics: new Set(), restartsTopics: false, inconsistent: false, keys: '' }
+
 /**
  * Lists the archives that `planMerges` may merge. It reads an archive's manifest only if the cache lacks its summary.
  * Throws the store's errors.
@@ -68,15 +77,22 @@ export const listMergeCandidates = async (
   { clusterId, cache }: MergeScope,
   signal: AbortSignal,
 ): Promise<readonly MergeCandidate[]> => {
-  const listing = await scanBackupStore(store, signal, cache)
+  const usual = await scanBackupStore(store, signal, cache)
+  const isOwn = ({ cluster_id }: BackupManifest) => cluster_id === clusterId
+  const folds = usual.backups.filter((one) => isOwn(one) && one.folded !== undefined && isMergeable(one))
+  const around = folds.slice(-MAX_UNFOLDED_HOURS).map(({ name }) => name)
+  const listing = around.length === 0 ? usual : await scanStoreFor(store, { around, cache }, signal)
   const links = linkBackups(listing)
   const replaced = findReplacedNames(listing, links)
   const incomplete = findIncompleteLinks(listing.backups, links)
   const candidates: MergeCandidate[] = []
   for (const backupManifest of listing.backups) {
-    const { name, cluster_id: cluster } = backupManifest
-    if (cluster !== clusterId || replaced.has(name) || !links.isUsable(name)) continue
-    const outline = await readArchiveOutline(store, backupManifest, cache, signal).catch(ignoreUnreadable)
+    const { name, folded } = backupManifest
+    if (!isOwn(backupManifest) || replaced.has(name) || !links.isUsable(name)) continue
+    const outline =
+      folded === undefined && isMergeable(backupManifest)
+        ? await readArchiveOutline(store, backupManifest, cache, signal).catch(ignoreUnreadable)
+        : NO_OUTLINE
     const parent = links.parents.get(name)?.name ?? null
     if (outline !== null) candidates.push({ ...outline, backupManifest, parent, incompleteChain: incomplete.has(name) })
   }
@@ -142,7 +158,11 @@ export const listReplacedArchives = async (
   { now, inUse, cache, foreign }: ReplacedQuery,
   signal: AbortSignal,
 ): Promise<readonly BackupRemoval[]> => {
-  const listing = await scanBackupStore(store, signal, cache)
+  const listing = await scanStoreFor(
+    store,
+    { withReplaced: true, around: inUse.map(({ backup }) => backup), cache },
+    signal,
+  )
   const { backups } = listing
   if (backups.every(({ merged }) => merged === undefined)) return []
 

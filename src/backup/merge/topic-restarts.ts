@@ -3,10 +3,12 @@
 // a merge would lose records that way, and lists the restarts for the merged manifest.
 //
 // The members of a merge are the consecutive backups that it joins into one archive.
+
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { ArchiveManifest, TopicRestart } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
-import { type CatalogCache, outlineArchive, scanBackupStore } from '../read/catalog.ts'
+import { outlineArchive, scanStoreFor } from '../read/catalog.ts'
+import type { CatalogCache } from '../read/catalog-cache.ts'
 import { linkBackups } from '../read/links.ts'
 import { type IndexedArchive, openArchive } from '../read/read-archive.ts'
 
@@ -79,7 +81,9 @@ export const listMergedRestarts = async (
   const added = members.at(-1)?.manifest.topics.filter((topic) => !firstTopics.has(topic)) ?? []
 
   if (added.length > 0) {
-    const parent = linkBackups(await scanBackupStore(store, signal, cache)).parents.get(first.name)
+    const parent = linkBackups(await scanStoreFor(store, { around: [first.name], cache }, signal)).parents.get(
+      first.name,
+    )
     const { manifest } = await openArchive(store, parent?.name ?? first.chain.parent.name, null, signal)
     const parentTopics = new Set(manifest.topics)
     for (const topic of added)

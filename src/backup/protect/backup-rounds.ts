@@ -16,14 +16,13 @@ import type { BackupContext, BackupEvent, CreateBackupPorts } from '../create/op
 import { missingEncryptionKeyError } from '../create/require-key.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { decodeIncomplete, isTruncationRestart } from '../format/stored-reasons.ts'
-import { openBackupChain } from '../read/chain.ts'
 import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { canDecrypt } from '../read/try-keys.ts'
 import { isOpenReset, isReset, listNotedLosses } from '../resets/noted-losses.ts'
 import { type ResetNote, readAllNotes } from '../resets/notes.ts'
-import { listBackedUpTopics, measureTruncation } from '../resets/shrunken-logs.ts'
+import { listBackedUpTopics, measureTruncation, openChainEnd } from '../resets/shrunken-logs.ts'
 import { listExcludedTopics } from '../topic-selection.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
 import { type ClusterFingerprint, fingerprintPlan, isClusterUnchanged } from './idle-cluster.ts'
@@ -402,8 +401,7 @@ export class BackupRounds {
       const loss =
         describeNewIds(before, extent, wasWatched) ??
         (mayHaveShrunk ? await this.#describeShrunkenCluster(last, extent, signal) : null)
-      if (loss !== null)
-        this.#pause = new LossPause(last, await openBackupChain(store, last.name, null, signal), before, loss)
+      if (loss !== null) this.#pause = new LossPause(last, await openChainEnd(store, last.name, signal), before, loss)
     }
 
     const [isLost, { name }] = [this.#pause !== null, getOriginal(last)]

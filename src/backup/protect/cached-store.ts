@@ -1,16 +1,24 @@
 // Wraps a backup store in a cache, which saves kdr protect most of its requests. Its tasks share one listing. A small
 // archive is fetched only once for the next backup, its verification and its merge. Taking the lock of the store drops
 // the cached listings, so that no deletion relies on an old one.
+
+import { compact } from '../../collections.ts'
 import { hasCode } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { type Instant, MIB, minutes } from '../../units.ts'
+import { type Instant, MIB, type Millis, minutes } from '../../units.ts'
+import { type CatalogCache, getCatalogCache, type ShownObjects, withCatalogCache } from '../read/catalog-cache.ts'
+import { type BackupPin, findHourOfName, hasHiddenBackups, type SealedHour } from '../read/folds.ts'
+import { listAndSeal, noteChangedObjects, readBackupPins } from '../read/sealed-hours.ts'
+import { NOTES_FOLDER } from '../resets/notes.ts'
 import { listStoredObjects, putSmallObject, readWholeObject } from '../small-objects.ts'
 import { VERIFIED_FOLDER } from '../verify/results.ts'
 import { BACKUP_STORE_LOCK_KEY } from '../write/store-lock.ts'
 import { hasElapsed } from './status.ts'
 
 const LISTING_MAX_AGE_MS = minutes(1)
+/** A new note is about the newest backups, and these stay unfolded for longer than this. */
+const PINS_MAX_AGE_MS = minutes(5)
 const MAX_OBJECT_BYTES = 4 * MIB
 const MAX_STORE_CACHE_BYTES = 32 * MIB
 
@@ -23,6 +31,8 @@ const OWN_MANIFEST_PATTERN = /^incremental_backup_\d{8}_\d{9}\.manifest\.json$/
 
 interface FolderListing {
   readonly at: Instant
+  readonly isRunning: boolean
+  readonly shown: Promise<ShownObjects>
   readonly objects: Promise<ReadonlyMap<string, StoredObject>>
   /** The objects that this process has written since the listing began, with null for those that it has deleted. */
   readonly changes: Map<string, StoredObject | null>
@@ -63,14 +73,50 @@ const getFolder = (name: string): string => name.slice(0, name.lastIndexOf('/') 
 
 export const createCachedStore = (store: BackupStore, clock: Pick<Clock, 'now'>): CachedStore => {
   const [listings, contents] = [new Map<string, FolderListing>(), createContentCache()]
+  const catalog: CatalogCache = {
+    ...getCatalogCache(store),
+    clock,
+    listShown: (signal, maxAge) => listShown(signal, maxAge),
+  }
+  let pins: { readonly at: Instant; readonly list: readonly BackupPin[] } | undefined
+
+  const readPins = async (signal: AbortSignal) => {
+    if (pins === undefined || hasElapsed(clock, pins.at, PINS_MAX_AGE_MS))
+      pins = { at: clock.now(), list: await readBackupPins(store, signal) }
+    return pins.list
+  }
+
+  /** No backup waits for a listing of the whole store, which the upkeep makes. */
+  const listFolder = async (folder: string, signal: AbortSignal): Promise<ShownObjects> =>
+    folder === ''
+      ? listAndSeal(store, catalog, { maxAge: Number.POSITIVE_INFINITY, readPins: () => readPins(signal) }, signal)
+      : { objects: await listStoredObjects(store, folder, signal), hours: [] }
+
   const getListing = (folder: string, signal: AbortSignal): FolderListing => {
     const known = listings.get(folder)
-    if (known !== undefined && !hasElapsed(clock, known.at, LISTING_MAX_AGE_MS)) return known
-    const objects = listStoredObjects(store, folder, signal).then((all) => new Map(all.map((one) => [one.name, one])))
-    objects.catch(() => listings.delete(folder))
-    const listing = { at: clock.now(), objects, changes: new Map() }
+    // The first listing of a large store without an index takes minutes.
+    if (known !== undefined && (known.isRunning || !hasElapsed(clock, known.at, LISTING_MAX_AGE_MS))) return known
+    const shown = listFolder(folder, signal)
+    const objects = shown.then((all) => new Map(all.objects.map((one) => [one.name, one])))
+    const listing = { at: clock.now(), isRunning: true, shown, objects, changes: new Map() }
+    objects.then(
+      () => Object.assign(listing, { isRunning: false }),
+      () => listings.delete(folder),
+    )
     listings.set(folder, listing)
     return listing
+  }
+
+  const listCached = async (folder: string, signal: AbortSignal): Promise<ShownObjects> => {
+    const { shown, objects, changes } = getListing(folder, signal)
+    const all = compact([...new Map([...(await objects), ...changes]).values()])
+    return { objects: all.sort((one, other) => (one.name < other.name ? -1 : 1)), hours: (await shown).hours }
+  }
+
+  const listShown = async (signal: AbortSignal, maxAge?: Millis): Promise<ShownObjects> => {
+    if (maxAge === undefined) return listCached('', signal)
+    pins = undefined
+    return listAndSeal(store, catalog, { maxAge }, signal).finally(() => listings.delete(''))
   }
 
   /** Finds an object in the cached listing. Returns null if it is not there, or lies in a subfolder. */
@@ -84,6 +130,11 @@ export const createCachedStore = (store: BackupStore, clock: Pick<Clock, 'now'>)
   const noteChange = (name: string, object: StoredObject | null): void => {
     contents.drop(name)
     listings.get(getFolder(name))?.changes.set(name, object)
+    noteChangedObjects(catalog, [name])
+    if (name.startsWith(NOTES_FOLDER)) pins = undefined
+    // The cached listing cannot show a change among the hidden backups.
+    const sealed = catalog.sealed.hours.get(findHourOfName(name) ?? '')
+    if (sealed !== undefined && hasHiddenBackups(sealed)) listings.delete('')
   }
 
   /**
@@ -95,15 +146,17 @@ export const createCachedStore = (store: BackupStore, clock: Pick<Clock, 'now'>)
   }
 
   return {
-    ...store,
+    ...withCatalogCache(store, catalog),
     forgetListing: () => void listings.delete(''),
     forgetContents: contents.clear,
-    async *list({ prefix = '' }, signal) {
+    async *list(options, signal) {
+      const { prefix = '', after = '' } = options
       const folder = getFolder(prefix)
-      if (folder !== '' && folder !== VERIFIED_FOLDER) return yield* store.list({ prefix }, signal)
-      const { objects, changes } = getListing(folder, signal)
-      const all = [...new Map([...(await objects), ...changes])].filter(([name]) => name.startsWith(prefix))
-      for (const [, object] of all.sort(([one], [other]) => (one < other ? -1 : 1))) if (object !== null) yield object
+      const cached = folder === '' || folder === VERIFIED_FOLDER ? await listCached(folder, signal) : null
+      const lacksObjects = (each: SealedHour) =>
+        hasHiddenBackups(each) && (each.hour.startsWith(prefix) || prefix.startsWith(each.hour))
+      if (cached === null || cached.hours.some(lacksObjects)) return yield* store.list(options, signal)
+      yield* cached.objects.filter(({ name }) => name.startsWith(prefix) && name > after)
     },
     head: async (name, signal) => (await findListed(name, signal)) ?? store.head(name, signal),
     read: async (name, range, signal, into) => {

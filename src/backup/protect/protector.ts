@@ -1,6 +1,7 @@
 // The main loop of kdr protect. It waits for its lease, which lets only one such process work on a backup store. Then
 // it runs its tasks side by side until it is stopped or loses the lease. No error of the cluster or the store ends the
 // loop: the task is reported as failing, and tried again. Only a wrong set-up does, such as a missing key.
+
 import { setMaxListeners } from 'node:events'
 import { errorMessage, errorText, hasCode } from '../../errors.ts'
 import type { StoreLease } from '../../ports/backup-store.ts'
@@ -9,6 +10,7 @@ import { poll } from '../../ports/retry.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { cleanUpKilledBackups } from '../create/create-backup.ts'
 import type { BackupEvent } from '../create/options.ts'
+import { updateStoreIndex } from '../read/catalog.ts'
 import { writeSavedSurvey } from '../saved-surveys.ts'
 import { PROTECT_LEASE_KEY } from '../write/store-lock.ts'
 import { BackupRounds } from './backup-rounds.ts'
@@ -17,6 +19,7 @@ import { OpenedTopicsBackup } from './opened-topics.ts'
 import { ChainRenewer } from './renew-chain.ts'
 import { createStandbyCheck } from './standby.ts'
 import type { ProtectSetup, ProtectStatus, ProtectTask } from './status.ts'
+import { hasElapsed } from './status.ts'
 import { ProtectedStoreView } from './store-view.ts'
 import { StoreUpkeep } from './upkeep.ts'
 import { ChainVerifier } from './verify-chain.ts'
@@ -160,7 +163,8 @@ const protectUnderLease = async (
   const { setup, status, rounds, opened, verifier, renewer, upkeep } = context
   const { ports, options, schedule } = setup
   const { signal } = stop
-  let [isTidy, mayMaintain] = [false, false]
+  let [isTidy, mayMaintain, indexedAt] = [false, false, 0]
+  const upkeepInterval = Math.min(minutes(1), 6 * schedule.every)
 
   /** Checks that this process still has the lease, cleans up after killed backups if needed, and reads the store. */
   const checkStore = async (taskSignal: AbortSignal): Promise<void> => {
@@ -180,6 +184,9 @@ const protectUnderLease = async (
     }
 
     await rounds.observeStore(taskSignal)
+    if (!hasElapsed(ports.clock, indexedAt, upkeepInterval)) return
+    indexedAt = ports.clock.now()
+    await updateStoreIndex(ports.store, [], taskSignal)
   }
 
   const backUp = (taskSignal: AbortSignal): Promise<void> =>
@@ -211,7 +218,6 @@ const protectUnderLease = async (
       () => mayMaintain,
     )
 
-  const upkeepInterval = Math.min(minutes(1), 6 * schedule.every)
   // Merges and deletions run less often, because each pass takes a lock, which costs more requests than the work
   // itself.
   const batchInterval = Math.min(minutes(5), 30 * schedule.every)
@@ -224,7 +230,11 @@ const protectUnderLease = async (
     )
   // They take turns, because a prune would take the archive of a running merge for a damaged one.
   const mergeThenDelete = async (): Promise<void> => {
-    await attemptTask(status, 'merge', (taskSignal) => upkeep.merge(rounds.clusterId, taskSignal), signal)
+    const checkThenMerge = async (taskSignal: AbortSignal) => {
+      await upkeep.checkListing(taskSignal)
+      await upkeep.merge(rounds.clusterId, taskSignal)
+    }
+    await attemptTask(status, 'merge', checkThenMerge, signal)
     if (mayMaintain) await attemptTask(status, 'delete', (taskSignal) => upkeep.remove(taskSignal), signal)
   }
   await Promise.allSettled([

@@ -20,8 +20,6 @@ import { hasElapsed, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
 const MIN_CHAIN_AGE_MS = days(1)
-/** kdr warns of a chain with this many archives. A restore opens them all, and keeps their manifests in memory. */
-const LONG_CHAIN_ARCHIVES = 5000
 const FIRST_RETRY_MS = minutes(10)
 const MAX_RETRY_MS = hours(6)
 
@@ -64,8 +62,6 @@ export class ChainRenewer {
   readonly #setup: ProtectSetup
   readonly #status: ProtectStatus
   readonly #view: ProtectedStoreView
-  /** The id of the chain about whose length kdr has already warned. */
-  #longChain: string | null = null
   #failure: { readonly error: unknown; readonly at: Instant; readonly backoff: number } | null = null
 
   constructor(setup: ProtectSetup, status: ProtectStatus, view: ProtectedStoreView) {
@@ -89,7 +85,6 @@ export class ChainRenewer {
     await view.refresh(signal)
     const last = await view.findLastWhole({ id: clusterId, formerId: clusterId, brokers: [] }, signal)
     const chain = last === null ? [] : listChain(last, view.links)
-    this.#warnOfLength(chain)
 
     const why = findRenewalReason(chain, deletions?.policy?.keepDays, clock.now())
     if (last === null || why === null || this.#hasSuccessor(last)) {
@@ -112,16 +107,6 @@ export class ChainRenewer {
     } finally {
       this.isRunning = false
     }
-  }
-
-  #warnOfLength({ 0: full, length }: readonly BackupManifest[]): void {
-    if (full === undefined || length < LONG_CHAIN_ARCHIVES || this.#longChain === full.chain.id) return
-    this.#longChain = full.chain.id
-    this.#status.log(
-      'warning',
-      `the chain of ${full.name} has ${length} archives, which slows down a restore; ` +
-        'kdr does not merge large increments, and a longer --every makes fewer of them',
-    )
   }
 
   /** Returns whether a newer full backup is under way, or waits for its first incremental one. */

@@ -2,6 +2,7 @@
 // before each backup, and the manifest of an archive is opened only once.
 //
 // The restorable moment is the latest time to which a restore can bring back the whole cluster.
+
 import { onCode } from '../../errors.ts'
 import type { RestorableMoment } from '../../model/saved-survey.ts'
 import { createSerialQueue } from '../../ports/async.ts'
@@ -10,7 +11,8 @@ import { chooseLatestBackup, listClusterHistory, listRestorableBackups } from '.
 import { findKeyChange } from '../choose/parents.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
-import { createCatalogCache, type StoreListing, scanBackupStore } from '../read/catalog.ts'
+import { type StoreListing, scanBackupStore } from '../read/catalog.ts'
+import { type CatalogCache, getCatalogCache } from '../read/catalog-cache.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import {
   type ChainLinks,
@@ -43,7 +45,7 @@ const toTraits = (manifest: ArchiveManifest): BackupTraits => ({
 const MAX_MANIFESTS_OPENED = 20
 
 export class ProtectedStoreView {
-  readonly cache = createCatalogCache()
+  readonly cache: CatalogCache
   links: ChainLinks = linkBackups({ backups: [], damaged: [] })
   listing: StoreListing = { backups: [], damaged: [], loose: [] }
   /** The backups whose chain can be read, oldest first, without the saved copies of topics. */
@@ -58,6 +60,7 @@ export class ProtectedStoreView {
   constructor(store: CachedStore, encryption: ArchiveEncrypter | null) {
     this.#encryption = encryption
     this.store = store
+    this.cache = getCatalogCache(store)
   }
 
   /** Lists the store again. Throws the store's errors. */

@@ -2,6 +2,7 @@
 // deletions, it also deletes the archives that a merge has replaced, old chains and old saved surveys. kdr deletes
 // archives only while it holds the lock of the store, and makes its list again once it has that lock. It deletes no
 // backup of another cluster.
+
 import { sumBy } from '../../collections.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import { days, formatBytes, hours, type Instant, minutes, parseInstant, plural } from '../../units.ts'
@@ -15,6 +16,8 @@ import { describeOverdueChain } from '../prune/overdue.ts'
 import { mapForeignClusters, readStoredClusters } from '../prune/owner.ts'
 import { planStorePrune } from '../prune/plan-store.ts'
 import { listBackupRemovals, removeBackups, removeReplacedArchives } from '../prune/remove.ts'
+import { releaseUnfolded } from '../read/catalog-cache.ts'
+import { listWholeStore } from '../read/sealed-hours.ts'
 import { listThinnedSurveyFiles } from '../saved-surveys.ts'
 import { listStoredNames, removeIfPermitted } from '../small-objects.ts'
 import { withDeletionLock } from '../write/store-lock.ts'
@@ -28,6 +31,7 @@ const DELETION_LEASE_MS = minutes(1)
  * or expires.
  */
 const PRUNE_INTERVAL_MS = hours(6)
+const WHOLE_LISTING_INTERVAL_MS = hours(1)
 const SURVEY_PRUNE_INTERVAL_MS = minutes(15)
 /**
  * kdr protect warns if another kdr has held the store's lock for this long. A shorter time is normal during a full
@@ -75,6 +79,13 @@ export class StoreUpkeep {
     this.#status = status
     this.#view = view
     this.#getClusterId = getClusterId
+  }
+
+  /** Lists the whole store once an hour, which finds missing archives. Do not call it during a merge or a deletion. */
+  async checkListing(signal: AbortSignal): Promise<void> {
+    const [{ store, clock }, { cache }] = [this.#setup.ports, this.#view]
+    if (hasElapsed(clock, cache.sealed.listedAt, WHOLE_LISTING_INTERVAL_MS)) await listWholeStore(store, signal)
+    releaseUnfolded(cache)
   }
 
   /** Runs the merges that are due. One that fails does not keep the others from running; its error is thrown last. */

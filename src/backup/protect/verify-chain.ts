@@ -3,12 +3,14 @@
 //
 // The result is recorded in the backup store, so that it outlasts a restart. It is dated with the oldest of the
 // readings, so that it never claims a more recent check than each archive has had.
+
 import { KdrError, onCode } from '../../errors.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { formatArchiveProblem } from '../format/errors.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { listChain } from '../read/links.ts'
+import { unfoldBackups } from '../read/catalog.ts'
+import { countArchives, findMergedInto, listChain } from '../read/links.ts'
 import { hasObject, removeIfPermitted } from '../small-objects.ts'
 import { listVerifications, recordVerification, toVerificationFileName } from '../verify/results.ts'
 import { verifyArchiveFiles } from '../verify/verify-file.ts'
@@ -50,7 +52,9 @@ export class ChainVerifier {
       if (!hasElapsed(ports.clock, readAt, schedule.verify)) continue
       // A repeated reading must come from the store, because the cache would hide new damage.
       if (Number.isFinite(readAt)) this.#view.store.forgetContents()
-      if (!(await this.#readArchive(archive, signal))) return
+      const members = await unfoldBackups(ports.store, [archive], signal)
+      if (members.length < countArchives([archive])) return
+      for (const member of members) if (!(await this.#readArchive(member, signal))) return
       this.#readAt.set(archive.manifest.sha256, now)
     }
 
@@ -64,11 +68,21 @@ export class ChainVerifier {
   async #recallReadings(chain: readonly BackupManifest[], signal: AbortSignal): Promise<void> {
     const { store, clock } = this.#setup.ports
     const records = await listVerifications(store, signal)
+    // The result of a hidden backup counts from the parent of its fold back.
+    const isCoveredBy = (backup: string, name: string) => (parents.get(backup) ?? backup) === name
+    const names = new Set(chain.map(({ name }) => name))
+    const folds = chain.filter(({ folded }) => folded !== undefined)
+    const parents = new Map(
+      records.map(({ backup }) => [
+        backup,
+        names.has(backup) ? backup : findMergedInto(backup, folds)?.chain.parent?.name,
+      ]),
+    )
     const readAt = new Map<string, Instant>()
     let lastResultAt = Number.NEGATIVE_INFINITY
     for (const { name, manifest, merged } of chain.toReversed()) {
       for (const { backup, at, outcome } of records)
-        if (backup === name && outcome !== 'corrupt') lastResultAt = Math.max(lastResultAt, at)
+        if (isCoveredBy(backup, name) && outcome !== 'corrupt') lastResultAt = Math.max(lastResultAt, at)
       const mergedAt = merged === undefined ? lastResultAt : parseInstant(merged.at)
       // A time in the future comes from a wrong clock, and does not count. With no time left, the result is -Infinity.
       const times = [lastResultAt, mergedAt, this.#readAt.get(manifest.sha256) ?? lastResultAt]

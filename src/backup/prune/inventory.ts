@@ -4,6 +4,7 @@
 //
 // A backup that a restore would refuse does not count as a copy. A topic that was deleted and recreated counts as
 // another topic, even with the same name, because the new one is not a copy of the old one.
+
 import { omitUndefined, pushToGroup, unique } from '../../collections.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -20,7 +21,7 @@ import {
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
-import { type CatalogCache, scanBackupStore } from '../read/catalog.ts'
+import { type ScanRequest, scanStoreFor } from '../read/catalog.ts'
 import { orderBackups } from '../read/chain-ids.ts'
 import { type ChainLinks, isMendedBy, linkBackups } from '../read/links.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
@@ -253,9 +254,9 @@ export const readStoreInventory = async (
   store: BackupStoreReader,
   signal: AbortSignal,
   replaced: readonly BackupRemoval[] = [],
-  cache?: CatalogCache,
+  request: ScanRequest = {},
 ): Promise<StoreInventory> => {
-  const { damaged, ...listing } = await scanBackupStore(store, signal, cache)
+  const { damaged, ...listing } = await scanStoreFor(store, request, signal)
   const replacedNames = new Set(replaced.flatMap(({ name, objects }) => [name, ...objects]))
   const backups = listing.backups.filter(({ name }) => !replacedNames.has(name))
   const loose = listing.loose.filter(({ name }) => !replacedNames.has(name))

@@ -1,9 +1,12 @@
 // Reads a backup store, and plans which old backups to delete (a prune). `kdr backup prune` and `kdr protect` both use
 // this, so they delete the same backups.
 
+import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { listReplacedArchives, type ReplacedQuery } from '../merge/replaced-archives.ts'
+import { unfoldBackups } from '../read/catalog.ts'
 import { listLeasedArchives } from '../read/read-leases.ts'
+import { listWholeStore } from '../read/sealed-hours.ts'
 import { readAllNotes } from '../resets/notes.ts'
 import { readStoreInventory } from './inventory.ts'
 import { findLossHolds } from './lost-records.ts'
@@ -12,7 +15,7 @@ import type { PrunePolicy } from './retention-rules.ts'
 import { findSpareTopics } from './spare-topics.ts'
 
 /**
- * Returns what to keep and what to delete. This reads the manifest, the table of contents, of every archive. Throws the
+ * Returns what to keep and what to delete. This reads the manifest, the table of contents, of every listed archive. Throws the
  * errors of `planPrune` and of the store.
  */
 export const planStorePrune = async (
@@ -22,11 +25,18 @@ export const planStorePrune = async (
   signal: AbortSignal,
 ): Promise<PrunePlan> => {
   const { inUse = [], foreign } = policy
+  await listWholeStore(store, signal, cache)
   const replaced = await listReplacedArchives(store, { now, inUse, cache, foreign }, signal)
-  const inventory = await readStoreInventory(store, signal, replaced, cache)
+  const around = [...inUse.map(({ backup }) => backup), ...(policy.forgetChains ?? [])]
+  const inventory = await readStoreInventory(store, signal, replaced, { cache, around })
   const notes = await readAllNotes(store, signal)
   const holds = await findLossHolds(store, inventory.backups, signal, notes)
   const spareTopics = await findSpareTopics(store, inventory.backups, notes, signal)
   const leased = await listLeasedArchives(store, now, signal)
-  return planPrune(inventory, { ...policy, holds, spareTopics, leased }, now)
+  const plan = planPrune(inventory, { ...policy, holds, spareTopics, leased }, now)
+  // Each deletion comes from a manifest file that kdr has just read, and never from the index.
+  const chains = await mapConcurrently(plan.chains, 1, async (chain) =>
+    chain.action === 'delete' ? { ...chain, backups: await unfoldBackups(store, chain.backups, signal, cache) } : chain,
+  )
+  return { ...plan, chains }
 }

@@ -1,83 +1,48 @@
 // Lists the backups of a store, and finds one by its name or that of one of its files. Only archives with a manifest
-// file count. Fast for thousands of backups: kdr lists the store once and reads the manifest files in parallel.
+// file count. In a large store, a listing has only a few entries for each old hour: see folds.ts.
 
-import { compact } from '../../collections.ts'
-import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
+import { KdrError, onCode, onKdrError } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
-import { forEachConcurrently } from '../../ports/async.ts'
-import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import type { Instant } from '../../units.ts'
 import { chooseLatestBackup } from '../choose/history.ts'
-import {
-  MAX_MANIFEST_FILE_BYTES,
-  parseBackupManifest,
-  parseManifestFileName,
-  toManifestFileName,
-} from '../format/backup-manifest.ts'
+import { MAX_MANIFEST_FILE_BYTES, parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
 import { joinRecipients } from '../format/encryption.ts'
-import { BACKUP_NAME_PATTERN, IDENTITY_ENTRY_PATH, MERGED_FILE_PATTERN, PART_SUFFIX_PATTERN } from '../format/layout.ts'
+import { IDENTITY_ENTRY_PATH, MERGED_FILE_PATTERN, PART_SUFFIX_PATTERN } from '../format/layout.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
-import { listStoredNames, listStoredObjects, readWholeObject } from '../small-objects.ts'
+import { readWholeObject } from '../small-objects.ts'
 import { findCorruptBackups, listVerifications } from '../verify/results.ts'
+import { type ArchiveOutline, type CatalogCache, forgetDeleted, getCatalogCache } from './catalog-cache.ts'
 import { isSavedCopy, orderBackups } from './chain-ids.ts'
+import {
+  applyFold,
+  type Fold,
+  findHourOfName,
+  hasHiddenBackups,
+  listHoursAround,
+  mayHideBackup,
+  type SealedHour,
+} from './folds.ts'
 import {
   type BackupDamage,
   type BackupListing,
   findArchiveOrStandIn,
   findMergedInto,
+  getOriginal,
   linkBackups,
   listChain,
 } from './links.ts'
+import { readManifestFiles } from './manifest-files.ts'
 import { headManifestFile, openArchive } from './read-archive.ts'
+import { listShownObjects, listWholeHours, noteChangedObjects } from './sealed-hours.ts'
+import { writeStoreIndex } from './store-index.ts'
 
 export interface ParentBackup {
   readonly backupManifest: BackupManifest
   readonly manifest: ArchiveManifest
 }
-
-/** An outline: the few facts from an archive's manifest that the planning of merges needs. */
-export interface ArchiveOutline {
-  readonly topics: ReadonlySet<string>
-  /** The archive reads a topic from its beginning again, and may lack records that the archives before it have. */
-  readonly restartsTopics: boolean
-  readonly inconsistent: boolean
-  /**
-   * The public keys for which the archive is encrypted, as one text. Archives with other keys cannot be merged with it.
-   */
-  readonly keys: string
-  /**
-   * The SHA-256 of the entry with the archive's own private key, which its passphrase opens. It is missing if no
-   * passphrase was used.
-   */
-  readonly identity?: string | undefined
-}
-
-/** What a long-running process remembers of one store. Objects never change, so it reads each one once. */
-export interface CatalogCache {
-  /** The parsed manifest files, by file name. */
-  readonly manifestFiles: Map<string, { readonly object: StoredObject; readonly content: BackupManifest }>
-  /** The outlines, by the SHA-256 of the manifest. `verified` has the same keys. */
-  readonly outlines: Map<string, ArchiveOutline>
-  /** Whether a merged archive was intact when this process read it. */
-  readonly verified: Map<string, boolean>
-  /** Whether the configured passphrase opens an archive's private key, by the SHA-256 of that key's entry. */
-  readonly identities: Map<string, boolean>
-  /**
-   * The outline that was made last. Most archives have the same topics, so the next outline can reuse its set to save
-   * memory.
-   */
-  lastOutline: ArchiveOutline | null
-  /** The last result of `compareWithParent`. While its key holds, kdr fetches only from the unsettled partitions. */
-  comparedLogs?: { readonly key: string; readonly unsettled: ReadonlySet<string> }
-}
-
-export const createCatalogCache = (): CatalogCache => ({
-  manifestFiles: new Map(),
-  outlines: new Map(),
-  verified: new Map(),
-  identities: new Map(),
-  lastOutline: null,
-})
 
 /** Returns the outline of an opened archive, and keeps it in the cache. */
 export const outlineArchive = ({ backupManifest, manifest }: ParentBackup, cache: CatalogCache): ArchiveOutline => {
@@ -113,55 +78,6 @@ export const readArchiveOutline = async (
 ): Promise<ArchiveOutline> =>
   cache.outlines.get(manifest.sha256) ?? outlineArchive(await openArchive(store, name, null, signal), cache)
 
-type ObjectsByName = ReadonlyMap<string, StoredObject>
-
-/** Removes the backups from the cache that are no longer in the store. */
-const forgetDeleted = (cache: CatalogCache, stored: ObjectsByName): void => {
-  for (const [file, { content }] of cache.manifestFiles) {
-    if (stored.has(file)) continue
-    cache.manifestFiles.delete(file)
-    cache.outlines.delete(content.manifest.sha256)
-    cache.verified.delete(content.manifest.sha256)
-  }
-}
-
-/** The number of parallel requests to a store. It is high, because each request mostly waits for the network. */
-export const STORE_READ_CONCURRENCY = 32
-
-const describeArchived = ({ storageClass, isThawing }: NonNullable<StoredObject['archived']>): string =>
-  `is in the storage class ${storageClass}, and cannot be read until ${isThawing ? 'its thaw ends' : 'you thaw it'}`
-
-/** Reads a manifest file. Returns the reason as a text if it is invalid, and null if it was deleted meanwhile. */
-const readManifestFile = async (
-  store: BackupStoreReader,
-  object: StoredObject,
-  signal: AbortSignal,
-): Promise<BackupManifest | string | null> => {
-  if (object.archived !== undefined) return `its manifest file ${describeArchived(object.archived)}`
-  if (object.bytes > MAX_MANIFEST_FILE_BYTES) return `it is too large for a backup manifest: ${object.bytes} bytes`
-  try {
-    const backupManifest = parseBackupManifest(String(await readWholeObject(store, object, signal)), object.name)
-    return toManifestFileName(backupManifest.name) === object.name
-      ? backupManifest
-      : `it is the backup manifest of ${backupManifest.name}`
-  } catch (error) {
-    if (hasCode(error, 'no-such-object')) return null
-    if (error instanceof KdrError && error.exit === 'corrupt') return errorMessage(error)
-    throw error
-  }
-}
-
-/** Returns the first part that is missing, archived or of another size, or null if all are right. */
-const findPartMismatch = ({ parts }: BackupManifest, stored: ObjectsByName): string | null => {
-  for (const { name, bytes } of parts) {
-    const { bytes: size, archived } = stored.get(name) ?? {}
-    if (archived !== undefined) return `its part ${name} ${describeArchived(archived)}`
-    if (size === undefined) return `its part ${name} is missing`
-    if (size !== bytes) return `its part ${name} has ${size} bytes, not ${bytes}`
-  }
-  return null
-}
-
 /** Returns the archives without a manifest file. An archive with an invalid one is not among them. */
 export const filterUnlistedParts = (objects: readonly StoredObject[]): readonly StoredObject[] => {
   const names = new Set(objects.map(({ name }) => name))
@@ -170,74 +86,152 @@ export const filterUnlistedParts = (objects: readonly StoredObject[]): readonly 
   )
 }
 
-/** Returns for each manifest file what `readManifestFile` does, from the cache where the file is unchanged. */
-const readManifestFiles = async (
+/** What a scan needs beyond the usual listing, in which old hours are folded. */
+export interface ScanRequest {
+  /** Names of backups, and times. The listing has every backup of the same hours. */
+  readonly around?: readonly (string | Instant | null | undefined)[]
+  /** The listing has every archive that a merge has replaced. */
+  readonly withReplaced?: boolean
+  readonly cache?: CatalogCache | undefined
+}
+
+/** Reads the backups among these objects, and applies the folds of the sealed hours to them. */
+const readListing = async (
   store: BackupStoreReader,
   objects: readonly StoredObject[],
-  stored: ObjectsByName,
-  { manifestFiles }: CatalogCache,
+  { folds, corrupt, cache }: { folds: readonly Fold[]; corrupt: ReadonlySet<string>; cache: CatalogCache },
   signal: AbortSignal,
-) => {
-  const found = new Map<StoredObject, BackupManifest | string | null>()
-  for (const object of objects) {
-    const cached = manifestFiles.get(object.name)
-    const isSame =
-      object.archived === undefined &&
-      cached?.object.bytes === object.bytes &&
-      cached.object.modified === object.modified
-    // If a part is missing, read the manifest file again instead of using the cache. The backup may have been deleted
-    // during the listing, and the missing part is then no damage.
-    found.set(object, isSame && findPartMismatch(cached.content, stored) === null ? cached.content : null)
+): Promise<StoreListing> => {
+  const foldsByName = new Map(folds.map((fold) => [fold.name, fold]))
+  const backups: BackupManifest[] = []
+  const damaged: BackupDamage[] = []
+  for (const { name, backup, damage } of await readManifestFiles(store, objects, cache.manifestFiles, signal)) {
+    if (backup !== null) backups.push(applyFold(backup, foldsByName.get(name)))
+    if (damage !== null) damaged.push({ name, why: damage })
+    else if (corrupt.has(name))
+      damaged.push({ name, why: `a verification of ${name} has found damage`, verified: true })
+    else if (backup !== null && cache.verified.get(backup.manifest.sha256) === false)
+      damaged.push({ name, why: 'kdr has read it again after its merge, and has found damage', verified: true })
   }
+  return { backups: orderBackups(backups).map(({ backup }) => backup), damaged, loose: filterUnlistedParts(objects) }
+}
 
-  const unread = objects.filter((object) => found.get(object) === null)
-  await forEachConcurrently(unread, STORE_READ_CONCURRENCY, async (object) => {
-    const content = await readManifestFile(store, object, signal)
-    found.set(object, content)
-    if (content !== null && typeof content !== 'string') manifestFiles.set(object.name, { object, content })
-  })
-  return found
+/** Lists the hours that may hide the parent of a listed backup, or the members of a damaged merged archive. */
+const listNeededHours = ({ backups, damaged }: BackupListing, hours: readonly SealedHour[]): readonly SealedHour[] => {
+  if (hours.length === 0) return []
+  const originals = new Set(backups.map((backup) => getOriginal(backup).name))
+  const missing = backups.flatMap(({ chain: { parent } }) => (parent && !originals.has(parent.name) ? parent.name : []))
+  const byHour = groupBy([...missing, ...damaged.map(({ name }) => name)], findHourOfName)
+  return hours.filter((hour) => byHour.get(hour.hour)?.some((name) => mayHideBackup(hour, name)))
 }
 
 /**
  * Lists the backups of a store, oldest first, with the damaged ones and the archives without a manifest file. Throws
  * the store's errors.
  */
-export const scanBackupStore = async (
+export const scanStoreFor = async (
   store: BackupStoreReader,
+  { around = [], withReplaced = false, cache = getCatalogCache(store) }: ScanRequest,
   signal: AbortSignal,
-  cache = createCatalogCache(),
 ): Promise<StoreListing> => {
-  const objects = await listStoredObjects(store, '', signal)
-  const stored = new Map(objects.map((object) => [object.name, object]))
-  forgetDeleted(cache, stored)
-  const manifestObjects = objects.filter(({ name }) => BACKUP_NAME_PATTERN.test(parseManifestFileName(name) ?? ''))
+  const shown = await listShownObjects(store, signal, cache)
+  forgetDeleted(cache, shown.objects)
   const corrupt = findCorruptBackups(await listVerifications(store, signal))
-  const backups: BackupManifest[] = []
-  const damaged: BackupDamage[] = []
+  const asked = new Set(compact(around).flatMap(listHoursAround))
+  const isWanted = (hour: SealedHour): boolean =>
+    (withReplaced && hour.hidesReplaced) ||
+    (asked.has(hour.hour) && hasHiddenBackups(hour)) ||
+    [...corrupt].some((name) => mayHideBackup(hour, name))
 
-  for (const [object, found] of await readManifestFiles(store, manifestObjects, stored, cache, signal)) {
-    const name = parseManifestFileName(object.name) ?? ''
-    if (typeof found === 'string') damaged.push({ name, why: found })
-    if (found === null || typeof found === 'string') continue
-    const why = findPartMismatch(found, stored)
-    backups.push(found)
-    if (why !== null) damaged.push({ name, why })
-    else if (corrupt.has(name))
-      damaged.push({ name, why: `a verification of ${name} has found damage`, verified: true })
-    else if (cache.verified.get(found.manifest.sha256) === false)
-      damaged.push({ name, why: 'kdr has read it again after its merge, and has found damage', verified: true })
+  const unfolded = new Set(shown.hours.filter(isWanted))
+  for (;;) {
+    const folded = shown.hours.filter((hour) => hasHiddenBackups(hour) && !unfolded.has(hour))
+    const whole = new Set<string | undefined>(Array.from(unfolded, ({ hour }) => hour))
+    const objects = [
+      ...shown.objects.filter(({ name }) => whole.size === 0 || !whole.has(findHourOfName(name))),
+      ...(await listWholeHours(store, compact([...whole]), cache, signal)),
+    ]
+    const folds = folded.flatMap((hour) => hour.folds)
+    const listing = await readListing(store, objects, { folds, corrupt, cache }, signal)
+    const needed = listNeededHours(listing, folded)
+    if (needed.length === 0) return folded.length === 0 ? listing : { ...listing, hidesBackups: true }
+    for (const hour of needed) unfolded.add(hour)
   }
-  return { backups: orderBackups(backups).map(({ backup }) => backup), damaged, loose: filterUnlistedParts(objects) }
+}
+
+/** The usual scan. It is enough to find the newest backups, and those on either side of any event. */
+export const scanBackupStore = (store: BackupStoreReader, signal: AbortSignal, cache?: CatalogCache) =>
+  scanStoreFor(store, { cache }, signal)
+
+/** Replaces each fold among these entries of a listing by its backups. Throws the store's errors. */
+export const unfoldBackups = async (
+  store: BackupStoreReader,
+  entries: readonly BackupManifest[],
+  signal: AbortSignal,
+  cache = getCatalogCache(store),
+): Promise<readonly BackupManifest[]> => {
+  const hours = unique(compact(entries.map(({ name, folded }) => folded !== undefined && findHourOfName(name))))
+  if (hours.length === 0) return entries
+  const objects = await listWholeHours(store, hours, cache, signal)
+  const listed = await readManifestFiles(store, objects, cache.manifestFiles, signal)
+  const byName = new Map<string | undefined, BackupManifest | null>(listed.map(({ name, backup }) => [name, backup]))
+  return entries.flatMap((entry) => {
+    if (entry.folded === undefined) return entry
+    const members: BackupManifest[] = []
+    // A backup that has been deleted meanwhile ends the walk.
+    for (
+      let one = byName.get(entry.name);
+      one && members.length < entry.folded;
+      one = byName.get(one.chain.parent?.name)
+    )
+      members.push(one)
+    return members.reverse()
+  })
+}
+
+/** Returns a listing that has every archive of the chain of the backup `name`. Throws the store's errors. */
+export const scanChain = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+  cache = getCatalogCache(store),
+): Promise<StoreListing> => {
+  const listing = await scanStoreFor(store, { around: [name], cache }, signal)
+  const last = findArchiveOrStandIn(name, listing, linkBackups(listing))
+  const folds = listing.backups.filter(
+    ({ folded, chain }) => folded !== undefined && chain.id === last?.chain.id && chain.sequence <= last.chain.sequence,
+  )
+  if (folds.length === 0) return listing
+  return scanStoreFor(store, { around: [name, ...folds.map((fold) => fold.name)], cache }, signal)
 }
 
 /**
- * Lists the store if it has merged archives. Returns null if it has none, or if kdr may not list it. Without merged
- * archives, each backup names the one before it, and the caller needs no listing.
+ * Like `scanChain`, but returns null if kdr may not list the store, or if that has neither merged archives nor folds.
+ * Each backup then names the one before it, and the caller needs no listing.
  */
-export const scanIfMerged = async (store: BackupStoreReader, signal: AbortSignal): Promise<StoreListing | null> => {
-  const names = await listStoredNames(store, '', signal).catch(onCode([], 'store-denied'))
-  return names.some((name) => MERGED_FILE_PATTERN.test(name)) ? scanBackupStore(store, signal) : null
+export const scanIfMerged = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
+  const cache = getCatalogCache(store)
+  const shown = await listShownObjects(store, signal, cache).catch(onCode(null, 'store-denied'))
+  const isNeeded =
+    shown?.hours.some(hasHiddenBackups) || shown?.objects.some((one) => MERGED_FILE_PATTERN.test(one.name))
+  return isNeeded ? scanChain(store, name, signal, cache) : null
+}
+
+/**
+ * Brings the store's index up to date, after this process has written or deleted the `changed` objects. The index is
+ * only a cache, so a failure does not matter.
+ */
+export const updateStoreIndex = async (store: BackupStore, changed: readonly string[], signal: AbortSignal) => {
+  const cache = getCatalogCache(store)
+  // Only a scan that has found a large store has looked for its index.
+  if (cache.sealed.loading === undefined) return
+  noteChangedObjects(cache, changed)
+  const update = async () => {
+    const shown = await listShownObjects(store, signal, cache)
+    await readManifestFiles(store, shown.objects, cache.manifestFiles, signal)
+    await writeStoreIndex(store, cache, shown, signal)
+  }
+  await update().catch(onKdrError(signal, () => {}))
 }
 
 /**
@@ -246,7 +240,8 @@ export const scanIfMerged = async (store: BackupStoreReader, signal: AbortSignal
  * can restore its point in time.
  */
 export const findStandInName = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string> => {
-  const listing = (await headManifestFile(store, name, signal)) === 'nothing' ? await scanIfMerged(store, signal) : null
+  const listing =
+    (await headManifestFile(store, name, signal)) === 'nothing' ? await scanIfMerged(store, name, signal) : null
   if (listing === null) return name
   const standIn = findArchiveOrStandIn(name, listing, linkBackups(listing))
   const mergedInto = findMergedInto(name, listing.backups)
@@ -335,6 +330,8 @@ export interface StoreListing extends BackupListing {
    * kafka-backup-script.sh. Only their content shows which.
    */
   readonly loose: readonly StoredObject[]
+  /** Set if the store has more backups than the listing. */
+  readonly hidesBackups?: true
 }
 
 /**
@@ -349,7 +346,7 @@ export const describeKnownDamage = async (
   const corrupt = findCorruptBackups(await listVerifications(store, signal).catch(onCode([], 'store-denied')))
   if (corrupt.size === 0) return null
 
-  const listing = await scanBackupStore(store, signal)
+  const listing = await scanStoreFor(store, { around: [name] }, signal)
   const links = linkBackups(listing)
   const backup = listing.backups.find((one) => one.name === name)
   const damaged = backup && listChain(backup, links).find((one) => corrupt.has(one.name))

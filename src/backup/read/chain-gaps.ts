@@ -1,5 +1,6 @@
 // Opens the rest of a chain that lacks archives, for --allow-gaps. The missing offsets become ordinary gaps of their
 // partitions, so that a restore can plan and load the remaining archives like any other chain.
+
 import { compact, groupBy, joinTruncated, sumBy } from '../../collections.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
@@ -19,24 +20,18 @@ import {
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { createLazyArray } from '../format/packed-rows.ts'
 import { minOffset } from '../offsets.ts'
-import { scanBackupStore } from './catalog.ts'
+import { scanChain } from './catalog.ts'
 import { applyMending, PARALLEL_ARCHIVES, requireLink } from './chain.ts'
-import { findArchiveOrStandIn, isParentOf, linkBackups, listRemainingChain, omitVerifiedDamage } from './links.ts'
+import {
+  type ChainGap,
+  findArchiveOrStandIn,
+  isParentOf,
+  linkBackups,
+  listRemainingChain,
+  omitVerifiedDamage,
+} from './links.ts'
 import { type BackupArchive, type IndexedArchive, openArchive } from './read-archive.ts'
 import { withBorrowedBuffer } from './read-entries.ts'
-
-/** One or more consecutive archives that a chain lacks. */
-export interface ChainGap {
-  /** The last of the missing backups. */
-  readonly missing: string
-  /** The archive after the gap. */
-  readonly next: string
-  /** The period of the missing records (RFC 3339). `since` is null if the full backup is missing. */
-  readonly since: string | null
-  readonly until: string
-  /** The topics that lack records. */
-  readonly topics: readonly string[]
-}
 
 /** Returns why a topic's records before a gap may belong to another log than those after it, or null. */
 const findJoinObstacle = (
@@ -112,7 +107,7 @@ export const openRemainingChain = async (
   signal: AbortSignal,
   chosen: readonly ArchiveReference[] = [],
 ) => {
-  const listing = await scanBackupStore(store, signal)
+  const listing = await scanChain(store, name, signal)
   const last = findArchiveOrStandIn(name, listing, linkBackups(omitVerifiedDamage(listing)))
   const listed = new Set(listing.backups.map(({ manifest }) => manifest.sha256))
   const isKept = chosen.at(-1)?.name === name && chosen.every(({ sha256 }) => listed.has(sha256))

@@ -1,6 +1,7 @@
 // Opens a chain, which is a full backup with the incremental backups that continue it. It checks that every backup
 // exists, continues exactly the archive that its manifest names (its parent), and begins where that one ends. Otherwise
 // a restore that lacks records would look like a success.
+
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -16,7 +17,7 @@ import {
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
-import { scanBackupStore, scanIfMerged } from './catalog.ts'
+import { scanIfMerged, scanStoreFor } from './catalog.ts'
 import {
   chooseChainToRestore,
   findArchiveOrStandIn,
@@ -88,7 +89,7 @@ export const requireParentInStore = async (
   signal: AbortSignal,
 ): Promise<void> => {
   if (parent === null) return
-  const { backups } = await scanBackupStore(store, signal)
+  const { backups } = await scanStoreFor(store, { around: [parent.name] }, signal)
   const links = linkBackups({ backups, damaged: [] })
   const found = links.findStandIn(parent.name)
   const isListed = found !== undefined && getOriginal(found).sha256 === parent.sha256
@@ -121,7 +122,7 @@ export const findChainRoute = async (
   signal: AbortSignal,
   chosen: readonly ArchiveReference[] = [],
 ): Promise<ChainRoute> => {
-  const listing = await scanIfMerged(store, signal)
+  const listing = await scanIfMerged(store, name, signal)
   const last = listing === null ? undefined : findArchiveOrStandIn(name, listing, linkBackups(listing))
   const chain = listing === null || last === undefined ? [] : chooseChainToRestore(last, listing)
   const listed = new Set(listing?.backups.map(({ manifest }) => manifest.sha256))

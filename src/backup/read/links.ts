@@ -4,7 +4,7 @@
 // Each incremental backup names the backup that it continues, its parent. That name is always of an original, a backup
 // that kdr made from the cluster. A merged archive, which joins several backups, can stand in for the last original in
 // it. So several archives may be able to serve as the parent, and kdr takes an undamaged one with the shortest chain.
-import { pushToGroup } from '../../collections.ts'
+import { pushToGroup, sumBy } from '../../collections.ts'
 import { parseInstant } from '../../units.ts'
 import type { ArchiveReference, BackupManifest } from '../format/manifest.ts'
 
@@ -18,8 +18,11 @@ export const getOriginal = ({ name, manifest, merged }: LinkedManifest): Archive
   merged?.stands_for ?? { name, sha256: manifest.sha256 }
 
 /** Returns the number of the first backup whose records this archive has. */
-export const getFirstSequence = ({ chain, merged }: Pick<BackupManifest, 'chain' | 'merged'>): number =>
-  merged?.first_sequence ?? chain.sequence
+export const getFirstSequence = ({ chain, merged, folded = 1 }: Pick<BackupManifest, 'chain' | 'merged' | 'folded'>) =>
+  merged?.first_sequence ?? chain.sequence - folded + 1
+
+/** Counts the archives that these entries of a listing stand for. */
+export const countArchives = (backups: readonly BackupManifest[]): number => sumBy(backups, ({ folded = 1 }) => folded)
 
 export const isParentOf = (parent: BackupManifest, child: BackupManifest): boolean =>
   getOriginal(parent).sha256 === child.chain.parent?.sha256 && parent.chain.sequence === getFirstSequence(child) - 1
@@ -32,6 +35,19 @@ export const isMendedBy = (
   parent: Pick<BackupManifest, 'merged'>,
   child: Pick<BackupManifest, 'mends_parent'> | undefined,
 ): boolean => child?.mends_parent === true && parent.merged?.earlier_gaps !== true
+
+/** One or more consecutive archives that a chain lacks. */
+export interface ChainGap {
+  /** The last of the missing backups. */
+  readonly missing: string
+  /** The archive after the gap. */
+  readonly next: string
+  /** The period of the missing records (RFC 3339). `since` is null if the full backup is missing. */
+  readonly since: string | null
+  readonly until: string
+  /** The topics that lack records. */
+  readonly topics: readonly string[]
+}
 
 export interface BackupDamage {
   readonly name: string
@@ -193,13 +209,13 @@ export const listRemainingChain = (last: BackupManifest, listing: BackupListing)
 const getNameTime = (name: string): string => /_(\d{8}_\d+)/.exec(name)?.[1] ?? ''
 
 /**
- * For a backup that is no longer in the store, returns the smallest merged archive that has its records. It goes by the
- * times in the backups' names.
+ * For a backup that is no longer in the store, returns the smallest merged archive that has its records, or for a
+ * hidden one its fold. It goes by the times in the backups' names.
  */
 export const findMergedInto = (name: string, backups: readonly BackupManifest[]): BackupManifest | undefined =>
   backups.find(
-    ({ merged, chain, name: mergedName }) =>
-      merged !== undefined &&
+    ({ merged, folded, chain, name: mergedName }) =>
+      (merged ?? folded) !== undefined &&
       chain.parent !== null &&
       getNameTime(chain.parent.name) < getNameTime(name) &&
       getNameTime(name) <= getNameTime(mergedName),

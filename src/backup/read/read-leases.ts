@@ -1,6 +1,7 @@
 // Tells a kdr on another machine which archives a restore or a verification is reading, so that it does not delete them
 // after it has merged them into a larger one. The reader writes a lease, which is a file in the folder `reading` of the
 // backup store. It lists the archives, and has its expiry time in its name.
+
 import * as v from 'valibot'
 import { onCode, onKdrError } from '../../errors.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
@@ -16,6 +17,7 @@ import {
   removeIfPermitted,
 } from '../small-objects.ts'
 import { unreadableShardFileError } from '../write/marker-files.ts'
+import { listShownObjects } from './sealed-hours.ts'
 
 const LEASE_FOLDER = 'reading/'
 /** How long a lease lasts. It is long enough to resume a killed restore on the next day. */
@@ -80,7 +82,10 @@ export const createReadLease = (
     hold: async (archives, signal) => {
       // Only `kdr protect` replaces archives. If the listing fails, it may be at work there. A login that may not list
       // takes no lease, because it could not remove its old ones.
-      const listing = listStoredNames(store, '', signal).catch(onCode([], 'store-denied'))
+      const listing = listShownObjects(store, signal).then(
+        ({ objects }) => objects.map(({ name }) => name),
+        onCode([], 'store-denied'),
+      )
       const names = await listing.catch(onKdrError(signal, () => null))
       if (names?.every((name) => !PROTECT_NAME_PATTERN.test(name) && !MERGED_FILE_PATTERN.test(name))) return
       for (const name of archives) leasedArchives.add(name)

@@ -39,7 +39,7 @@ import {
   PART_END_BYTES,
 } from '../verify/check-manifest.ts'
 import { withStoreLock } from '../write/store-lock.ts'
-import { STORE_READ_CONCURRENCY } from './catalog.ts'
+import { STORE_READ_CONCURRENCY } from './manifest-files.ts'
 import { readArchiveManifestInRange } from './read-archive.ts'
 
 interface FinalManifest {

@@ -55,7 +55,7 @@ const readEarlySnapshots = async (
   signal: AbortSignal,
 ): Promise<readonly TopicSnapshot[]> => {
   if (log?.topicId == null) return []
-  const { backups } = await listUsableBackups(opened.store, manifest.cluster_id, signal)
+  const { backups } = await listUsableBackups(opened.store, manifest.cluster_id, signal, [since])
   const files = [
     ...backups.map(({ name, date }) => ({ name, at: parseInstant(date), isSurvey: false })),
     ...(await listSavedSurveys(opened.store, signal)).map(({ name, takenAt }) => ({

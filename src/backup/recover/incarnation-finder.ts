@@ -172,7 +172,10 @@ const createRecordComparison = (
 /** Lists the usable backups, and returns the search functions that the kinds of recovery share. */
 export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, signal: AbortSignal) => {
   const { topic, live, now, toTime } = search
-  const { listing, backups, ...listed } = await listUsableBackupsOnce(opened, search.clusterId, signal)
+  const { listing, backups, ...listed } = await listUsableBackupsOnce(opened, search.clusterId, signal, [
+    search.backup,
+    toTime,
+  ])
   const unusable = [...listed.unusable]
   const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
   /** The opened backups that have only the settings of the topic. They show that it still existed then. */

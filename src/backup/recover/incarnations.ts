@@ -1,6 +1,7 @@
 // Finds the backups of a topic that was deleted, recreated or written to by mistake. Topics of the same name with
 // different ids are incarnations. Each one lasts for a period, so kdr bisects the backups and opens only a few of them.
 
+import { compact } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
@@ -8,7 +9,7 @@ import { listClusterHistory } from '../choose/history.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { decodeGap } from '../format/stored-reasons.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { type ScanRequest, scanStoreFor } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { isAbandonedCopy } from '../read/chain-ids.ts'
 import { getOriginal, linkBackups } from '../read/links.ts'
@@ -99,8 +100,13 @@ const parseNameDate = (name: string): string =>
   name.replace(/^.*?_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d).*$/, '$1-$2-$3T$4:$5:$6.999Z')
 
 /** Lists the usable backups of a cluster and its former ids, oldest first, and the unusable ones with their reasons. */
-export const listUsableBackups = async (store: BackupStoreReader, clusterId: string | null, signal: AbortSignal) => {
-  const listing = await scanBackupStore(store, signal)
+export const listUsableBackups = async (
+  store: BackupStoreReader,
+  clusterId: string | null,
+  signal: AbortSignal,
+  around: ScanRequest['around'] = [],
+) => {
+  const listing = await scanStoreFor(store, { around }, signal)
   const unusable = new Map([
     ...listing.damaged.map(({ name, why }) => [name, why] as const),
     ...linkBackups(listing).broken,
@@ -120,8 +126,15 @@ export const listUsableBackups = async (store: BackupStoreReader, clusterId: str
   return { listing, backups, unusable: lost.map(({ name, date }) => ({ name, date, why: unusable.get(name) ?? '' })) }
 }
 
-export const listUsableBackupsOnce = (opened: OpenedStore, clusterId: string | null, signal: AbortSignal) =>
-  readOnce(opened, `backups of ${clusterId}`, () => listUsableBackups(opened.store, clusterId, signal))
+export const listUsableBackupsOnce = (
+  opened: OpenedStore,
+  clusterId: string | null,
+  signal: AbortSignal,
+  around: ScanRequest['around'] = [],
+) =>
+  readOnce(opened, `backups of ${clusterId} ${compact(around)}`, () =>
+    listUsableBackups(opened.store, clusterId, signal, around),
+  )
 
 /**
  * Returns the key of a topic in a backup, or undefined if the backup lacks it. The key is the topic id. On a Kafka

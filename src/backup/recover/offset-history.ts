@@ -176,8 +176,8 @@ const describeSnapshotOmissions = (name: string, { leftOut }: SnapshotContent): 
     'if the group reads one of them, kdr sets no offset there'
 
 /** Lists the snapshots, newest first, and returns the functions that search them. */
-const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: AbortSignal) => {
-  const { backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
+const openHistory = async (opened: OpenedStore, search: OffsetSearch, around: Instant | null, signal: AbortSignal) => {
+  const { listing, backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal, [around])
   // If a backup and a survey have the same time, the backup comes first, because only it has the metadata of the
   // offsets.
   const all = [
@@ -277,7 +277,7 @@ const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: Ab
 
   const readOffsetsAt = async (index: number) => (await readAt(index)).offsets
   const isCarried = async (index: number) => (await readAt(index)).isCarried === true
-  return { all, readAt: readOffsetsAt, isCarried, findNewest, choose, explainNone }
+  return { all, hidesBackups: listing.hidesBackups, readAt: readOffsetsAt, isCarried, findNewest, choose, explainNone }
 }
 
 const readNamedSnapshot = async (
@@ -340,10 +340,21 @@ export const chooseOffsetSnapshot = async (
   search: OffsetSearch,
   signal: AbortSignal,
 ): Promise<OffsetChoice> => {
-  const { group, toTime, backup } = search
+  const { toTime, backup } = search
   if (backup !== null) return readNamedSnapshot(opened, search, backup, signal)
 
-  const history = await openHistory(opened, search, signal)
+  const history = await openHistory(opened, search, toTime, signal)
+  const choice = await searchHistory(history, search)
+  if (toTime !== null || !history.hidesBackups || 'blocked' in choice) return choice
+  // The listing may hide later backups from before the reset.
+  return searchHistory(await openHistory(opened, search, choice.snapshot.at, signal), search)
+}
+
+const searchHistory = async (
+  history: Awaited<ReturnType<typeof openHistory>>,
+  search: OffsetSearch,
+): Promise<OffsetChoice> => {
+  const { group, toTime } = search
   const newest = await history.findNewest(() => true)
   if (newest < 0) return history.explainNone()
   if (toTime !== null) return history.choose(newest, `the last one before ${formatInstant(toTime)}`)

@@ -1,8 +1,9 @@
 // Finds out how far the logs still have the records that they had when a snapshot saved a group's offsets. An empty
 // start, an unclean election or a rollback keeps the topic id, and new records soon reach the old offsets again.
+
 import { PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import { compareLogs, type LogContinuation, type LogPorts } from '../continuation/compare-logs.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { scanStoreFor } from '../read/catalog.ts'
 import { linkBackups, listChain } from '../read/links.ts'
 import { readManifestPair } from '../read/read-archive.ts'
 import { readAllNotes } from '../resets/notes.ts'
@@ -28,7 +29,7 @@ const listEpochs = async ({ store }: LogPorts, offsets: readonly PastOffset[], s
 const openRecordComparison = async ({ store }: LogPorts, { kind, name }: OffsetSnapshot, signal: AbortSignal) => {
   if (kind !== 'backup') return undefined
   const { manifest, backupManifest } = await readManifestPair(store, name, signal)
-  const chain = listChain(backupManifest, linkBackups(await scanBackupStore(store, signal)))
+  const chain = listChain(backupManifest, linkBackups(await scanStoreFor(store, { around: [name] }, signal)))
   return { manifest, chain, isDue: () => true, search: { timeLimit: Number.POSITIVE_INFINITY } }
 }
 

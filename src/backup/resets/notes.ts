@@ -3,6 +3,7 @@
 // forbid overwriting.
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
+import { compact } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import { withChecksum } from '../../model/formats/checksum.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -12,7 +13,7 @@ import { listStoredObjects, putIfAbsent, readWholeObject } from '../small-object
 import { formerTopicSchema, recipeSchema } from './load-origin.ts'
 import { type ClusterIds, sharesTopic } from './states.ts'
 
-const NOTES_FOLDER = 'resets/'
+export const NOTES_FOLDER = 'resets/'
 const NOTE_FORMAT = 'kdr/reset-note/1'
 const PARALLEL_NOTE_READS = 8
 
@@ -153,6 +154,17 @@ export const readAllNotes = async (store: BackupStoreReader, signal: AbortSignal
       return onCode([], 'archive-corrupt')(error)
     }
   })
+}
+
+/** Lists the names and the times by which this note refers to backups. */
+export const listNotedBackups = (note: ResetNote): readonly (string | number)[] => {
+  const origins = [note, ...note.topics.map(({ origin }) => origin)]
+  return compact([
+    note.restore?.backedUpAt ?? note.lastSeenAt,
+    note.restore?.newer?.backup,
+    note.truncation?.backup,
+    ...origins.flatMap((origin) => [origin?.source, ...(origin?.otherSources ?? [])]),
+  ])
 }
 
 /** Selects the notes that apply to the cluster with these ids. */

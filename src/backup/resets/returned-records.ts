@@ -3,12 +3,14 @@
 //
 // Offsets alone prove no return, because new records reach the old offsets too. So kdr also looks for the backup's
 // newest record by its timestamp, which a restore keeps. That needs only manifests, and no permission to read records.
+
 import { groupBy, inChunks } from '../../collections.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import type { KafkaReader, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
 import { toLogPartition } from '../continuation/compare-logs.ts'
 import { PARTITIONS_PER_EPOCH_REQUEST } from '../create/options.ts'
+import { createPartitionFinder } from '../format/manifest-index.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { listStoredPartitions } from '../restore/stored-partitions.ts'
 
@@ -27,15 +29,29 @@ export interface BackedUpLog extends TopicPartition {
   readonly maxTimestamp: Instant
 }
 
-/** Lists the partitions of these topics that have records in the chain. */
-export const listBackedUpLogs = (chain: readonly RestoreArchive[], topics: readonly string[]): readonly BackedUpLog[] =>
-  listStoredPartitions(chain, topics).flatMap(({ topic, partition, records, maxTimestamp, segments }) => {
-    const row = segments.at(-1)?.partition
+/** Whether these are only the last archives of a chain. */
+export const lacksChainStart = ([first]: readonly RestoreArchive[]): boolean =>
+  first?.manifest.backup_type === 'incremental'
+
+/**
+ * Lists the partitions of these topics that have records in the chain. Without the chain's start, each offset that the
+ * log still had counts as a record, and kdr does not know the newest record of a quiet partition.
+ */
+export const listBackedUpLogs = (
+  chain: readonly RestoreArchive[],
+  topics: readonly string[],
+): readonly BackedUpLog[] => {
+  const findLast = lacksChainStart(chain) ? createPartitionFinder(chain.at(-1)?.manifest.partitions ?? []) : null
+  return listStoredPartitions(chain, topics).flatMap((stored) => {
+    const { topic, partition, maxTimestamp, segments } = stored
+    const row = segments.at(-1)?.partition ?? findLast?.({ topic, partition })
     if (row === undefined) return []
     const { topicId, leaderEpoch, maxTimestamp: newestAt } = row
     const offsets = { logStart: Number(row.logStart), end: Number(row.end) }
-    return { topic, partition, topicId, ...offsets, leaderEpoch, records, newestAt, maxTimestamp }
+    const records = findLast === null ? stored.records : offsets.end - offsets.logStart
+    return records <= 0 ? [] : { topic, partition, topicId, ...offsets, leaderEpoch, records, newestAt, maxTimestamp }
   })
+}
 
 /**
  * Returns the least end offset of a log that has all these records. A restore gives each record at least one offset.

@@ -1,5 +1,6 @@
 // Counts by topic the records that logs have lost under their old ids since a backup or a restore. `compareLogs` judges
 // each log. This file confirms its verdicts by a second read, and weighs them.
+
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { formatPartition, type PartitionTable } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -13,11 +14,14 @@ import {
   isPostponedGap,
   type PartitionBackup,
 } from '../format/manifest.ts'
+import { scanBackupStore } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
-import { getOriginal } from '../read/links.ts'
+import { countArchives, getOriginal, linkBackups, listChain } from '../read/links.ts'
+import { openArchive } from '../read/read-archive.ts'
 import { hasUnreadOffsets, listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 import { countRecordsBetween } from './count-records.ts'
 import type { ResetNote, ShrunkenTopic } from './notes.ts'
+import { lacksChainStart } from './returned-records.ts'
 import { type ClusterIds, isFileError, isUserTopic } from './states.ts'
 
 export type LeaderPorts = Omit<LogPorts, 'store'>
@@ -279,15 +283,30 @@ const listSuspectedTopics = (shrunken: readonly ComparedTopic[], all: readonly C
   )
 }
 
-/** Opens the manifests of a chain. A damaged chain has none, so it shows neither counts nor returned records. */
+/** A diagnosis has no time to open a longer chain. */
+const MAX_OPENED_ARCHIVES = 200
+const OPENED_END_ARCHIVES = 4
+
+/** Opens the manifests of a chain, or those of its last archives if it is long. Throws like `openBackupChain`. */
+export const openChainEnd = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
+  const listing = await scanBackupStore(store, signal)
+  const last = listing.backups.find((one) => one.name === name)
+  const chain = last === undefined ? [] : listChain(last, linkBackups(listing))
+  if (countArchives(chain) <= MAX_OPENED_ARCHIVES) return openBackupChain(store, name, null, signal)
+  // The archives must follow each other, so a fold can only be the first of them.
+  const first = Math.max(
+    chain.length - OPENED_END_ARCHIVES,
+    chain.findLastIndex(({ folded }) => folded !== undefined),
+  )
+  return Promise.all(chain.slice(first).map((one) => openArchive(store, one.name, null, signal)))
+}
+
+/** Like `openChainEnd`. A damaged chain has no manifests, so it shows neither counts nor returned records. */
 export const openChainUnlessDamaged = (
   store: BackupStoreReader,
   { name }: Pick<BackupManifest, 'name'>,
   signal: AbortSignal,
-) =>
-  openBackupChain(store, name, null, signal).catch((error: unknown) =>
-    isFileError(error) ? [] : Promise.reject(error),
-  )
+) => openChainEnd(store, name, signal).catch((error: unknown) => (isFileError(error) ? [] : Promise.reject(error)))
 
 /** Measures what the `present` topics have lost under their old ids. Throws the errors of Kafka and the store. */
 export const measureTruncation = async (
@@ -302,7 +321,7 @@ export const measureTruncation = async (
   const { suspects, others } = await confirmSuspects(ports, ids, earlier.filter(isSame), stored, signal)
   const shrunken = suspects.filter(hasShrunk)
   const chain = shrunken.length === 0 ? [] : await openChainUnlessDamaged(ports.store, backup, signal)
-  const counted = isRestored ? [] : shrunken.map(({ name }) => name)
+  const counted = isRestored || lacksChainStart(chain) ? [] : shrunken.map(({ name }) => name)
   const storedLogs = groupBy(listStoredPartitions(chain, counted), ({ topic }) => topic)
   const topics = shrunken.map((topic) => weighTopic(topic, storedLogs.get(topic.name) ?? []))
 

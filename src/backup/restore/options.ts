@@ -9,7 +9,7 @@ import { formatRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue }
 import type { Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { MetadataPart } from '../format/stored-reasons.ts'
-import type { ChainGap } from '../read/chain-gaps.ts'
+import type { ChainGap } from '../read/links.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import type { VerifyProgressListener } from '../verify/verify-file.ts'
 

@@ -4,6 +4,7 @@
 //
 // Plans and results lie beside the archive, and are deleted when the shards are joined into one backup (the seal). A
 // backup is in progress while its plan is in the store and its manifest file is not.
+
 import * as v from 'valibot'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import { days, hours, type Instant, type Millis } from '../../units.ts'
@@ -12,6 +13,7 @@ import { toManifestFileName } from '../format/backup-manifest.ts'
 import { countSchema } from '../format/count-schema.ts'
 import { rfc3339TimeSchema } from '../format/json.ts'
 import { archiveManifestSchema, inconsistentApplicationSchema } from '../format/manifest-json.ts'
+import { listShownObjects } from '../read/sealed-hours.ts'
 import { hasObject, listStoredNames, listStoredObjects, putSmallObject, removeIfPermitted } from '../small-objects.ts'
 import { isOldJobMarker, JOB_MARKERS_FOLDER } from '../write/marker-files.ts'
 import { withStoreLock } from '../write/store-lock.ts'
@@ -165,7 +167,7 @@ export const listPendingShardedBackups = async (
   signal: AbortSignal,
 ): Promise<readonly PendingShardedBackup[]> => {
   const pending: PendingShardedBackup[] = []
-  for (const { name: file, modified } of (await listStoredObjects(store, '', signal)).reverse()) {
+  for (const { name: file, modified } of (await listShownObjects(store, signal)).objects.toReversed()) {
     const name = file.slice(0, -SHARDED_PLAN_SUFFIX.length)
     if (file === toShardedPlanName(name) && !(await hasObject(store, toManifestFileName(name), signal)))
       pending.push({ name, since: modified })

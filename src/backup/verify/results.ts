@@ -1,13 +1,16 @@
 // Builds the result of a backup's verification, and records it in the backup store. Several workers may each verify a
 // shard of the backup, so their findings have to be merged.
+
 import { compact, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatInstant, type Instant, parseInstant } from '../../units.ts'
-import { parseManifestFileName } from '../format/backup-manifest.ts'
+import { parseManifestFileName, toManifestFileName } from '../format/backup-manifest.ts'
 import type { ArchiveProblem } from '../format/errors.ts'
-import { listStoredNames, putIfAbsent, removeIfPermitted } from '../small-objects.ts'
+import { mayHideBackup } from '../read/folds.ts'
+import { listShownObjects } from '../read/sealed-hours.ts'
+import { hasObject, listStoredNames, putIfAbsent, removeIfPermitted } from '../small-objects.ts'
 
 /**
  * One of several workers that verify one backup. `index` counts from 0; worker 0 also does the checks that cannot be
@@ -219,7 +222,11 @@ export const recordVerification = async (
       ? compact(problems.map((problem) => findDamagedArchive(problem, links)))
       : links.filter((name) => wasCorrupt.has(name))
 
-  const storedBackups = new Set((await listStoredNames(store, '', signal)).map(parseManifestFileName))
+  const { objects, hours } = await listShownObjects(store, signal)
+  const storedBackups = new Set(objects.map(({ name }) => parseManifestFileName(name)))
+  for (const name of [...affectedLinks, ...earlierRecords.map(({ backup }) => backup)])
+    if (!storedBackups.has(name) && hours.some((hour) => mayHideBackup(hour, name)))
+      if (await hasObject(store, toManifestFileName(name), signal)) storedBackups.add(name)
   const backupsToRecord = new Set([...affectedLinks.filter((name) => storedBackups.has(name)), record.backup])
   const written = Array.from(backupsToRecord, (backup) => toVerificationFileName({ ...record, backup }))
 

@@ -2,13 +2,15 @@
 // and their files have not been written since. In any doubt, an archive counts as not verified.
 //
 // A reading is a complete verification of some archives.
+
 import { onCode } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { days, type Instant, minutes, parseInstant } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { scanStoreFor } from '../read/catalog.ts'
 import { findArchiveOrStandIn, linkBackups, listChain } from '../read/links.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
+import { listObjectsAround } from '../read/sealed-hours.ts'
 import { listStoredObjects } from '../small-objects.ts'
 import { findCorruptBackups, listVerifications, toVerificationFileName, VERIFIED_FOLDER } from './results.ts'
 
@@ -38,7 +40,8 @@ const listReadings = async (store: BackupStoreReader, archives: readonly BackupA
   )
   if (records.length === 0) return merges
 
-  const listing = await scanBackupStore(store, signal)
+  const around = [...records.map(({ backup }) => backup), ...archives.map(({ manifest }) => manifest.name)]
+  const listing = await scanStoreFor(store, { around }, signal)
   const [links, corrupt] = [linkBackups(listing), findCorruptBackups(records)]
   const chains = new Set(archives.map(({ manifest }) => manifest.chain.id))
   if (listing.backups.some(({ name, chain }) => corrupt.has(name) && chains.has(chain.id))) return []
@@ -83,7 +86,11 @@ export const findVerifiedArchives = async (
     ({ at }) => now - VERIFICATION_MAX_AGE_MS <= at && at <= now + TIME_TOLERANCE_MS,
   )
   if (readings.length === 0) return new Set()
-  const folders = await Promise.all(['', VERIFIED_FOLDER].map((folder) => listStoredObjects(store, folder, signal)))
+  const names = archives.map(({ manifest }) => manifest.name)
+  const folders = await Promise.all([
+    listObjectsAround(store, names, signal),
+    listStoredObjects(store, VERIFIED_FOLDER, signal),
+  ])
   const times = new Map(folders.flat().map(({ name, modified }) => [name, modified]))
   const getModified = (file: string): Instant => times.get(file) ?? Number.NaN
   const isVerified = (archive: BackupArchive): boolean =>

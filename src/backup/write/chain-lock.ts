@@ -1,12 +1,13 @@
 // Extends S3 Object Lock over a whole chain. Object Lock protects single objects, but a backup cannot be restored
 // without the earlier ones of its chain. So after each backup, kdr locks the whole chain for as long as that backup.
+
 import { onKdrError } from '../../errors.ts'
 import type { StoreRetention } from '../../ports/backup-store.ts'
 import { hours, type Instant, type Millis } from '../../units.ts'
 import type { BackupContext, CreateBackupPorts } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { scanChain } from '../read/catalog.ts'
 import { linkBackups, listChain } from '../read/links.ts'
 
 /**
@@ -49,7 +50,7 @@ export const extendChainLock = async (
 
   locked.checkedAt.set(chain.id, clock.monotonic())
   const extend = async (): Promise<void> => {
-    const listing = await scanBackupStore(store, signal, cache)
+    const listing = await scanChain(store, name, signal, cache)
     const files = listing.backups
       .flatMap((one) => (one.name === name ? listChain(one, linkBackups(listing)) : []))
       .flatMap((link) => [toManifestFileName(link.name), ...link.parts.map((part) => part.name)])

@@ -9,6 +9,7 @@ import type { S3StoreOptions } from '../../adapters/s3/client.ts'
 import type { OutageOptions } from '../../adapters/stores/bucket.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
+import { type CatalogCache, createCatalogCache, withCatalogCache } from '../../backup/read/catalog-cache.ts'
 import { describeDeletedBackups, findDeletedBackups } from '../../backup/read/deleted-backups.ts'
 import type { ReadLease } from '../../backup/read/read-leases.ts'
 import type { ArchiveSourceOptions } from '../../backup/restore/archive-source.ts'
@@ -226,13 +227,7 @@ const toS3Options = ({
   ...(objectLock === null ? {} : { objectLock }),
 })
 
-/**
- * Opens a folder or a bucket as a store. `create` makes a missing folder, but never a bucket.
- *
- * `forRuns` opens it for locks and journals, which kdr shares with colleagues during a recovery. These change every
- * second, so they get no special storage class and no Object Lock, and a failed request is tried only twice.
- */
-export const openBackupStore = async (
+const openStoreAdapter = async (
   { where, settings, outage }: Pick<ChosenStore, 'where' | 'outage'> & { readonly settings: BucketSettings },
   { create, forRuns = false }: { readonly create: boolean; readonly forRuns?: boolean },
 ): Promise<BackupStore> => {
@@ -260,6 +255,24 @@ export const openBackupStore = async (
       return (await BUCKET_ADAPTERS.az()).openAzureStore({ ...options, ...cloudOptions })
     }
   }
+}
+
+/** The catalog of each store that this process has opened. */
+const catalogs = new Map<string, CatalogCache>()
+
+/**
+ * Opens a folder or a bucket as a store. `create` makes a missing folder, but never a bucket.
+ *
+ * `forRuns` opens it for locks and journals, which kdr shares with colleagues during a recovery. These change every
+ * second, so they get no special storage class and no Object Lock, and a failed request is tried only twice.
+ */
+export const openBackupStore: typeof openStoreAdapter = async (chosen, how) => {
+  const store = await openStoreAdapter(chosen, how)
+  // The two clusters of a pair may have buckets of one name on different servers.
+  const key = JSON.stringify([store.location, chosen.settings.s3, chosen.settings.gcs, chosen.settings.azure])
+  const catalog = catalogs.get(key) ?? createCatalogCache(systemClock)
+  catalogs.set(key, catalog)
+  return withCatalogCache(store, catalog)
 }
 
 const DELETED_BACKUPS_TIMEOUT_MS = minutes(1)

@@ -1,4 +1,5 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
+import { withQuickCatalog } from '../../backup/read/sealed-hours.ts'
 import { countUnsearchedBackups } from '../../backup/resets/baselines.ts'
 import { readHasUserRecords } from '../../backup/resets/user-records.ts'
 import { compact } from '../../collections.ts'
@@ -13,9 +14,10 @@ import { hasFacts } from '../../model/facts.ts'
 import { type Known, known, mapKnown, unknown, unknownAfter, unknownBecause } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { isToolTopic, listReporterTopics } from '../../model/tool-topics.ts'
-import { raceAbort, suppressUnhandledRejection } from '../../ports/async.ts'
+import { raceAbort, startExtendableTimeout, suppressUnhandledRejection } from '../../ports/async.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { Millis } from '../../units.ts'
+import { minutes } from '../../units.ts'
 import { findLostSchemas } from '../lost-schemas.ts'
 import type { DiagnosisPorts } from '../ports.ts'
 import { compareTopics } from '../resets/compare.ts'
@@ -23,6 +25,7 @@ import { findRecentDeletions } from '../resets/deletions.ts'
 import type { World } from '../world.ts'
 
 const SOURCE = 'backup store'
+const MAX_STORE_LISTING_MS = minutes(3)
 
 /** Without access to ZooKeeper, a survey does not trust the brokers' topics. They are good enough for this comparison. */
 const readClusterTopics = async (kafka: KafkaReader, survey: Survey, signal: AbortSignal) =>
@@ -52,7 +55,10 @@ export const readStoreEvidence = async (
   signal: AbortSignal,
 ): Promise<StoreEvidence> => {
   const { clock, kafka } = world.ports
-  const deadline = clock.deadline(timeout, signal)
+  // A large store without an index takes long to list. The time runs only from the last hour that it has listed.
+  const began = clock.monotonic()
+  const { signal: deadline, restart } = startExtendableTimeout(clock, timeout, signal, { extend: () => 0 })
+  const onProgress = () => clock.monotonic() - began < MAX_STORE_LISTING_MS && restart(timeout)
   const toUnknown = (error: unknown): Known<never> => {
     signal.throwIfAborted()
     return unknownAfter(error, SOURCE)
@@ -64,7 +70,7 @@ export const readStoreEvidence = async (
 
   const open = async () => {
     const chosen = ports.stores.choose().withoutOutageWait()
-    return { chosen, store: await chosen.open() }
+    return { chosen, store: withQuickCatalog(await chosen.open(), onProgress) }
   }
   const opening = open()
   const scanning = raceAbort(

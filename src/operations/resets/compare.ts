@@ -1,6 +1,6 @@
 // Compares a cluster with its earlier states in the backup store, and decides which of its losses are still open.
+
 import { areContainerAddresses } from '../../backup/choose/candidates.ts'
-import { openBackupChain } from '../../backup/read/chain.ts'
 import type { BackupListing } from '../../backup/read/links.ts'
 import { readManifestPair } from '../../backup/read/read-archive.ts'
 import { countNewRecords } from '../../backup/resets/count-records.ts'
@@ -12,7 +12,7 @@ import { isOpenReset, listLossBackups } from '../../backup/resets/noted-losses.t
 import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/resets/notes.ts'
 import { isClusterRefilled, isLossCounted } from '../../backup/resets/remaining-loss.ts'
 import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics } from '../../backup/resets/returned-records.ts'
-import { openChainUnlessDamaged } from '../../backup/resets/shrunken-logs.ts'
+import { openChainEnd, openChainUnlessDamaged } from '../../backup/resets/shrunken-logs.ts'
 import {
   type ClusterIds,
   type EarlierState,
@@ -20,7 +20,6 @@ import {
   listUserTopics,
   sharesTopic,
 } from '../../backup/resets/states.ts'
-import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { countLostByPartition } from '../../engine/incident.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
@@ -190,8 +189,8 @@ const tryCount = ({ signal, interrupt }: ResetContext, counting: Promise<number 
   raceAbort(counting, signal).catch(unlessAborted(interrupt, () => null))
 
 const countBackedUpRecords = async ({ store, signal }: ResetContext, backup: string, topics: readonly string[]) => {
-  const chain = await openBackupChain(store, backup, null, signal)
-  return sumBy(listStoredPartitions(chain, topics), ({ records }) => records)
+  const chain = await openChainEnd(store, backup, signal)
+  return sumBy(listBackedUpLogs(chain, topics), ({ records }) => records)
 }
 
 /** Counts the records that the users' topics would lose if this backup replaced them. */

@@ -4,9 +4,10 @@
 // 1. The journals say which runs have recovered the cluster, and which topics they restored.
 // 2. The start of the latest recovery is the cutoff (`computeBaselineCutoff`).
 // 3. The newest usable survey or backup before the cutoff is the baseline (`findLatestBaseline`).
+
 import type { BackupManifest } from '../../backup/format/manifest.ts'
 import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
-import { scanBackupStore } from '../../backup/read/catalog.ts'
+import { scanStoreFor } from '../../backup/read/catalog.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import {
   canBelongToCluster,
@@ -245,7 +246,7 @@ const listBackupCandidates = async (
   signal: AbortSignal,
 ): Promise<BaselineCandidate[]> => {
   const { before, lost } = cutoff
-  const { backups, damaged } = await scanBackupStore(store, signal)
+  const { backups, damaged } = await scanStoreFor(store, { around: [before] }, signal)
   const broken = new Set(damaged.map(({ name }) => name))
   const undamaged = backups.filter(({ name, date }) => !broken.has(name) && parseInstant(date) < before)
   const read = async (name: string): Promise<AssessBaseline | null> => {

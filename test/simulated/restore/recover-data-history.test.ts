@@ -2,7 +2,8 @@
 // backups, timestamps out of order, and parts of the cluster that do not answer.
 import { describe, expect, it } from 'vitest'
 import { withMerger } from '../../../src/backup/merge/merge-archives.ts'
-import { createCatalogCache, scanBackupStore } from '../../../src/backup/read/catalog.ts'
+import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
+import { createCatalogCache } from '../../../src/backup/read/catalog-cache.ts'
 import { leaseStore, listLeasedArchives } from '../../../src/backup/read/read-leases.ts'
 import { hasAnyRecord, readFirstRecords } from '../../../src/backup/recover/compare-records.ts'
 import { openStoredTopic } from '../../../src/backup/recover/incarnations.ts'

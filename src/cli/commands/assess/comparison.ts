@@ -3,7 +3,7 @@
 
 import type { BackupManifest } from '../../../backup/format/manifest.ts'
 import { backupToInventory } from '../../../backup/read/backup-inventory.ts'
-import { scanBackupStore } from '../../../backup/read/catalog.ts'
+import { scanStoreFor } from '../../../backup/read/catalog.ts'
 import { isSavedCopy } from '../../../backup/read/chain-ids.ts'
 import { openArchive } from '../../../backup/read/read-archive.ts'
 import { findRolledBackLogs, type RolledBackOffsets } from '../../../backup/resets/rolled-back-logs.ts'
@@ -21,6 +21,7 @@ import { type Known, toKnown, unknown } from '../../../model/known.ts'
 import { isMirrorOwnTopic } from '../../../model/pair/mirror.ts'
 import type { SavedSurvey } from '../../../model/saved-survey.ts'
 import type { World } from '../../../operations/world.ts'
+import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import type { ReadPorts } from '../../../ports/world.ts'
 import { readClusterInventory } from '../../../survey/inventory.ts'
 import { readReporterTopics } from '../../../survey/reporter-topics.ts'
@@ -52,6 +53,11 @@ const chooseBaselineStore = (invocation: Invocation) => {
   return isArchiveFileName(given) ? chooseBackupStore(invocation, given) : findBackupStore(invocation)
 }
 
+const listBackupsNearBaseline = async (store: BackupStoreReader, against: AssessBaseline, signal: AbortSignal) => {
+  const around = [against.kind === 'backup' ? against.name : against.survey.takenAt]
+  return (await scanStoreFor(store, { around }, signal)).backups
+}
+
 /** Reads the baseline if it is a backup, and otherwise the last backup before it. Returns null if there is none. */
 const readBaselineBackup = async (invocation: Invocation, against: AssessBaseline) => {
   const { signal } = invocation.interruption
@@ -61,7 +67,7 @@ const readBaselineBackup = async (invocation: Invocation, against: AssessBaselin
     const name =
       against.kind === 'backup'
         ? against.name
-        : findBackupBefore((await scanBackupStore(store, signal)).backups, against.survey)?.name
+        : findBackupBefore(await listBackupsNearBaseline(store, against, signal), against.survey)?.name
     if (name === undefined) return null
     const archive = await openArchive(store, name, await loadDecryptionKeys(chosen), signal)
     return {
@@ -82,7 +88,7 @@ export const findRollbacksSince = async (
   const chosen = against.kind === 'cluster' ? null : chooseBaselineStore(invocation)
   if (chosen === null) return new Map()
   return withStore(withoutOutageWait(chosen), async (store) => {
-    const { backups } = await scanBackupStore(store, signal)
+    const backups = await listBackupsNearBaseline(store, against, signal)
     const backup =
       against.kind === 'backup'
         ? backups.find(({ name }) => name === against.name)

@@ -3,7 +3,7 @@
 
 import type { BackupManifest } from '../../../backup/format/manifest.ts'
 import { listLegacyArchives } from '../../../backup/legacy/loose-archives.ts'
-import { scanBackupStore } from '../../../backup/read/catalog.ts'
+import { scanBackupStore, scanStoreFor } from '../../../backup/read/catalog.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../../backup/read/deleted-backups.ts'
 import { type BackupDamage, type ChainLinks, linkBackups } from '../../../backup/read/links.ts'
 import { classifyUnlistedArchives, type UnlistedArchive } from '../../../backup/read/unlisted-archives.ts'
@@ -11,18 +11,27 @@ import type { ExitName } from '../../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../../judgement/findings.ts'
 import { advise, kdr, type Message } from '../../../model/advice.ts'
 import { nameBackupOfFile } from '../../../model/backup-name.ts'
-import type { StoredObject } from '../../../ports/backup-store.ts'
+import type { BackupStoreReader, StoredObject } from '../../../ports/backup-store.ts'
 import { formatInstant } from '../../../units.ts'
-import { STORE_AS_OF_FLAG, STORE_FLAG } from '../../flags.ts'
-import { defineCommand, type Invocation } from '../../invocation.ts'
+import { createIntegerParser, STORE_AS_OF_FLAG, STORE_FLAG } from '../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { printLines, printWrapped } from '../../output/text.ts'
 import { chooseStoreWithoutCluster, withStore } from '../../wiring/backup-store.ts'
 import { type BackupListRow, formatBackupList, toBackupListRow, toBareListRow } from './output.ts'
 
+const SHOWN_OF_LARGE_STORE = 100
+
 export const spec = defineCommand({
-  flags: { ...STORE_FLAG, ...STORE_AS_OF_FLAG },
+  flags: {
+    '--last <count>': {
+      help: `only the newest backups (default: all, but ${SHOWN_OF_LARGE_STORE} on the screen if the store is very large)`,
+      parse: createIntegerParser(1, Number.MAX_SAFE_INTEGER, 'A count is a whole number from 1 on.'),
+    },
+    ...STORE_FLAG,
+    ...STORE_AS_OF_FLAG,
+  },
   examples: [
-    'kdr backup list',
+    'kdr backup list --last 5',
     'kdr backup list --store s3://kafka-backups/prod --output json',
     'kdr backup list --store-as-of 2026-11-23T03:00:00Z',
   ],
@@ -62,10 +71,36 @@ const findCorruptChains = (
   return corrupt
 }
 
-export const run = async (invocation: Invocation): Promise<ExitName> =>
+/** Lists the store, with every one of the `last` newest backups. `limit` is the number of backups to show. */
+const scanNewest = async (
+  store: BackupStoreReader,
+  last: number | undefined,
+  isForScreen: boolean,
+  signal: AbortSignal,
+) => {
+  const usual = await scanBackupStore(store, signal)
+  const isLarge = usual.hidesBackups === true
+  const limit = last ?? (isLarge && isForScreen ? SHOWN_OF_LARGE_STORE : Number.POSITIVE_INFINITY)
+  const around = [] as string[]
+  let count = 0
+  for (const { name, folded = 1, merged } of usual.backups.toReversed()) {
+    if (count >= limit) break
+    if (folded > 1 || merged !== undefined) around.push(name)
+    count += folded
+  }
+  return { limit, listing: isLarge && around.length > 0 ? await scanStoreFor(store, { around }, signal) : usual }
+}
+
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> =>
   withStore(chooseStoreWithoutCluster(invocation), async (store): Promise<ExitName> => {
     const { terminal, interruption } = invocation
-    const { backups: readable, damaged, loose } = await scanBackupStore(store, interruption.signal)
+    const { limit, listing } = await scanNewest(
+      store,
+      invocation.options.last,
+      terminal.format === 'text',
+      interruption.signal,
+    )
+    const { backups: readable, damaged, loose } = listing
     const damageReasons = new Map(damaged.map(({ name, why }) => [name, why]))
     const { broken: brokenChainReasons, parents } = linkBackups({ backups: readable, damaged })
     const corrupt = findCorruptChains(readable, damaged, parents)
@@ -77,7 +112,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
 
     // A backup in `corrupt` still has a readable manifest, and so gets a full row. Any other damaged backup gets a row
     // with only its name.
-    const backups = [
+    const usable = [
       ...legacy.map((one) => ({ ...toBareListRow(one.name, 'lossy'), ...one, encrypted: false })),
       ...readable
         .filter(({ name }) => !damageReasons.has(name) || corrupt.has(name))
@@ -85,6 +120,9 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
           const row = toBackupListRow(manifest, !brokenChainReasons.has(manifest.name))
           return corrupt.has(manifest.name) ? { ...row, status: 'corrupt' } : row
         }),
+    ]
+    const backups = [
+      ...usable.slice(-limit),
       ...damaged.filter(({ name }) => !corrupt.has(name)).map(({ name }) => toBareListRow(name, 'corrupt')),
     ]
 
@@ -102,11 +140,14 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     else printLines(terminal, formatBackupList(backups, Date.now(), terminal.columns))
 
     const note = (text: Message): void => printWrapped(terminal, advise`note: ${text}`)
+    if (usable.length > limit && invocation.options.last === undefined)
+      note(advise`older backups are left out; for more: ${kdr('backup', 'list', '--last', '1000')}`)
     if (deleted !== null) note(describeDeletedBackups(deleted))
     if (deleted?.undelete) terminal.err(deleted.undelete.command)
     for (const [name, why] of damageReasons) note(`${name} cannot be used: ${why}`)
+    const shown = new Set(backups.map(({ name }) => name))
     for (const [name, why] of brokenChainReasons)
-      if (!damageReasons.has(name)) note(`kdr cannot restore ${name}: ${why}`)
+      if (shown.has(name) && !damageReasons.has(name)) note(`kdr cannot restore ${name}: ${why}`)
     for (const [kind, describe] of UNLISTED_NOTES) {
       const archives = own.filter((archive) => archive.kind === kind)
       const files = archives.flatMap(({ parts }) => parts)

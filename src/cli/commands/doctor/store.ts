@@ -2,7 +2,7 @@
 // uses a lock and a file of its own, so it disturbs no backup.
 import { randomBytes } from 'node:crypto'
 import { describeDeletedBackups, findDeletedBackups } from '../../../backup/read/deleted-backups.ts'
-import { listStoredNames, putSmallObject, readSmallObject } from '../../../backup/small-objects.ts'
+import { putSmallObject, readSmallObject } from '../../../backup/small-objects.ts'
 import { withStoreLock } from '../../../backup/write/store-lock.ts'
 import { compact } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError, onCode, onKdrError } from '../../../errors.ts'
@@ -44,13 +44,18 @@ const testStoreAccess = (store: BackupStore, signal: AbortSignal): Promise<boole
   )
 }
 
+const isStoreEmpty = async (store: BackupStore, signal: AbortSignal): Promise<boolean> => {
+  for await (const _ of store.list({}, signal)) return false
+  return true
+}
+
 const checkOpenStore = async (
   store: BackupStore,
   { settings }: ChosenStore,
   signal: AbortSignal,
 ): Promise<DoctorFinding> => {
   const { location, retention } = store
-  const isEmpty = (await listStoredNames(store, '', signal)).length === 0
+  const isEmpty = await isStoreEmpty(store, signal)
   const deleted = await findDeletedBackups(store, signal).catch(onKdrError(signal, () => 'unknown' as const))
   if (deleted !== 'unknown' && deleted?.undelete !== undefined)
     return STORE.fail(describeDeletedBackups(deleted), deleted.undelete.command)

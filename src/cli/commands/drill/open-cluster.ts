@@ -241,7 +241,7 @@ const openDrillLab = async (
 /** Deletes everything in a store that has only a drill's backups. */
 const clearStore = async (store: BackupStore, signal: AbortSignal): Promise<void> => {
   const names: string[] = []
-  for (const prefix of ['', 'surveys/', 'resets/', 'reading/', 'verified/', 'restored/'])
+  for (const prefix of ['', 'surveys/', 'resets/', 'reading/', 'verified/', 'restored/', 'index/'])
     for await (const { name } of store.list({ prefix }, signal)) names.push(name)
   await store.remove([...new Set(names)], signal)
 }

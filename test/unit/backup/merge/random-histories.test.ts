@@ -2,7 +2,7 @@
 // what its backup restored when it was new. KDR_SEEDS plays more histories, and KDR_SEED only one.
 
 import { describe, expect, it } from 'vitest'
-import { createCatalogCache } from '../../../../src/backup/read/catalog.ts'
+import { createCatalogCache } from '../../../../src/backup/read/catalog-cache.ts'
 import { getOriginal } from '../../../../src/backup/read/links.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { verifyArchiveRecords } from '../../../../src/backup/verify/verify-records.ts'

@@ -1,7 +1,7 @@
 // Whose backups a retention rule may delete in a store with several cluster ids.
 import { describe, expect, it } from 'vitest'
 import { findOwnerId, mapForeignClusters, readStoredClusters } from '../../../../src/backup/prune/owner.ts'
-import { createCatalogCache } from '../../../../src/backup/read/catalog.ts'
+import { createCatalogCache } from '../../../../src/backup/read/catalog-cache.ts'
 import { type ResetNote, writeResetNote } from '../../../../src/backup/resets/notes.ts'
 import { writeSavedName } from '../../../../src/backup/saved-names.ts'
 import { minutes } from '../../../../src/units.ts'

@@ -2,6 +2,7 @@
 //
 // The command first prints its plan: what it keeps and deletes, and why. The operator then approves the plan by typing
 // the name of the backup store, or with --allow delete --confirm.
+
 import {
   isCoveredByApproval,
   listChainsBeforeOpenReset,
@@ -13,7 +14,9 @@ import type { ForgottenTopic, PrunePlan } from '../../../../backup/prune/plan.ts
 import { planStorePrune } from '../../../../backup/prune/plan-store.ts'
 import { listBackupRemovals, type PruneResult, removeBackups } from '../../../../backup/prune/remove.ts'
 import type { PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
-import { type CatalogCache, createCatalogCache } from '../../../../backup/read/catalog.ts'
+import { updateStoreIndex } from '../../../../backup/read/catalog.ts'
+import { type CatalogCache, getCatalogCache } from '../../../../backup/read/catalog-cache.ts'
+import { countArchives } from '../../../../backup/read/links.ts'
 import { withDeletionLock } from '../../../../backup/write/store-lock.ts'
 import { compact, omitUndefined, sumBytes } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
@@ -89,7 +92,7 @@ const formatPrunePlan = (
     ...chains.flatMap(({ name, backups, bytes, action, why }) =>
       line(
         action,
-        `${name}${backups.length > 1 ? ` and ${backups.length - 1} more of its chain` : ''}, ${formatBytes(bytes)}`,
+        `${name}${backups.length > 1 ? ` and ${countArchives(backups) - 1} more of its chain` : ''}, ${formatBytes(bytes)}`,
         why,
       ),
     ),
@@ -169,7 +172,9 @@ const toPruneJson = (
   const backupsOf = (action: 'keep' | 'delete') =>
     plan.chains
       .filter((chain) => chain.action === action)
-      .flatMap(({ backups, why, name: chain }) => backups.map(({ name, bytes }) => ({ name, chain, bytes, why })))
+      .flatMap(({ backups, why, name: chain }) =>
+        backups.map(({ name, bytes, folded }) => ({ name, chain, bytes, why, folded })),
+      )
   const looseOf = (action: 'keep' | 'delete') =>
     plan.loose
       .filter((each) => each.action === action)
@@ -283,6 +288,11 @@ const removePlanned = async (task: PruneTask, approved: PrunePlan, journal: Prun
       })
     journal.replanned(currentPlan)
     const pruned = await removeBackups(lockedStore, listBackupRemovals(currentPlan), journal.record, signal)
+    await updateStoreIndex(
+      lockedStore,
+      pruned.removed.map(({ name }) => name),
+      signal,
+    )
     return { currentPlan, pruned }
   })
 }
@@ -339,7 +349,7 @@ export const run = async (invocation: PruneInvocation): Promise<ExitName> => {
 
   return withStore(chosen, async (store) => {
     const localState = await openLocalState(env)
-    const cache = createCatalogCache()
+    const cache = getCatalogCache(store)
     const clusters = await readStoredClusters(store, cache, interruption.signal)
     const scope = await choosePruneScope(invocation, chosen, clusters, isPolicyTyped(invocation, chosen))
     const task = {

@@ -1,0 +1,289 @@
+// Lists the top of a backup store at a cost that does not depend on its age. The names of incremental backups sort by
+// time, and old hours rarely change. So kdr seals such an hour: it folds its backups once, and later listings jump over
+// it. Only a listing of the whole store compares each sealed hour with its digest, and so finds a missing archive.
+import { compact, groupBy, unique } from '../../collections.ts'
+import { onCode } from '../../errors.ts'
+import { forEachConcurrently, mapConcurrently, suppressUnhandledRejection } from '../../ports/async.ts'
+import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import { hours as hoursToMillis, type Millis } from '../../units.ts'
+import { listNotedBackups, readAllNotes } from '../resets/notes.ts'
+import { listStoredObjects } from '../small-objects.ts'
+import {
+  type CatalogCache,
+  getCatalogCache,
+  type SealedHours,
+  type ShownObjects,
+  withCatalogCache,
+} from './catalog-cache.ts'
+import {
+  areWorthSkipping,
+  type BackupPin,
+  digestObjects,
+  findHourOfName,
+  hasHiddenBackups,
+  listHoursAround,
+  type SealedHour,
+  sealHour,
+  toHourName,
+} from './folds.ts'
+import { loadStoreIndex, MIN_INDEXED_BACKUPS } from './store-index.ts'
+
+/** An hour stays open until so many objects follow it. With a full hour, they still fit on one page of a listing. */
+const OPEN_OBJECTS = 240
+/** kdr protect lists the whole store every hour, so the other readers of its store never have to. */
+const MAX_LISTING_AGE_MS = hoursToMillis(2)
+const PARALLEL_HOURS = 8
+
+export interface ListingRules {
+  /** kdr lists the whole store if it last did so longer ago. */
+  readonly maxAge?: Millis
+  /** Folds by samples. Only a reader that gives no good news about the backups may ask for that. */
+  readonly maySample?: boolean
+  /** Returns the pins of the store's notes. */
+  readonly readPins?: () => Promise<readonly BackupPin[]>
+  /** Called for each hour that kdr has sealed. */
+  readonly onProgress?: () => void
+}
+
+export const readBackupPins = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly BackupPin[]> =>
+  (await readAllNotes(store, signal).catch(onCode([], 'store-denied', 'object-archived'))).flatMap(listNotedBackups)
+
+/** One listing of a store. It also brings the cache's sealed hours up to date, which other listings may do meanwhile. */
+class HourSealer {
+  readonly #store: BackupStoreReader
+  readonly #cache: CatalogCache
+  readonly #sealed: SealedHours
+  readonly #rules: ListingRules
+  readonly #signal: AbortSignal
+  /** The sealed hours of this listing. */
+  #hours = new Map<string, SealedHour>()
+  /** Set if this listing jumps over the hours up to `last`. It must list the `stale` ones one by one. */
+  #jump: { readonly last: string; readonly stale: Set<string> } | undefined
+  #pins: Promise<ReadonlyMap<string, readonly { readonly pin: BackupPin }[]>> | undefined
+
+  constructor(store: BackupStoreReader, cache: CatalogCache, rules: ListingRules, signal: AbortSignal) {
+    this.#store = store
+    this.#cache = cache
+    this.#sealed = rules.maySample ? cache.sampled : cache.sealed
+    this.#rules = rules
+    this.#signal = signal
+  }
+
+  async #listPins(hour: string): Promise<readonly BackupPin[]> {
+    this.#pins ??= (this.#rules.readPins?.() ?? readBackupPins(this.#store, this.#signal)).then((pins) =>
+      groupBy(
+        unique(pins).flatMap((pin) => unique(listHoursAround(pin)).map((hour) => ({ pin, hour }))),
+        (each) => each.hour,
+      ),
+    )
+    return (await this.#pins).get(hour)?.map(({ pin }) => pin) ?? []
+  }
+
+  async #lacksPin(sealed: SealedHour): Promise<boolean> {
+    return hasHiddenBackups(sealed) && (await this.#listPins(sealed.hour)).some((pin) => !sealed.pins.includes(pin))
+  }
+
+  async #foldUnlessKnown(hour: string, objects: readonly StoredObject[]): Promise<SealedHour> {
+    const known = this.#sealed.hours.get(hour)
+    if (known?.digest === digestObjects(objects) && !(await this.#lacksPin(known))) return known
+    this.#cache.unfolded.delete(hour)
+    const { maySample = false } = this.#rules
+    const context = { store: this.#store, known: this.#cache.manifestFiles, signal: this.#signal, maySample }
+    return sealHour(context, { hour, objects, pins: await this.#listPins(hour) })
+  }
+
+  /** Seals an hour, which it lists unless it gets its objects. The hour is stale until that has worked. */
+  async #seal(hour: string, listed?: readonly StoredObject[]): Promise<void> {
+    const { stale } = this.#sealed
+    const mark = Symbol()
+    stale.set(hour, mark)
+    const objects = listed ?? (await listStoredObjects(this.#store, hour, this.#signal))
+    const sealed = await this.#foldUnlessKnown(hour, objects)
+    for (const hours of [this.#hours, this.#sealed.hours])
+      if (objects.length === 0) hours.delete(hour)
+      else hours.set(hour, sealed)
+    if (stale.get(hour) === mark) stale.delete(hour)
+    this.#rules.onProgress?.()
+  }
+
+  /** Decides whether this listing jumps over the sealed hours. Before that, a process looks for the store's index. */
+  async #planJump(): Promise<void> {
+    const sealed = this.#sealed
+    sealed.loading ??= loadStoreIndex(this.#store, this.#cache, sealed, this.#signal)
+    await sealed.loading.catch((error: unknown) => {
+      delete sealed.loading
+      throw error
+    })
+    const age = Math.abs((this.#cache.clock?.now() ?? Number.POSITIVE_INFINITY) - sealed.listedAt)
+    const isRecent = sealed.listedAt > 0 && age < (this.#rules.maxAge ?? MAX_LISTING_AGE_MS)
+    if (!isRecent || !areWorthSkipping(sealed.hours.values())) return
+    this.#hours = new Map(sealed.hours)
+    this.#jump = { last: [...sealed.hours.keys()].sort().at(-1) ?? '', stale: new Set(sealed.stale.keys()) }
+  }
+
+  /** Yields the objects at the top of the store, without those that it jumps over. */
+  async *#listObjects(): AsyncGenerator<StoredObject> {
+    const [store, signal] = [this.#store, this.#signal]
+    const first: StoredObject[] = []
+    for await (const object of store.list({}, signal)) {
+      if (first.length === MIN_INDEXED_BACKUPS) yield object
+      else if (first.push(object) === MIN_INDEXED_BACKUPS) {
+        await this.#planJump()
+        if (this.#jump !== undefined) break
+        yield* first
+      }
+    }
+    if (first.length < MIN_INDEXED_BACKUPS) yield* first
+    if (this.#jump === undefined) return
+
+    const { last } = this.#jump
+    const isBeforeHours = ({ name }: StoredObject) => findHourOfName(name) === undefined && name < last
+    yield* first.filter(isBeforeHours)
+    if (first.every(isBeforeHours))
+      for await (const object of store.list({ after: first.at(-1)?.name ?? '' }, signal))
+        if (isBeforeHours(object)) yield object
+        else break
+    // `~` is sorted behind every character of a backup's name.
+    yield* store.list({ after: `${last}~` }, signal)
+  }
+
+  /** Lists the hours of the chains whose full backup is gone, as after a prune by another process. */
+  #listHoursOfDeletedChains(others: readonly StoredObject[]): readonly string[] {
+    const [names, files] = [new Set(others.map(({ name }) => name)), this.#cache.manifestFiles]
+    const deleted = new Set<string | undefined>(
+      [...files].flatMap(([name, { content }]) =>
+        content.type === 'full' && !names.has(name) ? content.chain.id : [],
+      ),
+    )
+    return [...this.#hours.values()].flatMap(({ hour, objects }) =>
+      objects.some(({ name }) => deleted.has(files.get(name)?.content.chain.id)) ? hour : [],
+    )
+  }
+
+  /** Reads the listing, and seals each hour that enough objects follow. Returns the objects that it has not sealed. */
+  async #sealOldHours(present: string) {
+    const others: StoredObject[] = []
+    const open: { readonly hour: string; readonly objects: StoredObject[] }[] = []
+    const sealing: Promise<void>[] = []
+    let following = 0
+    for await (const object of this.#listObjects()) {
+      const hour = findHourOfName(object.name)
+      if (hour === undefined) {
+        others.push(object)
+        continue
+      }
+      if (hour !== open.at(-1)?.hour) open.push({ hour, objects: [] })
+      open.at(-1)?.objects.push(object)
+      const [oldest, next] = open
+      if (oldest === undefined || next === undefined) continue
+      following += 1
+      // After a wrong clock, later names may follow the hour in which backups are still made.
+      if (following < OPEN_OBJECTS || oldest.hour >= present) continue
+      open.shift()
+      following -= next.objects.length
+      sealing.push(suppressUnhandledRejection(this.#seal(oldest.hour, oldest.objects)))
+      if (sealing.length >= PARALLEL_HOURS) await sealing.shift()
+    }
+    await Promise.all(sealing)
+    return { others, open: open.flatMap(({ objects }) => objects) }
+  }
+
+  async list(): Promise<ShownObjects> {
+    const began = this.#cache.clock?.now()
+    const { others, open } = await this.#sealOldHours(began === undefined ? '~' : toHourName(began))
+    if (this.#jump === undefined) {
+      this.#sealed.hours = new Map(this.#hours)
+      this.#sealed.listedAt = began ?? 0
+    } else {
+      const { last, stale } = this.#jump
+      for (const hour of this.#listHoursOfDeletedChains(others)) stale.add(hour)
+      for (const sealed of this.#hours.values()) if (await this.#lacksPin(sealed)) stale.add(sealed.hour)
+      const due = [...stale].filter((hour) => hour <= last)
+      await forEachConcurrently(due, PARALLEL_HOURS, (hour) => this.#seal(hour))
+    }
+    const hours = [...this.#hours.values()]
+    const objects = [...others, ...hours.flatMap((each) => each.objects), ...open]
+    return { objects: objects.sort((one, other) => (one.name < other.name ? -1 : 1)), hours }
+  }
+}
+
+/** Lists the top of the store itself, even if the cache has a shared listing. Throws the store's errors. */
+export const listAndSeal = (store: BackupStoreReader, cache: CatalogCache, rules: ListingRules, signal: AbortSignal) =>
+  new HourSealer(store, cache, rules, signal).list()
+
+/** Lists the top of the store without the files of hidden backups, which are intact. Throws the store's errors. */
+export const listShownObjects = (
+  store: BackupStoreReader,
+  signal: AbortSignal,
+  cache = getCatalogCache(store),
+): Promise<ShownObjects> => cache.listShown?.(signal) ?? listAndSeal(store, cache, {}, signal)
+
+/** Tells the cache of objects that this process has written or deleted. */
+export const noteChangedObjects = (cache: CatalogCache, names: readonly string[]): void => {
+  for (const hour of compact(names.map(findHourOfName))) {
+    cache.sealed.stale.set(hour, Symbol())
+    cache.unfolded.delete(hour)
+  }
+}
+
+/** Lists all objects of these sealed hours. Throws the store's errors. */
+export const listWholeHours = async (
+  store: BackupStoreReader,
+  hours: readonly string[],
+  { unfolded, sealed }: CatalogCache,
+  signal: AbortSignal,
+): Promise<readonly StoredObject[]> => {
+  const lists = await mapConcurrently(hours, PARALLEL_HOURS, async (hour) => {
+    const known = unfolded.get(hour)?.objects
+    const objects = known ?? (await listStoredObjects(store, hour, signal))
+    if (known === undefined && digestObjects(objects) !== sealed.hours.get(hour)?.digest)
+      sealed.stale.set(hour, Symbol())
+    unfolded.set(hour, { objects, isUsed: true })
+    return objects
+  })
+  return lists.flat()
+}
+
+/** Lists the top of the store with all files of the backups of these names. Throws the store's errors. */
+export const listObjectsAround = async (store: BackupStoreReader, names: readonly string[], signal: AbortSignal) => {
+  const { objects, hours } = await listShownObjects(store, signal)
+  const wanted = new Set(names.map(findHourOfName))
+  const folded = hours.filter((each) => wanted.has(each.hour) && hasHiddenBackups(each)).map(({ hour }) => hour)
+  return [...objects, ...(await listWholeHours(store, folded, getCatalogCache(store), signal))]
+}
+
+/** Lists the hours of these backups again. If one has changed, the next scan shows that. Throws the store's errors. */
+export const hasChangedHour = async (
+  store: BackupStoreReader,
+  backups: readonly { readonly name: string }[],
+  signal: AbortSignal,
+): Promise<boolean> => {
+  const cache = getCatalogCache(store)
+  // Without a clock, every scan has listed the whole store.
+  if (cache.clock === null) return false
+  const hours = unique(compact(backups.map(({ name }) => findHourOfName(name))))
+  await listWholeHours(store, hours, cache, signal)
+  return hours.some((hour) => cache.sealed.stale.has(hour))
+}
+
+/** Lists the whole store, so that the following scans show every missing archive. Throws the store's errors. */
+export const listWholeStore = async (store: BackupStoreReader, signal: AbortSignal, cache = getCatalogCache(store)) => {
+  // The next scan lists a small store in full anyway.
+  const { hours, listedAt } = cache.sealed
+  if (cache.clock === null || (listedAt > 0 && !areWorthSkipping(hours.values()))) return
+  await (cache.listShown?.(signal, 0) ?? listAndSeal(store, cache, { maxAge: 0 }, signal))
+}
+
+/**
+ * Returns the store as a diagnosis reads it, which looks for lost records and gives no good news about the backups. It
+ * lists the store once, trusts an index of any age, and folds by samples.
+ */
+export const withQuickCatalog = <Store extends BackupStoreReader>(store: Store, onProgress: () => void): Store => {
+  const cache = getCatalogCache(store)
+  const rules = { maxAge: Number.POSITIVE_INFINITY, maySample: true, onProgress }
+  let shown: Promise<ShownObjects> | undefined
+  return withCatalogCache(store, {
+    ...cache,
+    listShown: (signal) => (shown ??= listAndSeal(store, cache, rules, signal)),
+  })
+}

@@ -1,0 +1,130 @@
+// Keeps a copy of the catalog in a large backup store, so that a process with an empty cache need not read every
+// manifest file. The index is only a cache: kdr ignores one that it cannot read, and writes it again from the store.
+//
+// A store may forbid overwriting, so each index is a new file. Their numbers count down, which lists the newest first.
+import { promisify } from 'node:util'
+import { gunzip, gzip } from 'node:zlib'
+import * as v from 'valibot'
+import { onCode } from '../../errors.ts'
+import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import { type Instant, MIB } from '../../units.ts'
+import { backupManifestSchema, toManifestFileName } from '../format/backup-manifest.ts'
+import { putIfAbsent, readWholeObject, removeIfPermitted } from '../small-objects.ts'
+import type { CatalogCache, SealedHours, ShownObjects } from './catalog-cache.ts'
+import { areWorthSkipping, hasHiddenBackups, type SealedHour } from './folds.ts'
+
+const INDEX_FOLDER = 'index/'
+const INDEX_FORMAT = 'kdr/store-index/1'
+const INDEX_NAME_PATTERN = /^index\/(\d{10})\.json\.gz$/
+const FIRST_INDEX_NUMBER = 9_999_999_999
+const MAX_INDEX_BYTES = 256 * MIB
+/** The files that a writer looks at. Object Lock may keep thousands. */
+const MAX_LISTED_INDEXES = 10
+
+/** A store with fewer backups gets no index. */
+export const MIN_INDEXED_BACKUPS = 200
+/** Each backup that the index lacks costs every reader a request. */
+const MAX_UNINDEXED_BACKUPS = 20
+
+const objectSchema = v.object({
+  name: v.string(),
+  bytes: v.number(),
+  modified: v.number(),
+  archived: v.exactOptional(v.object({ storageClass: v.string(), isThawing: v.boolean() })),
+})
+
+const foldSchema = v.object({
+  name: v.string(),
+  parent: v.object({ name: v.string(), sha256: v.string() }),
+  folded: v.number(),
+  records: v.number(),
+  bytes: v.number(),
+  max_timestamp: v.number(),
+})
+
+const indexSchema = v.object({
+  schema: v.literal(INDEX_FORMAT),
+  listedAt: v.number(),
+  hours: v.array(
+    v.object({
+      hour: v.string(),
+      count: v.number(),
+      digest: v.string(),
+      pins: v.array(v.union([v.string(), v.number()])),
+      objects: v.array(objectSchema),
+      folds: v.array(foldSchema),
+      hidesReplaced: v.boolean(),
+    }),
+  ),
+  manifestFiles: v.array(v.object({ object: objectSchema, content: backupManifestSchema })),
+})
+
+const listIndexes = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly StoredObject[]> => {
+  const found: StoredObject[] = []
+  for await (const object of store.list({ prefix: INDEX_FOLDER }, signal))
+    if (INDEX_NAME_PATTERN.test(object.name) && found.push(object) === MAX_LISTED_INDEXES) break
+  return found
+}
+
+/** Every scan lists a small store in full, so there the time of that listing is no reason for a new index. */
+const summarizeHours = (hours: readonly SealedHour[], listedAt: Instant): string =>
+  JSON.stringify([areWorthSkipping(hours) && listedAt, ...hours.map(({ digest, pins }) => [digest, pins]).sort()])
+
+/** Returns the newest index, or null if there is no valid one. The checksum of gzip shows any damage. */
+const readStoreIndex = async (store: BackupStoreReader, signal: AbortSignal) => {
+  const [newest] = await listIndexes(store, signal)
+  if (newest === undefined || newest.bytes > MAX_INDEX_BYTES) return null
+  const packed = await readWholeObject(store, newest, signal)
+  const text = await promisify(gunzip)(packed, { maxOutputLength: MAX_INDEX_BYTES }).catch(
+    onCode(null, 'Z_DATA_ERROR', 'Z_BUF_ERROR', 'ERR_BUFFER_TOO_LARGE'),
+  )
+  const { success, output } = v.safeParse(v.pipe(v.string(), v.parseJson(), indexSchema), text?.toString())
+  const isOwnFile = ({ object, content }: v.InferOutput<typeof indexSchema>['manifestFiles'][number]) =>
+    object.name === toManifestFileName(content.name)
+  return success && output.manifestFiles.every(isOwnFile) ? output : null
+}
+
+/** Fills the cache from the store's index, if it has one. Throws the store's errors. */
+export const loadStoreIndex = async (
+  store: BackupStoreReader,
+  { manifestFiles }: CatalogCache,
+  sealed: SealedHours,
+  signal: AbortSignal,
+): Promise<void> => {
+  const index = await readStoreIndex(store, signal).catch(
+    onCode(null, 'store-denied', 'no-such-object', 'object-archived'),
+  )
+  if (index === null) return
+  for (const file of index.manifestFiles) manifestFiles.set(file.object.name, file)
+  sealed.hours = new Map(index.hours.map((hour) => [hour.hour, hour]))
+  sealed.listedAt = index.listedAt
+  const files = new Set(index.manifestFiles.map(({ object }) => object.name))
+  sealed.indexed = { fingerprint: summarizeHours(index.hours, index.listedAt), files }
+}
+
+/**
+ * Writes a new index if the store is large, and the last one lacks too much. `shown` is the listing of a scan that has
+ * just ended. Throws the store's errors.
+ */
+export const writeStoreIndex = async (
+  store: BackupStore,
+  { manifestFiles: known, sealed }: CatalogCache,
+  { objects, hours }: ShownObjects,
+  signal: AbortSignal,
+): Promise<void> => {
+  const manifestFiles = objects.flatMap(({ name }) => known.get(name) ?? [])
+  if (manifestFiles.length < MIN_INDEXED_BACKUPS && !hours.some(hasHiddenBackups) && !sealed.indexed) return
+
+  const { listedAt } = sealed
+  const fingerprint = summarizeHours(hours, listedAt)
+  const lacking = manifestFiles.filter(({ object }) => !sealed.indexed?.files.has(object.name))
+  if (fingerprint === sealed.indexed?.fingerprint && lacking.length < MAX_UNINDEXED_BACKUPS) return
+
+  const earlier = (await listIndexes(store, signal)).map(({ name }) => name)
+  const number = Number(INDEX_NAME_PATTERN.exec(earlier[0] ?? '')?.[1] ?? FIRST_INDEX_NUMBER + 1) - 1
+  const packed = await promisify(gzip)(JSON.stringify({ schema: INDEX_FORMAT, listedAt, hours, manifestFiles }))
+  if (!(await putIfAbsent(store, `${INDEX_FOLDER}${String(number).padStart(10, '0')}.json.gz`, packed, signal))) return
+  sealed.indexed = { fingerprint, files: new Set(manifestFiles.map(({ object }) => object.name)) }
+  // A reader may just have listed the last index, so that one stays.
+  await removeIfPermitted(store, earlier.slice(1), signal)
+}

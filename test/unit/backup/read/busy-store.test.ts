@@ -1,0 +1,256 @@
+// A store with hours of real backups that nothing has merged, in memory. Each reader must find there what a listing of
+// every backup shows, at a cost that does not depend on the store's age.
+import { gunzipSync } from 'node:zlib'
+import { beforeAll, describe, expect, it } from 'vitest'
+import { chooseLatest } from '../../../../src/backup/choose/latest.ts'
+import { planStorePrune } from '../../../../src/backup/prune/plan-store.ts'
+import { listBackupRemovals, removeBackups } from '../../../../src/backup/prune/remove.ts'
+import { scanBackupStore, scanStoreFor, updateStoreIndex } from '../../../../src/backup/read/catalog.ts'
+import { createCatalogCache, getCatalogCache, withCatalogCache } from '../../../../src/backup/read/catalog-cache.ts'
+import { openBackupChain } from '../../../../src/backup/read/chain.ts'
+import { countArchives, linkBackups } from '../../../../src/backup/read/links.ts'
+import { withQuickCatalog } from '../../../../src/backup/read/sealed-hours.ts'
+import { findDeletedTopics } from '../../../../src/backup/resets/deleted-topics.ts'
+import { findNotedBackup } from '../../../../src/backup/resets/noted-losses.ts'
+import { type ResetNote, writeResetNote } from '../../../../src/backup/resets/notes.ts'
+import { listBackedUpLogs } from '../../../../src/backup/resets/returned-records.ts'
+import { openChainEnd } from '../../../../src/backup/resets/shrunken-logs.ts'
+import { sumBy } from '../../../../src/collections.ts'
+import type { BackupStore } from '../../../../src/ports/backup-store.ts'
+import { days, hours, minutes, parseInstant, seconds } from '../../../../src/units.ts'
+import { makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
+import { NO_ABORT } from '../../../helpers/no-abort.ts'
+import { ProtectProcess } from '../../../helpers/protect-process.ts'
+import { appendBatch, NO_JOURNAL } from '../../../helpers/protected-store.ts'
+
+const BACKUPS = 720
+/** The topic `short-lived` gets a new id after this backup, in the middle of an hour. */
+const RECREATED_AFTER = 150
+
+const writer = new ProtectProcess({})
+const names: string[] = []
+const getName = (at: number) => names.at(at) as string
+
+beforeAll(async () => {
+  const { cluster } = writer
+  const [orders] = cluster.topic('orders', makeFakePartition(makeBatch(0, 1))).partitions
+  cluster.topic('quiet', makeFakePartition(makeBatch(0, 3)))
+  cluster.topic('short-lived', makeFakePartition(makeBatch(0, 2)))
+  writer.onBackup = (name) => names.push(name)
+  while (names.length < BACKUPS) {
+    if (names.length === RECREATED_AFTER + 1) cluster.topic('short-lived', makeFakePartition()).id = 'new id'
+    appendBatch(orders!, 1)
+    await writer.round(seconds(36))
+  }
+}, 600_000)
+
+/** Returns a copy of the store and the cluster. `open` gives the store to a new process, and counts its requests. */
+const copyStore = (policy = {}) => {
+  const kdr = new ProtectProcess(policy)
+  kdr.now = writer.now
+  for (const [name, content] of writer.store.objects) kdr.store.objects.set(name, content)
+  for (const [name, topic] of writer.cluster.topics) {
+    const partitions = topic.partitions.map((one) => ({ ...one, batches: [...one.batches] }))
+    kdr.cluster.topics.set(name, { ...topic, partitions })
+  }
+  const used = { reads: 0, listed: 0 }
+  const open = (): BackupStore => {
+    Object.assign(used, { reads: 0, listed: 0 })
+    const counting: BackupStore = {
+      ...kdr.store,
+      read: (...given) => {
+        used.reads += 1
+        return kdr.store.read(...given)
+      },
+      async *list(...given) {
+        for await (const object of kdr.store.list(...given)) {
+          used.listed += 1
+          yield object
+        }
+      },
+    }
+    return withCatalogCache(counting, createCatalogCache(kdr.clock))
+  }
+  const index = async () => {
+    const store = open()
+    await scanBackupStore(store, NO_ABORT)
+    await updateStoreIndex(store, [], NO_ABORT)
+  }
+  const listIndexes = () => [...kdr.store.objects.keys()].filter((name) => name.startsWith('index/'))
+  return { kdr, used, open, index, listIndexes, scan: () => scanBackupStore(open(), NO_ABORT) }
+}
+
+describe('the listing', () => {
+  it('stands for every backup and record with few entries', async () => {
+    const { scan, open } = copyStore()
+    const listing = await scan()
+    expect(listing.backups.length).toBeLessThan(BACKUPS / 2)
+    expect(countArchives(listing.backups)).toBe(BACKUPS)
+    expect([...listing.damaged, ...listing.loose, ...linkBackups(listing).broken]).toEqual([])
+
+    const whole = await scanStoreFor(open(), { around: names }, NO_ABORT)
+    expect(whole.backups.map(({ name }) => name)).toEqual(names)
+    for (const key of ['records', 'bytes'] as const)
+      expect(sumBy(listing.backups, (one) => one[key])).toBe(sumBy(whole.backups, (one) => one[key]))
+  })
+
+  it.each([false, true])('has the last backup of a recreated topic (by samples: %s)', async (isQuick) => {
+    const { kdr, open } = copyStore()
+    const store = isQuick ? withQuickCatalog(open(), () => {}) : open()
+    const topics = Array.from(kdr.cluster.topics, ([name, { id }]) => ({ name, id }))
+    const search = { present: { clusterId: 'cluster-1', topics }, since: 0, now: kdr.now }
+    expect(await findDeletedTopics(store, search, NO_ABORT)).toMatchObject([
+      { name: 'short-lived', backup: getName(RECREATED_AFTER) },
+    ])
+  })
+
+  it('has the backups that a later note refers to, by name or by time', async () => {
+    const { kdr, index, scan, open } = copyStore()
+    await index()
+    const { backups } = await scanStoreFor(open(), { around: [getName(350)] }, NO_ABORT)
+    const lastSeenAt = parseInstant(backups.find(({ name }) => name === getName(350))?.date ?? '')
+    const ids = { clusterId: 'cluster-1', formerClusterId: 'cluster-1', topics: [], by: '', at: kdr.now }
+    const notes: ResetNote[] = [
+      { ...ids, kind: 'noticed', lastSeenAt },
+      { ...ids, kind: 'loaded', lastSeenAt: kdr.now, source: getName(250) },
+    ]
+    for (const note of notes) await writeResetNote(kdr.store, note, NO_ABORT)
+    const listing = await scan()
+    expect(notes.map((note) => findNotedBackup(listing.backups, note)?.name)).toEqual([getName(350), getName(250)])
+    expect(countArchives(listing.backups)).toBe(BACKUPS)
+  })
+
+  it('lets a restore open every archive up to a hidden backup', async () => {
+    const { index, open } = copyStore()
+    await index()
+    const chain = await openBackupChain(open(), getName(333), null, NO_ABORT)
+    expect(chain.map(({ manifest }) => manifest.name)).toEqual(names.slice(0, 334))
+  })
+
+  it('gives a diagnosis every log of a long chain from its last archives', async () => {
+    const { open, used } = copyStore()
+    const store = withQuickCatalog(open(), () => {})
+    await scanBackupStore(store, NO_ABORT)
+    used.reads = 0
+    const logs = listBackedUpLogs(await openChainEnd(store, getName(-1), NO_ABORT), ['orders', 'quiet'])
+    expect(logs).toMatchObject([
+      { topic: 'orders', records: BACKUPS + 1 },
+      { topic: 'quiet', records: 3 },
+    ])
+    expect(used.reads).toBeLessThan(20)
+  })
+})
+
+describe('the index', () => {
+  it('saves a new process the old hours and all manifest files', async () => {
+    const { index, scan, used } = copyStore()
+    const before = await scan()
+    await index()
+    expect(await scan()).toEqual(before)
+    expect(used.reads).toBe(1)
+    expect(used.listed).toBeLessThan(BACKUPS)
+  })
+
+  it('is ignored and written again if it is damaged', async () => {
+    const { kdr, index, scan, listIndexes } = copyStore()
+    const before = await scan()
+    await index()
+    const [file = ''] = listIndexes()
+    kdr.store.objects.set(file, Buffer.from(kdr.store.objects.get(file) as Buffer).fill(0, 500, 501))
+    expect(await scan()).toEqual(before)
+    await index()
+    const rebuilt = gunzipSync(kdr.store.objects.get(listIndexes().sort()[0] ?? '') as Buffer)
+    expect(JSON.parse(String(rebuilt)).schema).toBe('kdr/store-index/1')
+  })
+
+  it('hides a missing archive for two hours at most, and never from the choice of latest', async () => {
+    const { kdr, index, scan, open } = copyStore()
+    await index()
+    kdr.store.objects.delete(`${getName(260)}.tar.gz`)
+    const latest = await chooseLatest(open(), { identify: async () => null }, NO_ABORT)
+    expect(latest.backup.name).toBe(getName(259))
+    kdr.now += hours(2)
+    expect((await scan()).damaged).toMatchObject([{ name: getName(260) }])
+  })
+
+  it('is noticed to be stale when its chain is deleted', async () => {
+    const { kdr, index, scan } = copyStore()
+    await index()
+    for (const name of names.slice(0, -110))
+      for (const suffix of ['.tar.gz', '.manifest.json']) kdr.store.objects.delete(`${name}${suffix}`)
+    expect((await scan()).backups.map(({ name }) => name)).toEqual(names.slice(-110))
+  })
+})
+
+describe('a prune', () => {
+  const prepare = async () => {
+    const copy = copyStore()
+    copy.kdr.now += days(3)
+    const { name } = await copy.kdr.backUpByHand(copy.kdr.cluster, 'full')
+    await copy.index()
+    const plan = async () => {
+      const store = copy.open()
+      const policy = { keepDays: 1, forget: ['short-lived'] }
+      return planStorePrune(store, policy, { now: copy.kdr.now, cache: getCatalogCache(store) }, NO_ABORT)
+    }
+    return { ...copy, name, plan }
+  }
+
+  it('deletes every file of an old chain', async () => {
+    const { kdr, name, plan, scan } = await prepare()
+    const removals = listBackupRemovals(await plan())
+    expect(removals.map((one) => one.name)).toEqual(names.toReversed())
+    await removeBackups(kdr.store, removals, NO_JOURNAL, NO_ABORT)
+    expect(await scan()).toMatchObject({ backups: [{ name }], damaged: [], loose: [] })
+  })
+
+  it('does not take the index for proof that a chain is whole', async () => {
+    const { kdr, plan } = await prepare()
+    kdr.store.objects.delete(`${getName(260)}.manifest.json`)
+    expect((await plan()).broken.map(({ name }) => name)).toContain(getName(261))
+  })
+})
+
+describe('kdr protect', () => {
+  it('continues the chain from the index, and leaves it within an hour of a lost archive', async () => {
+    const { kdr, index } = copyStore()
+    await index()
+    kdr.store.objects.delete(`${getName(260)}.tar.gz`)
+    const made: string[] = []
+    kdr.onBackup = (name) => made.push(name)
+    const backUp = async (after: number) => {
+      appendBatch(kdr.cluster.getPartition({ topic: 'orders', partition: 0 })!, 1)
+      await kdr.round(after)
+      await kdr.tasks.upkeep.checkListing(NO_ABORT)
+    }
+    for (const after of [seconds(10), hours(1), seconds(10)]) await backUp(after)
+    expect(made.map((name) => name.split('_')[0])).toEqual(['incremental', 'incremental', 'full'])
+  })
+
+  it('verifies the hidden backups too', async () => {
+    const { kdr } = copyStore()
+    const file = `${getName(260)}.tar.gz`
+    kdr.store.objects.set(file, Buffer.from(kdr.store.objects.get(file) as Buffer).fill(0, 100, 140))
+    await expect(kdr.tasks.verifier.verify('cluster-1', NO_ABORT)).rejects.toThrow(`${getName(260)} is corrupted`)
+    await kdr.observe()
+    expect(kdr.tasks.view.links.isUsable(getName(-1))).toBe(false)
+  })
+
+  it('merges folded backups, hides the replaced ones, and deletes them later', async () => {
+    const { kdr, scan } = copyStore()
+    const { records } = await kdr.restoreLatest()
+    kdr.now += minutes(10)
+    await kdr.observe()
+    for (let pass = 0; pass < 4; pass += 1) await kdr.tasks.upkeep.merge('cluster-1', NO_ABORT)
+    const merged = await scan()
+    expect(merged.backups.filter(({ folded }) => folded !== undefined)).toEqual([])
+    expect(merged.backups.length).toBeLessThan(BACKUPS / 2)
+    expect(linkBackups(merged).broken.size).toBe(0)
+
+    kdr.now += minutes(2)
+    await kdr.observe()
+    await kdr.tasks.upkeep.remove(NO_ABORT)
+    expect(kdr.store.objects.size).toBeLessThan(200)
+    expect((await kdr.restoreLatest()).records).toEqual(records)
+  }, 300_000)
+})

@@ -9,8 +9,7 @@ import { IN_CLUSTER_FLAGS, parseWorkersFlag } from '../../../jobs/job-spec.ts'
 import { readRestoreSettings } from '../../../wiring/backup-store.ts'
 import { parseRateFlag } from '../flags.ts'
 
-/** The shared flags. None has a `default`, because kdr recover must see which of them the operator has given. */
-export const RESTORE_FLAGS = {
+export const LOAD_FLAGS = {
   '--first <glob>': {
     help: 'restore and open matching topics before the others (repeatable; else restore.first of the configuration)',
     parse: collectRepeated,
@@ -30,6 +29,9 @@ export const RESTORE_FLAGS = {
   '--rate <bytes>': { help: 'write at most this much a second, as 50MB', parse: parseRateFlag },
   '--allow-gaps': 'if archives of the chain are missing, restore the records of the remaining ones',
   '--verify-first': 'read every byte of the backup before the first change, even if it was verified within 7 days',
+} as const
+
+export const LOAD_POD_FLAGS = {
   ...IN_CLUSTER_FLAGS,
   '--in-cluster':
     'load the records on Kubernetes beside the brokers, in a Job; the store is a bucket or a shared volume claim',
@@ -38,6 +40,9 @@ export const RESTORE_FLAGS = {
     parse: parseWorkersFlag,
   },
 } as const
+
+/** The shared flags. None has a `default`, because kdr recover must see which of them the operator has given. */
+export const RESTORE_FLAGS = { ...LOAD_FLAGS, ...LOAD_POD_FLAGS } as const
 
 export const RESTORE_FLAG_NAMES = Object.keys(RESTORE_FLAGS).map((syntax) => syntax.replace(/ .*/, ''))
 

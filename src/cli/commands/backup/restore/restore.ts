@@ -9,6 +9,7 @@ import { type ExitName, usageError } from '../../../../errors.ts'
 import { advise, kdr, type Message } from '../../../../model/advice.ts'
 import type { RestoreChoices } from '../../../../operations/requests.ts'
 import { chooseRestoreOptions, restore } from '../../../../operations/restore/restore.ts'
+import { groupFlags } from '../../../command-loader.ts'
 import {
   APPROVAL_FLAGS,
   CLUSTER_FLAGS,
@@ -25,7 +26,7 @@ import { openOperationPorts } from '../../../run/ports.ts'
 import { parseTimeFlag } from '../../../typed-times.ts'
 import { chooseBackupStore } from '../../../wiring/backup-store.ts'
 import { BACKUP_ARGUMENT, parseShardFlag } from '../flags.ts'
-import { RESTORE_FLAGS, readRestoreFlags } from './flags.ts'
+import { LOAD_FLAGS, LOAD_POD_FLAGS, readRestoreFlags } from './flags.ts'
 import { rejectLoadFlags } from './retention.ts'
 
 export const spec = defineCommand({
@@ -39,40 +40,45 @@ export const spec = defineCommand({
     },
   },
   flags: {
+    ...DRY_RUN_FLAG,
     ...STORE_FLAG,
-    ...STORE_AS_OF_FLAG,
     '--topic <glob>': { help: 'only topics that match (repeatable)', parse: collectRepeated },
     '--topic-prefix <prefix>': 'put this before the name of every restored topic',
-    '--from-time <time>': {
-      help: 'only records from this time on, into a copy; needs --topic-prefix',
-      parse: parseTimeFlag,
-    },
     '--to-time <time>': { help: 'go back to this time, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
-    '--retained-only': 'leave out the records that retention or DeleteRecords had already removed from Kafka',
-    '--restore-retention':
-      'give each topic its retention without a question, even if most restored records then expire',
+    '--no-groups': 'do not restore the offsets of consumer groups',
     '--existing <policy>': {
       help: 'what to do with topics that already hold records; recreate deletes them first',
       choices: ['refuse', 'recreate'],
       default: 'refuse',
     },
-    ...RESTORE_FLAGS,
-    '--lossy': 'accept an archive of the old script (text only: no headers, no binary values)',
-    '--no-groups': 'do not restore the offsets of consumer groups',
-    '--shard <k/n>': {
-      help: 'load shard k of n, as 2/4; shard 1 leads: it checks, asks and verifies, the others only load records',
-      parse: parseShardFlag,
-    },
-    '--shard-timeout <time>': {
-      help:
-        'shard 1: take over a shard that has loaded nothing for this time (default: 10m); ' +
-        'others: wait this long for shard 1 (default: 24h)',
-      parse: createTimeoutParser(24),
-    },
+    ...groupFlags('What is restored, and how:', {
+      '--from-time <time>': {
+        help: 'only records from this time on, into a copy; needs --topic-prefix',
+        parse: parseTimeFlag,
+      },
+      '--retained-only': 'leave out the records that retention or DeleteRecords had already removed from Kafka',
+      '--restore-retention':
+        'give each topic its retention without a question, even if most restored records then expire',
+      ...LOAD_FLAGS,
+      ...STORE_AS_OF_FLAG,
+      '--lossy': 'accept an archive of the old script (text only: no headers, no binary values)',
+    }),
+    ...groupFlags('Approvals and the journal:', APPROVAL_FLAGS),
+    ...groupFlags('A cluster without a configuration:', CLUSTER_FLAGS),
+    ...groupFlags('Loading in pods:', LOAD_POD_FLAGS),
+    ...groupFlags('Loading on several machines:', {
+      '--shard <k/n>': {
+        help: 'load shard k of n, as 2/4; shard 1 leads: it checks, asks and verifies, the others only load records',
+        parse: parseShardFlag,
+      },
+      '--shard-timeout <time>': {
+        help:
+          'shard 1: take over a shard that has loaded nothing for this time (default: 10m); ' +
+          'others: wait this long for shard 1 (default: 24h)',
+        parse: createTimeoutParser(24),
+      },
+    }),
     '--run <run>': { help: 'of a pod: the restore that it works for', hidden: true },
-    ...DRY_RUN_FLAG,
-    ...APPROVAL_FLAGS,
-    ...CLUSTER_FLAGS,
   },
   examples: [
     'kdr backup restore latest all --dry-run',

@@ -23,7 +23,7 @@ import {
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { formatTable, printLines, printWrapped } from '../../output/text.ts'
+import { formatTable, measureColumns, printLines, printWrapped, wrapText } from '../../output/text.ts'
 import { formatOpenRun, openRunHistory } from '../../run/team-history.ts'
 
 export const spec = defineCommand({
@@ -90,11 +90,27 @@ const describeListedRun = (summary: RunSummary) => ({
     summary.started === null ? '?' : nameRunScenario(summary.started),
     summary.started?.cluster ?? '?',
     formatRto(summary),
-    formatListedRunResult(summary),
   ],
+  outcome: formatListedRunResult(summary),
   unreadable: describeUnreadableRun(summary),
   advice: isResumable(summary) ? formatOpenRun(summary) : null,
 })
+
+const HEADER = { row: ['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'TIME'], outcome: 'OUTCOME' }
+const MIN_OUTCOME_COLUMNS = 12
+
+/** Wraps each outcome within its column. If long names leave no room for that column, it goes below its row. */
+const formatRunTable = (runs: readonly (typeof HEADER)[], columns: number): readonly string[] => {
+  const all = [HEADER, ...runs]
+  const rows = formatTable(all.map(({ row }) => row))
+  const start = rows.reduce((most, row) => Math.max(most, measureColumns(row)), 0) + 2
+  return rows.flatMap((row, at) => {
+    const outcome = all[at]?.outcome ?? ''
+    return start + MIN_OUTCOME_COLUMNS > columns
+      ? [row, ...wrapText(outcome, columns, ' '.repeat(8))]
+      : wrapText(outcome, columns, row + ' '.repeat(start - measureColumns(row)), ' '.repeat(start))
+  })
+}
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
@@ -110,9 +126,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
 
   if (runs.length === 0) terminal.err(notes.length + locks.length === 0 ? 'No runs yet.' : 'No runs that kdr can read.')
   const listed = runs.map((run) => describeListedRun(readRunSummary(store, run)))
-  const rows = listed.map(({ row }) => row)
-  if (rows.length > 0)
-    printLines(terminal, formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'TIME', 'OUTCOME'], ...rows]))
+  if (listed.length > 0) printLines(terminal, formatRunTable(listed, terminal.columns))
   for (const { run, unreadable } of listed)
     if (unreadable !== null) printWrapped(terminal, `Skipped: ${run}: ${unreadable}`)
 

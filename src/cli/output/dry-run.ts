@@ -38,6 +38,7 @@ class DryRunSteps {
   /** The current task. `isListed` says whether a line has been printed for it. */
   #task = { effect: '', isListed: false, preview: null as RunEventOfType<'step.preview'> | null }
   #stepNumber = 0
+  readonly #refusals = new Set<string>()
   /** What to say of each numbered step if none of its tasks gets a line. */
   readonly #remarks = new Map<number, string>()
   /**
@@ -76,6 +77,17 @@ class DryRunSteps {
   /** Formats what the operator would have to do first. It belongs above the plan, and to no step. */
   formatNeeds(event: RunEventOfType<'todo.foreseen'>): readonly string[] {
     return this.#checklist.formatUrgentNeeds(event)
+  }
+
+  formatHint(hint: string): readonly string[] {
+    return this.#checklist.indent(`hint: ${hint}`)
+  }
+
+  /** A dry run goes on after a refusal, so a guard may refuse many tasks. Without -v, it gives its reason once. */
+  #isRepeated(refusal: string): boolean {
+    const isRepeated = this.#refusals.has(refusal)
+    this.#refusals.add(refusal)
+    return isRepeated && !this.#terminal.verbose
   }
 
   #describeNoChange(): string {
@@ -144,17 +156,17 @@ class DryRunSteps {
         return this.#terminal.verbose ? this.#formatLine(key, `nothing to do; ${this.#label(event.why)}`) : []
       case 'step.withheld':
         return this.#formatWithheld(event)
-      case 'guard.refused':
-        return event.undecided
-          ? this.#checklist.indent(
-              `NOT EVALUATED: the guard ${getGuardName(event.guard)}, which runs before this change`,
-            )
+      case 'guard.refused': {
+        const guard = getGuardName(event.guard)
+        if (event.undecided)
+          return this.#checklist.indent(`NOT EVALUATED: the guard ${guard}, which runs before this change`)
+        return !event.forced && this.#isRepeated(`${guard}: ${event.because} ${event.protects}`)
+          ? this.#checklist.indent(`${red(`${guard} refuses`)}, as above`)
           : this.#checklist.formatRefusal(event)
+      }
       case 'step.failed':
-        return [
-          ...this.#formatLine(key, `${red(bad)} ${event.kind}: ${shortenRefusal(event.why)}`),
-          ...(event.hint === null ? [] : this.#checklist.indent(`hint: ${event.hint}`)),
-        ]
+        if (event.kind === 'refused' && this.#isRepeated(event.why) && this.#task.isListed) return []
+        return this.#formatLine(key, `${red(bad)} ${event.kind}: ${shortenRefusal(event.why)}`)
       default:
         return []
     }
@@ -249,6 +261,8 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
   let hasLastTaskFailed = false
   const gates = new Map<string, AskedGate>()
   const buffered: (readonly string[])[] = []
+  /** The place of each hint in `buffered`. A hint is printed once, and not among the steps if the ending has it. */
+  const hints = new Map<string | null, number>()
   let activity: string | null = null
   const live = terminal.live ? openLiveLine(terminal, () => activity && `${style.busy} ${activity}`) : null
 
@@ -288,8 +302,13 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
     if (event.type === 'run.started') printLines(terminal, steps.format(event))
     else if (event.type === 'todo.foreseen') needs.push(...steps.formatNeeds(event))
     else if (event.type === 'plan.made') plan = event
-    else if (event.type !== 'run.finished') buffered.push(steps.format(event))
-    else {
+    else if (event.type !== 'run.finished') {
+      buffered.push(steps.format(event))
+      if (event.type === 'step.failed' && event.hint !== null && !hints.has(event.hint))
+        hints.set(event.hint, buffered.push(steps.formatHint(event.hint)) - 1)
+    } else {
+      const repeatedHint = hints.get(event.hint)
+      if (repeatedHint !== undefined) buffered.splice(repeatedHint, 1)
       hasReachedEnd = event.exitCode === 0 && !hasLastTaskFailed
       close()
       const later = plural(steps.unevaluated, 'later task')

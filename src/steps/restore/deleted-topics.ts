@@ -37,12 +37,14 @@ export const offerDeletedTopics = (step: Step, options: RestoreOptions, openStor
     const isChosen = createTopicMatcher(options)
     const topics = selectRecoverable(all).filter(({ name }) => isChosen(name))
     if (topics.length === 0) return resolution
+    // The usual reason lists the topics that exist, and so the intact ones. The usual advice is for other mishaps.
+    const isOccupied = hint === LIVE_TOPIC_ADVICE
+    const otherWay = isOccupied ? '--topic-prefix restores under other names' : hint
     return {
       ...resolution,
-      // The usual reason lists the topics that exist, and so the intact ones.
-      ...(hint === LIVE_TOPIC_ADVICE && { blocked: 'some topics of the backup already exist, and differ from it' }),
+      ...(isOccupied && { blocked: 'some topics of the backup already exist, and differ from it' }),
       hint: advise`${describeDeletedTopics(topics)}. ${asNext(formatTopicRecovery(topics))} brings back the old records, and
-        keeps the new ones${hint === '' ? '' : '; '}${hint}`,
+        keeps the new ones${otherWay === '' ? '' : '; '}${otherWay}`,
     }
   },
 })

@@ -41,7 +41,7 @@ it('kdr warns if its own login would be lost together with the cluster, and rebu
   configure({ kafka: { bootstrap: [node.appAddress], ...toLogin('java', 'OWN') } })
   expectExit(await kdr('backup', 'create'), 0)
   expect(await readLoginFinding(kdr, 1)).toMatchObject({ result: 'FAIL', detail: expect.stringContaining('its ACLs') })
-  expect((await kdr('readiness')).out).toMatch(/^HIGH +Login for a complete loss/m)
+  expect((await kdr('readiness', '-v')).out).toMatch(/^HIGH +Login for a complete loss/m)
 
   // Only a store that kdr protect uses gets read leases.
   const { store } = settings.backup

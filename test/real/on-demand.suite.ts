@@ -31,7 +31,7 @@ export const testLazyModules = (lab: () => ProcessLab): void =>
     expect(flattenOutput(diagnosis)).toContain('Verdict: healthy')
     await expectSuccess(`assess --against ${new Date().toISOString()}`, 'whole')
     await expectSuccess(`assess --against ${backup}`, 'whole')
-    expect(flattenOutput(await kdr('readiness', 'whole'))).toContain('no backup of this cluster was ever verified')
+    expect(flattenOutput(await kdr('readiness -v', 'whole'))).toContain('no backup of this cluster was ever verified')
     await inShards(
       'backup restore latest all --topic shop.* --topic-prefix copy. --no-groups --non-interactive --allow change',
       'whole',

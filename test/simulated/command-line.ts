@@ -62,7 +62,7 @@ export const useCommandLine = () => {
     }
 
     let signals = new EventEmitter()
-    /** `text` has both output streams, on one line. Each `machine` has journals of its own. */
+    /** `screen` has both output streams, and `text` has them on one line. Each `machine` has journals of its own. */
     const kdr = async (line: string, machine = 'laptop') => {
       const result = { code: 0, out: '', text: '' }
       const [stdin, stdout, stderr] = [new PassThrough(), new PassThrough(), new PassThrough()]
@@ -87,7 +87,7 @@ export const useCommandLine = () => {
       await modules.start(['node', 'kdr', ...line.split(' ')], host as unknown as NodeJS.Process, { composeWorld })
       // Backups are named by the second.
       for (const { ports } of clusters.values()) await ports.clock.sleep(2000)
-      return { ...result, text: result.text.replaceAll(/\s+/g, ' ') }
+      return { ...result, screen: result.text, text: result.text.replaceAll(/\s+/g, ' ') }
     }
     /** Gives every cluster these further keys. */
     const configure = (more: object = {}) =>

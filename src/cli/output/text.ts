@@ -109,6 +109,9 @@ export const wrapText = (text: string, width: number, indent = '', hang = indent
 export const countScreenRows = (text: string, columns: number): number =>
   text.split('\n').reduce((rows, line) => rows + Math.max(1, Math.ceil(measureColumns(line) / columns)), 0)
 
+/** The rows for the result of a command without -v. A terminal of 24 rows needs the last one for the prompt. */
+export const RESULT_ROWS = 23
+
 /** Wraps an item of a list. A kubectl command at its end stays whole on its own line, so that it can be copied. */
 export const wrapListItem = (item: string, width: number): readonly string[] => {
   const [, text = item, command] = /^(.*:) (kubectl .*)$/.exec(item) ?? []

@@ -110,7 +110,7 @@ describe('every topic has lost its tail', () => {
     expect(text).toMatch(/Lost: up to 3 .*3 lost records.*6 newer records.*--topic-prefix.*--accept-reset/)
     expect(text).not.toContain('recreate')
     expect((await run(0, 'readiness --format prometheus')).out).toContain('kdr_lost_records{cluster="prod"} 3')
-    expect((await kdr('readiness')).text).toContain('lost: up to 3 backed-up records')
+    expect((await kdr('readiness -v')).text).toContain('lost: up to 3 backed-up records')
     expect((await run(20, restoreLatest('open'))).text).toContain(backup)
     expect(readValues(cluster, 'open.orders')).toEqual([...'abxy'])
     await run(0, restoreLatest('open', 'later'))

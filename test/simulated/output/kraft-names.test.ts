@@ -24,7 +24,8 @@ it.each([
   const run = await kdr(`recover zookeeper --allow restart,change --junit ${junit}`)
   expect(run.code, run.text).toBe(0)
   const screens = [readFileSync(junit, 'utf8')]
-  for (const command of ['runs list', 'objectives', 'runs report', 'readiness']) screens.push((await kdr(command)).text)
+  for (const command of ['runs list', 'objectives', 'runs report', 'readiness -v'])
+    screens.push((await kdr(command)).text)
 
   expect(screens).toEqual(
     [`<testsuite name="${name}"`, ` ${name} prod `, ` ${name} 30 min `, `kdr drill ${name}`, `kdr drill ${name}`].map(

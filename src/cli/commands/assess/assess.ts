@@ -381,6 +381,8 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
           commands: world.ports.platform.commands,
           style,
           columns: terminal.columns,
+          verbose: terminal.verbose,
+          selection: terminal.selection,
         }),
       )
     return EXIT_BY_VERDICT[toPlainWord(assessment.verdict)]

@@ -2,20 +2,29 @@
 // since an earlier backup or snapshot (`against`).
 
 import { isStreamsInternalTopic } from '../../../backup/topic-selection.ts'
-import { compact, groupBy, sumBy, unique } from '../../../collections.ts'
+import { compact, groupBy, joinTruncated, sumBy, unique } from '../../../collections.ts'
 import { formatIdRanges } from '../../../engine/accepted-loss.ts'
 import type { BaselineLabel, GroupAssessment, LossAssessment } from '../../../judgement/loss/assess.ts'
 import type { PartitionAssessment, PartitionLossState } from '../../../judgement/loss/partition.ts'
-import { advise, kdr, type Message } from '../../../model/advice.ts'
+import { advise, kdr, type Message, spellCommands } from '../../../model/advice.ts'
 import { describeEvidence } from '../../../model/evidence.ts'
 import type { MissingItem } from '../../../model/inventory/compare.ts'
 import { describeMissing, describeUncompared } from '../../../model/inventory/describe.ts'
+import type { CommandSelection } from '../../../model/kdr-command.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import { nameBaselineKind } from '../../../model/saved-survey.ts'
 import type { PlatformCommands } from '../../../ports/platform.ts'
 import { formatInstant, formatUtcTime, plural } from '../../../units.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { formatLabelledValues, formatThousands, type TextStyle, wrapText } from '../../output/text.ts'
+import {
+  countScreenRows,
+  fitTexts,
+  formatLabelledValues,
+  formatThousands,
+  RESULT_ROWS,
+  type TextStyle,
+  wrapText,
+} from '../../output/text.ts'
 import type { BaselineComparison } from './comparison.ts'
 
 const toBaselineJson = ({ kind, name, takenAt }: BaselineLabel) => ({ kind, name, takenAt: formatInstant(takenAt) })
@@ -107,8 +116,6 @@ const groupLossRows = (partitions: readonly PartitionAssessment[]): readonly Los
     .map((all) => ({ topic: all[0]?.topic ?? '', state: all[0]?.state ?? 'not-comparable', partitions: all }))
 }
 
-const MAX_ROWS = 20
-
 const formatTotalLoss = (partitions: readonly PartitionAssessment[]): string => {
   if (partitions.every(({ lost }) => lost === null)) return 'loss unknown'
   const lost = sumBy(partitions, (row) => row.lost ?? 0)
@@ -126,17 +133,8 @@ const formatLossRow = ({ topic, state, partitions }: LossRow, columns: number): 
   ]
 }
 
-const formatPartitionLosses = (partitions: readonly PartitionAssessment[], columns: number): readonly string[] => {
-  const rows = groupLossRows(partitions.filter((row) => !isSurelyIntact(row)))
-  if (rows.length === 0) return []
-  const hiddenRows = rows.length - MAX_ROWS
-  return compact([
-    '',
-    'Partitions:',
-    ...rows.slice(0, MAX_ROWS).flatMap((row) => formatLossRow(row, columns)),
-    hiddenRows > 0 && `  and ${hiddenRows} more: --output csv`,
-  ])
-}
+const formatSection = (heading: string, lines: readonly string[]): readonly string[] =>
+  lines.length === 0 ? [] : ['', heading, ...lines]
 
 const GROUP_STATE_TEXTS: Readonly<Record<GroupAssessment['state'], string>> = {
   'beyond-end': 'is past the end of the log: its consumers start by their reset policy, or skip new records',
@@ -158,14 +156,21 @@ const adviseOnDeletedTopics = ({ partitions, groups, against }: LossAssessment):
       ]
 }
 
-/** Lists the committed offsets that are wrong after the loss, with the command that repairs one as an example. */
-const formatGroupProblems = (
+const formatGroupRow = (row: GroupAssessment, columns: number): readonly string[] =>
+  wrapText(
+    `${row.group} ${formatPartition(row)}: offset ${row.offset} ${GROUP_STATE_TEXTS[row.state]}`,
+    columns,
+    '  ',
+    '    ',
+  )
+
+/** Says how to repair the committed offsets that are wrong after the loss, with the command for one as an example. */
+const adviseOnGroups = (
   assessment: LossAssessment,
-  { commands, columns, repair = null }: AssessmentLayout,
+  { commands, repair = null }: AssessmentLayout,
 ): readonly Message[] => {
   const { groups } = assessment
   if (groups === null || groups.length === 0) return []
-  const hiddenRows = groups.length - MAX_ROWS
   // `next` is the offset from which the group would miss no record, if kdr knows it.
   const repairable = groups.find(({ next }) => next !== null)
 
@@ -184,34 +189,12 @@ const formatGroupProblems = (
       '--execute',
     ])
 
-  return compact<Message>([
-    '',
-    'Consumer groups:',
-    ...groups
-      .slice(0, MAX_ROWS)
-      .flatMap((row) =>
-        wrapText(
-          `${row.group} ${formatPartition(row)}: offset ${row.offset} ${GROUP_STATE_TEXTS[row.state]}`,
-          columns,
-          '  ',
-          '    ',
-        ),
-      ),
-    hiddenRows > 0 && `  and ${hiddenRows} more: --output json`,
+  return [
     ...adviseOnDeletedTopics(assessment),
     ...(repair === null ? [] : ['Stop their consumers, then let kdr set the groups back:', advise`  ${repair}`]),
     ...(repairable === undefined ? [] : [byHand, `  ${formatRepair(repairable)}`]),
-  ])
+  ]
 }
-
-const formatMissing = ({ missing }: BaselineComparison, columns: number): readonly string[] =>
-  missing.length === 0
-    ? []
-    : [
-        '',
-        'Missing or changed:',
-        ...describeMissing(missing, MAX_ROWS).flatMap((text) => wrapText(text, columns, '  ', '    ')),
-      ]
 
 const formatHeadline = (
   { verdict, examined, groups, against, records: { lost, sure } }: LossAssessment,
@@ -254,6 +237,8 @@ export interface AssessmentLayout {
   readonly commands: PlatformCommands
   readonly style: TextStyle
   readonly columns: number
+  readonly verbose?: boolean
+  readonly selection?: CommandSelection | undefined
 }
 
 const adviseOnUncountedLoss = (isStateSaved: boolean): readonly Message[] => [
@@ -267,13 +252,51 @@ const adviseOnUncountedLoss = (isStateSaved: boolean): readonly Message[] => [
       ]),
 ]
 
-/** Formats an assessment for people: the result, what was compared, and the affected partitions and groups. */
+type Fact = readonly [label: string, text: string]
+
+/** The widest label of a fact, with the blanks around it. */
+const LABEL_COLUMNS = '  not checked  '.length
+const MAX_NAMES = 6
+
+/** Sums up each section of the full text in one fact. */
+const summarizeSections = (
+  rows: readonly LossRow[],
+  groups: readonly GroupAssessment[],
+  missing: readonly MissingItem[],
+): readonly Fact[] => {
+  const topics = [...groupBy(rows, ({ topic }) => topic)].map(
+    ([topic, own]) => `${topic} (${formatTotalLoss(own.flatMap(({ partitions }) => partitions))})`,
+  )
+  const groupNames = joinTruncated(unique(groups.map(({ group }) => group)), MAX_NAMES)
+  return compact<Fact>([
+    topics.length > 0 && ['topics', joinTruncated(topics, MAX_NAMES)],
+    groups.length > 0 && [
+      'groups',
+      `${plural(groups.length, 'offset is', 'offsets are')} wrong or gone: ${groupNames}`,
+    ],
+    missing.length > 0 && ['differs', describeMissing(missing, MAX_NAMES).join('; ')],
+  ])
+}
+
+/** Formats facts in `rows` lines. Those with the same label are joined, and the longest are cut. */
+const fitFacts = (facts: readonly Fact[], rows: number, { columns, style }: AssessmentLayout): readonly string[] => {
+  const byLabel = [...groupBy(facts, ([label]) => label)]
+  const texts = byLabel.map(([, same]) => same.map(([, text]) => text).join('; '))
+  return fitTexts(texts, rows, columns - LABEL_COLUMNS, style.busy).flatMap((lines, at) =>
+    lines.map((line, row) => `  ${row === 0 ? byLabel[at]?.[0] : ''}`.padEnd(LABEL_COLUMNS) + line),
+  )
+}
+
+/**
+ * Formats an assessment for people: the result, what was compared, the affected partitions and groups, and what to do.
+ * Without `verbose`, the lists are summed up if they do not fit on one screen.
+ */
 export const formatAssessment = (
   assessment: LossAssessment,
   comparison: BaselineComparison,
   layout: AssessmentLayout,
 ): readonly Message[] => {
-  const { because, isStateSaved = false, style, columns } = layout
+  const { because, isStateSaved = false, style, columns, verbose = false, selection } = layout
   const { cluster, against, alsoAgainst, window, partitions, changed, records } = assessment
   const newerRecordsCaveat =
     changed > 0 && records.lost === 0
@@ -283,7 +306,7 @@ export const formatAssessment = (
     window &&
     `${formatUtcTime(window.from)} to ${formatUtcTime(window.to)} ` +
       `(${formatDurationSeconds((window.to - window.from) / 1000)}), at the most`
-  const facts: (readonly [string, string])[] = compact([
+  const facts: readonly Fact[] = compact([
     ['cluster', cluster],
     ['against', `${nameBaselineKind(against.kind)} ${against.name}${because === null ? '' : ` (${because})`}`],
     ...alsoAgainst.map(({ kind, name }) => ['and against', `${nameBaselineKind(kind)} ${name}`] as const),
@@ -299,12 +322,36 @@ export const formatAssessment = (
   ])
 
   const isUncounted = against.kind === 'backup' && assessment.records.lost === null
-  return [
-    formatHeadline(assessment, comparison, style),
+  const headline = formatHeadline(assessment, comparison, style)
+  const rows = groupLossRows(partitions.filter((row) => !isSurelyIntact(row)))
+  const groups = assessment.groups ?? []
+  const groupAdvice = adviseOnGroups(assessment, layout)
+  const countAdvice = isUncounted ? ['', ...adviseOnUncountedLoss(isStateSaved)] : []
+  const countRows = (lines: readonly Message[]) => countScreenRows(spellCommands(lines, selection).join('\n'), columns)
+
+  const full = [
+    headline,
     ...formatLabelledValues(facts, columns),
-    ...formatPartitionLosses(partitions, columns),
-    ...formatGroupProblems(assessment, layout),
-    ...formatMissing(comparison, columns),
-    ...(isUncounted ? ['', ...adviseOnUncountedLoss(isStateSaved)] : []),
+    ...formatSection(
+      'Partitions:',
+      rows.flatMap((row) => formatLossRow(row, columns)),
+    ),
+    ...formatSection(
+      'Consumer groups:',
+      groups.flatMap((row) => formatGroupRow(row, columns)),
+    ),
+    ...groupAdvice,
+    ...formatSection(
+      'Missing or changed:',
+      describeMissing(comparison.missing, Number.POSITIVE_INFINITY).flatMap((text) =>
+        wrapText(text, columns, '  ', '    '),
+      ),
+    ),
+    ...countAdvice,
   ]
+  if (verbose || countRows(full) <= RESULT_ROWS) return full
+
+  const ending = ['-v lists each partition, offset and difference.', ...groupAdvice, ...countAdvice]
+  const summary = [...facts, ...summarizeSections(rows, groups, comparison.missing)]
+  return [headline, ...fitFacts(summary, RESULT_ROWS - countRows([headline, ...ending]), layout), ...ending]
 }

@@ -47,7 +47,15 @@ import { formatInstant, type Instant, parseInstant, plural, toInstantOrNull } fr
 import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
-import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
+import {
+  countScreenRows,
+  joinWithLimit,
+  loadTextStyle,
+  printLines,
+  RESULT_ROWS,
+  type TextStyle,
+  wrapText,
+} from '../../output/text.ts'
 import { openDiagnosisPorts } from '../../run/diagnosis-ports.ts'
 import { checkRebuildLogin } from '../../run/rebuild-login.ts'
 import {
@@ -366,7 +374,17 @@ const formatFindingGroup = (
   ]
 }
 
-/** Formats the failed and unknown checks, followed by a summary. With `verbose`, it also lists the passed ones. */
+/** Names the findings for which the screen has no room, with one entry for each severity. */
+const formatFindingIds = (findings: readonly Spelt<ReadinessResult>[], style: TextStyle, columns: number) =>
+  [...groupBy(findings, formatSeverity)].flatMap(([word, group]) => {
+    const paint = group[0] === undefined ? style.dim : getSeverityColour(style, group[0])
+    return wrapText(group.map(({ id }) => id).join(', '), columns, paint(word), INDENT)
+  })
+
+/**
+ * Formats the failed and unknown checks, followed by a summary. It explains as many of the worst as fit on one screen,
+ * and names the others. With `verbose`, it explains all, and also lists the passed ones.
+ */
 export const formatReadiness = (
   cluster: string,
   results: readonly Spelt<ReadinessResult>[],
@@ -385,8 +403,7 @@ export const formatReadiness = (
     `${passed.length} checks passed`,
   ])
 
-  return [
-    ...groupByCause(problems).flatMap((group) => formatFindingGroup(group, style, columns)),
+  const summary = [
     ...(verbose
       ? passed.flatMap(({ title, evidence }) => wrapText(`${style.ok} ${title}: ${evidence}`, columns, '', '  '))
       : []),
@@ -396,6 +413,17 @@ export const formatReadiness = (
       : wrapText(`Accepted by the configuration: ${joinWithLimit(accepted.map(({ id }) => id))}.`, columns)),
     ...wrapText(`${cluster}: ${counts.join(', ')}.`, columns),
   ]
+
+  const groups = groupByCause(problems)
+  const explainFirst = (count: number): readonly string[] => [
+    ...groups.slice(0, count).flatMap((group) => formatFindingGroup(group, style, columns)),
+    ...formatFindingIds(groups.slice(count).flat(), style, columns),
+    ...(count < groups.length ? [`${INDENT}-v shows the evidence and the fix for each of these`] : []),
+    ...summary,
+  ]
+  let count = groups.length
+  while (!verbose && count > 1 && countScreenRows(explainFirst(count).join('\n'), columns) > RESULT_ROWS) count -= 1
+  return explainFirst(count)
 }
 
 const EXIT_BY_OUTCOME: Readonly<Record<ReturnType<typeof summarizeReadiness>, ExitName>> = {

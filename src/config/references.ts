@@ -53,7 +53,10 @@ const readReferencedFile = (path: string, file: string, base: string, { env }: S
   }
 }
 
-/** Reads the secret of a reference, without its last line end, and registers it for redaction. */
+/**
+ * Reads the secret of a reference, without its last line end, and registers it for redaction. A byte order mark stays
+ * part of the secret: a passphrase with one may have encrypted a backup.
+ */
 const resolveSecret = (path: string, reference: SecretReference, base: string, request: SecretSource): string => {
   const value =
     'env' in reference

@@ -1,6 +1,7 @@
 // Sends one HTTP request to a service beside the cluster, such as Connect or the Schema Registry. The connection goes
 // through the platform, for example through a Kubernetes port-forward. This client follows no redirect, does not retry
-// and keeps no connection. The adapter of each service interprets the responses.
+// and keeps no connection. The adapter of each service interprets the responses. It uses node:http, because undici
+// first compiles its parser, which every `kdr diagnose` of a cluster with a registry would wait for.
 import { request as httpRequest, type IncomingMessage, type RequestOptions } from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'

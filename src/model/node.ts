@@ -493,7 +493,7 @@ export interface ClusterNode {
   readonly refusals?: readonly LoggedRefusal[]
   /** The limits that were set on a running broker at run time, as far as its log shows them. */
   readonly dynamicSettings?: NodeSettings
-  /** What a serving broker, a running controller or ZooKeeper server repeats now. It is only shown, and decides nothing. */
+  /** What a running broker, controller or ZooKeeper server repeats now. It is only shown, and decides nothing. */
   readonly repeatedLines?: readonly RepeatedLine[]
   /** The errors of a serving broker that can explain why its partitions fail. */
   readonly servingErrors?: {

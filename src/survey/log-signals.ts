@@ -256,7 +256,7 @@ const computeErrorWindow = (nodes: readonly ClusterNode[], now: Instant): Millis
   return Math.max(RETRY_WINDOW_MS, Math.min(REPEAT_WINDOW_MS, ...ages.map((age) => age - RETRY_WINDOW_MS)))
 }
 
-/** Finds what a server that does its work has repeated since the latest start of a server. */
+/** Finds what a running server has repeated since the latest start of a server. */
 const readRepeatedLines = (
   all: readonly string[],
   node: ClusterNode,
@@ -418,8 +418,8 @@ const isExitedServer = (node: ClusterNode): boolean =>
 
 /**
  * Returns the nodes with the signals from their logs. The log of a broker that is certainly up is read only if the
- * caller has asked for `all-signals`, or if its replicas do not catch up. Those logs are read in a separate queue, so
- * they never delay the logs of failed nodes.
+ * caller has asked for `all-signals`, or if its replicas do not catch up. Those logs and the quorum's are read in
+ * queues of their own, so they delay neither each other nor the logs of failed brokers.
  */
 export const readLogSignals = async (
   context: SurveyContext,
@@ -464,7 +464,10 @@ export const readLogSignals = async (
       const lines = await readLastStart(context, node)
       const errors = lines.known && findLoggedErrors(lines.value, node, readAt, context.clock.now())
       const limits = lines.known && (await readLoggedLimits(context, node, lines.value))
-      return { ...withoutLoggedErrors(node), signals: mapKnown(lines, parseLogSignals), ...errors, ...limits }
+      const isNoticed = lines.known && wants('all-signals') && isKnownAs(node.state, 'running')
+      const repeated = isNoticed && readRepeatedLines(lines.value, node, nodes.value, readAt)
+      const signals = mapKnown(lines, parseLogSignals)
+      return { ...withoutLoggedErrors(node), signals, ...errors, ...limits, ...repeated }
     }
 
     const withoutOldErrors = withoutLoggedErrors(withKeptSignals)
@@ -501,9 +504,8 @@ export const readLogSignals = async (
     }
   }
 
-  const queues = [
-    ...groupBy(nodes.value, (node) => findServing(node) === undefined && !isRunningQuorumNode(node)).values(),
-  ]
+  const toQueue = (node: ClusterNode) => `${isQuorumOnly(node)} ${findServing(node) === undefined}`
+  const queues = [...groupBy(nodes.value, toQueue).values()]
   const readQueues = await Promise.all(queues.map((queue) => mapConcurrently(queue, 8, readNode)))
   const byName = new Map(readQueues.flat().map((node) => [node.name, node]))
   return mapKnown(nodes, (all) => all.map((node) => byName.get(node.name) ?? node))

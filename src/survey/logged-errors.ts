@@ -2,7 +2,7 @@
 // that a running server repeats, the first ones of a failed start, and the one at the end of a dead node's log. Secrets
 // have already been removed from the lines.
 import { compact, groupBy, omitUndefined, unique } from '../collections.ts'
-import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
+import { isStackFrame, maskNumberedWords, shortenLogLine } from '../model/formats/log-lines.ts'
 import type { ClusterNode, LoggedError, PartitionFileError, RepeatedLine } from '../model/node.ts'
 import { KDR_CLIENT_ID } from '../model/quotas.ts'
 import { type Instant, type Millis, minutes, seconds } from '../units.ts'
@@ -116,11 +116,9 @@ const findLeader = ({ message }: ErrorEntry): number | null => {
   return leader === undefined ? null : Number(leader)
 }
 
-/**
- * Returns a key that is equal for entries that differ only in words with digits: offsets, addresses, ids, partitions.
- */
+/** Returns a key that is equal for the repetitions of one entry. */
 const toErrorKey = (entry: ErrorEntry): string =>
-  `${findLeader(entry)} ${summarizeMessage(entry.message).replace(/\S+/g, (word) => (/\d/.test(word) ? '#' : word))}`
+  `${findLeader(entry)} ${maskNumberedWords(summarizeMessage(entry.message))}`
 
 const quoteEntry = ({ message, exception }: ErrorEntry): string =>
   exception === null ? summarizeMessage(message) : `${summarizeMessage(message).replace(/[.:]$/, '')}: ${exception}`

@@ -3,7 +3,7 @@
 import { groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { escapeControlChars } from '../../model/escaping.ts'
-import { omitDigits } from '../../model/formats/log-lines.ts'
+import { maskNumberedWords } from '../../model/formats/log-lines.ts'
 import { valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, isQuorumOnly, type RepeatedLine } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -38,7 +38,8 @@ const buildNotice = (kind: NoticeKind, names: readonly string[], text: string, a
 const pickLines = ({ repeatedLines = [], refusals = [] }: ClusterNode, quoted: string): readonly RepeatedLine[] => {
   const isRefusal = (text: string) =>
     text.includes('append operation') && refusals.some((each) => 'topic' in each && text.includes(`${each.topic}-`))
-  const lines = repeatedLines.filter(({ text }) => !isRefusal(text) && !omitDigits(quoted).includes(omitDigits(text)))
+  const isQuoted = (text: string) => maskNumberedWords(quoted).includes(maskNumberedWords(text))
+  const lines = repeatedLines.filter(({ text }) => !isRefusal(text) && !isQuoted(text))
   return [true, false].flatMap((isSevere) => lines.find((line) => line.isSevere === isSevere) ?? [])
 }
 
@@ -53,7 +54,7 @@ export const noticeRepeatedLines = (survey: Survey, quoted: string) => {
     const server = { name: `${broker ?? node.name}`, isBroker: broker !== undefined }
     return pickLines(node, quoted).map((line) => ({ ...line, ...server }))
   })
-  return [...groupBy(all, ({ text, isBroker }) => `${isBroker} ${omitDigits(text)}`).values()]
+  return [...groupBy(all, ({ text, isBroker }) => `${isBroker} ${maskNumberedWords(text)}`).values()]
     .flatMap((same) =>
       same.slice(0, 1).map((first) => ({
         ...first,

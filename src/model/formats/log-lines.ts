@@ -97,3 +97,7 @@ export const stripLogTimestamp = (line: string): string => line.replace(LOG_TIME
 
 /** Removes digits, so that two errors match although their nodes, paths and counts differ. */
 export const omitDigits = (text: string): string => text.replace(/\d+/g, '')
+
+/** Makes texts equal that differ only in words with digits: offsets, addresses, ids, partitions. */
+export const maskNumberedWords = (text: string): string =>
+  text.replace(/\S+/g, (word) => (/\d/.test(word) ? '#' : word))

@@ -5,6 +5,7 @@ import { pickPlatformReader } from '../../../src/cli/wiring/port-halves.ts'
 import { createRedactor } from '../../../src/engine/redact.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { classifyFailure } from '../../../src/judgement/brokers/classify-failure.ts'
+import { noticeRepeatedLines } from '../../../src/judgement/diagnosis/notices.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { listAllPartitions } from '../../../src/model/facts.ts'
 import { DIAGNOSIS_ASPECTS, findBrokerNode, type Survey } from '../../../src/model/survey.ts'
@@ -136,6 +137,14 @@ it('takes no repeated error of a healthy cluster for a cause, and only notices i
   expect(diagnoseCluster(now).verdict).toBe('healthy')
   const node = findBrokerNode(now, 2)
   expect([node?.repeatedErrors, node?.repeatedLines?.length]).toEqual([undefined, 1])
+})
+
+it('notices a repeated line without its secrets', async () => {
+  const simulation = await openCluster()
+  logTwice(simulation, 2, [`WARN Vault refused ${SECRET}`, 'java.io.IOException: password=hunter22'])
+  expect(noticeRepeatedLines(await survey(simulation), '')).toMatchObject([
+    { text: 'broker 2 keeps logging "IOException: password=‹redacted›" with "Vault refused ‹redacted›"' },
+  ])
 })
 
 describe('a broker that no controller has reached', () => {

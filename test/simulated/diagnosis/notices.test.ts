@@ -39,7 +39,8 @@ it('shows nothing on a quiet cluster', async () => {
 it('quotes the warning that brokers repeat most, once for all of them, and with its root cause first', async () => {
   const simulation = await openCluster()
   logRepeatedly(simulation, 'kafka1', 2, 'WARN The plugin is slow')
-  for (const node of ['kafka1', 'kafka2']) logRepeatedly(simulation, node, 3, ...LOST_SESSION)
+  logRepeatedly(simulation, 'kafka1', 3, ...LOST_SESSION)
+  logRepeatedly(simulation, 'kafka2', 3, ...LOST_SESSION.map((line) => line.replace('0x1000', '0x20af')))
   expect(await readNotices(simulation)).toEqual([
     expect.stringMatching(
       /^brokers 1.*2 keep logging "IOException: Packet len 4640116 is out of range!" with "Session/,
@@ -59,6 +60,18 @@ it('quotes a ZooKeeper server until its warning has stopped, and changes no exit
   })
   await simulation.clock.sleep(seconds(30))
   expect(await readNotices(simulation)).toEqual([])
+})
+
+it('quotes a broker that runs but does not serve, although the verdict has another cause', async () => {
+  const simulation = await openCluster()
+  await simulation.faults.inject('stop-zookeeper', {}, NO_ABORT)
+  await simulation.clock.sleep(minutes(1))
+  logRepeatedly(simulation, 'kafka2', 3, 'ERROR The key service has refused')
+  const view = await readDiagnosisView(simulation)
+  expect(view.diagnosis.verdict).toBe('zookeeper')
+  expect((await formatScreen(view)).join('\n')).toContain(
+    'Noticed: broker 2 keeps logging "The key service has refused"',
+  )
 })
 
 it.each([

@@ -29,6 +29,9 @@ const FAILURE_PATTERN = /\]:? (?:Unable to|Failed|Cannot|Could not) /
  * after each refused login.
  */
 const CONSEQUENCE_PATTERN = /\b(?:NotEnoughReplicas|NotControllerException|Unexpected error NETWORK_EXCEPTION in )/
+/** ZooKeeper logs these when a client hangs up, as health checks do, and kdr itself after a timeout. */
+const HANG_UP_PATTERN =
+  /^Error (?:sending data synchronously|closing PrintWriter)|Unable to read additional data from client/
 /**
  * Kafka repeats its warnings about settings whenever it reads them. They explain no failure. The logger comes after the
  * message or before it, depending on the layout.
@@ -95,7 +98,10 @@ const listErrorEntries = (lines: readonly string[]): readonly ErrorEntry[] => {
       if (current !== null) entries.push(current)
     } else if (current !== null && !/^\s/.test(line)) current.exception = findException(line) ?? current.exception
   }
-  return entries.filter(({ message, exception }) => !CONSEQUENCE_PATTERN.test(exception ?? message))
+  return entries.filter(
+    ({ message, exception }) =>
+      !CONSEQUENCE_PATTERN.test(exception ?? message) && !HANG_UP_PATTERN.test(`${message} ${exception}`),
+  )
 }
 
 const stripLogger = (message: string): string =>

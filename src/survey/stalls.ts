@@ -47,8 +47,8 @@ const EVENT_PATTERNS = (
 export const HEADER_PATTERN =
   /^.{0,120}?\b(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\]?:? +(?:(?:\[[^\]]*\] +)?[\w.$:]+ +- |\[.{1,200}?@\d+\] - )?/
 const EXCEPTION_PATTERN = /\b([A-Z]\w*(?:Exception|Error))\b(?:: (.{1,120}))?/
-/** Matches a line of the stack trace that follows an event. */
-export const TRACE_PATTERN = /^(?:\s|Caused by: |(?:[a-z][\w$]*\.)+[A-Z])/
+/** Matches a line of the stack trace that follows an event. ZooKeeper prints one exception without its package. */
+export const TRACE_PATTERN = /^(?:\s|Caused by: |(?:[a-z][\w$]*\.)+[A-Z]|EndOfStreamException: )/
 const FOLDER_REPLACED_PATTERN = /(?:Created log|Log) for partition ([\w.-]+) (?:in|is renamed to) /
 /**
  * Matches a later load. Before Kafka 4, the group coordinator logs "Scheduling loading" for a new leader epoch too, and

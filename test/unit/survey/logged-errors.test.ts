@@ -59,6 +59,13 @@ describe('repeated errors in a broker log', () => {
     expect(findRepeatedErrors(lines)).toEqual([{ text: refused, leader: null }])
   })
 
+  it.each([
+    ['ERROR Error sending data synchronously', 'java.io.IOException: Broken pipe'],
+    ['WARN Unexpected exception', 'EndOfStreamException: Unable to read additional data from client, it probably closed'],
+  ])('do not include what ZooKeeper logs when a health check hangs up: %s', (entry, exception) => {
+    expect(findRepeatedErrors(repeat(2, () => [`${TIME} ${entry}`, exception]))).toEqual([])
+  })
+
   it('do not include the warnings about settings that Kafka logs at every start', () => {
     const warning = `${TIME} WARN num.partitions is defined in the broker role. (kafka.server.KafkaConfig)`
     expect(findRepeatedErrors([warning, warning])).toEqual([])

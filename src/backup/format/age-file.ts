@@ -1,11 +1,13 @@
 // Encrypts and decrypts one file in the format of the encryption tool age, which consists of a header, a nonce and a
-// payload. The age library writes and reads the header, which has the file key for each recipient. The payload is
-// encrypted with node:crypto, because the library's cipher in JavaScript is ten times slower.
-import { hkdfSync, randomBytes } from 'node:crypto'
+// payload. The header has the file key for each recipient. The age library writes and reads it, except for the usual
+// X25519 keys (see age-x25519.ts). The payload is encrypted with node:crypto, because the library's cipher in
+// JavaScript is ten times slower.
+import { randomBytes } from 'node:crypto'
 import { buffer as readToEnd } from 'node:stream/consumers'
 import type { Decrypter, Encrypter } from 'age-encryption'
 import { countBytes } from '../../collections.ts'
 import { KIB } from '../../units.ts'
+import { deriveAgeKey, isX25519Header, openX25519Header, type X25519Key } from './age-x25519.ts'
 import { computePayloadBytes, decryptPayload, encryptPayload } from './crypto-threads.ts'
 import { ArchiveDamageError } from './errors.ts'
 
@@ -37,14 +39,13 @@ export const readAgeHeader = (file: Buffer): Buffer => {
   return Buffer.from(file.subarray(0, macAt + MAC_LINE_BYTES))
 }
 
-const derivePayloadKey = (fileKey: Uint8Array, nonce: Uint8Array): Uint8Array =>
-  new Uint8Array(hkdfSync('sha256', fileKey, nonce, 'payload', 32))
+const derivePayloadKey = (fileKey: Uint8Array, nonce: Uint8Array): Uint8Array => deriveAgeKey(fileKey, nonce, 'payload')
 
 /**
  * Creates a header and returns it with its file key. The library has no call for that. So it encrypts an empty file,
  * and an extra recipient captures the key.
  */
-const createHeader = async (encrypter: Encrypter) => {
+export const createAgeHeader = async (encrypter: Encrypter) => {
   let fileKey: Uint8Array | undefined
   encrypter.addRecipient({
     wrapFileKey: (key) => {
@@ -57,13 +58,12 @@ const createHeader = async (encrypter: Encrypter) => {
   return { fileKey, header: readAgeHeader(await readToEnd(empty)) }
 }
 
-/** Encrypts the pieces into one age file. `encrypter` has the recipients, and must not be used for another file. */
+/** Encrypts the pieces into one age file. The header and its key must not be used for another file. */
 export const encryptAgeFile = async (
-  encrypter: Encrypter,
+  { fileKey, header }: { readonly fileKey: Uint8Array; readonly header: Buffer },
   pieces: readonly Uint8Array[],
   allocate: (bytes: number) => Buffer,
 ): Promise<Buffer> => {
-  const { fileKey, header } = await createHeader(encrypter)
   const nonce = randomBytes(NONCE_BYTES)
   const payloadAt = header.length + NONCE_BYTES
   const bytes = payloadAt + computePayloadBytes(countBytes(pieces))
@@ -78,15 +78,21 @@ export const encryptAgeFile = async (
  * Decrypts an age file in place, and returns its content, or null if it is damaged. Throws ArchiveDamageError if it has
  * no header.
  */
-export const decryptAgeFile = async (decrypter: Decrypter, file: Buffer): Promise<Buffer | 'wrong key' | null> => {
+export const decryptAgeFile = async (
+  keys: { readonly decrypter: Decrypter; readonly x25519: readonly X25519Key[] },
+  file: Buffer,
+): Promise<Buffer | 'wrong key' | null> => {
   const header = readAgeHeader(file)
-  let fileKey: Uint8Array
+  let fileKey: Uint8Array | 'wrong key'
   try {
-    fileKey = await decrypter.decryptHeader(new Uint8Array(header))
+    fileKey = isX25519Header(header)
+      ? openX25519Header(keys.x25519, header)
+      : await keys.decrypter.decryptHeader(new Uint8Array(header))
   } catch (error) {
     // The message of the library if no part of the header fits these keys.
     return /no identity matched/i.test(String(error)) ? 'wrong key' : null
   }
+  if (fileKey === 'wrong key') return fileKey
   const payloadAt = header.length + NONCE_BYTES
   return decryptPayload(derivePayloadKey(fileKey, file.subarray(header.length, payloadAt)), file.subarray(payloadAt))
 }

@@ -6,7 +6,8 @@
 import { compact } from '../../collections.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
-import { decryptAgeFile, encryptAgeFile, readAgeHeader } from './age-file.ts'
+import { createAgeHeader, decryptAgeFile, encryptAgeFile, readAgeHeader } from './age-file.ts'
+import { createX25519Header, importX25519Identity, importX25519Recipient } from './age-x25519.ts'
 import { ArchiveDamageError } from './errors.ts'
 import { IDENTITY_ENTRY_PATH } from './layout.ts'
 
@@ -88,11 +89,16 @@ export const createArchiveEncrypter = async (to: {
     keyring: await createArchiveKeyring({ identities: [], passphrases: [to.passphrase] }),
   }
 
-  const encrypt: ArchiveEncrypter['encrypt'] = (pieces, allocate = Buffer.alloc) => {
+  const x25519 = compact(publicKeys.map(importX25519Recipient))
+  const createHeader = () => {
+    if (x25519.length === publicKeys.length) return createX25519Header(x25519)
     const encrypter = new age.Encrypter()
     for (const publicKey of publicKeys) encrypter.addRecipient(publicKey)
-    return encryptAgeFile(encrypter, pieces, allocate)
+    return createAgeHeader(encrypter)
   }
+
+  const encrypt: ArchiveEncrypter['encrypt'] = async (pieces, allocate = Buffer.alloc) =>
+    encryptAgeFile(await createHeader(), pieces, allocate)
   return { recipients, keys, ...keyringField, encrypt }
 }
 
@@ -141,8 +147,11 @@ export const createArchiveKeyring = async (
     return decrypter
   }
 
-  // The result is not needed: this call only rejects an invalid identity early.
-  createDecrypter(keys.identities)
+  const importIdentities = (identities: readonly string[]) => ({
+    decrypter: createDecrypter(identities),
+    x25519: compact(identities.map(importX25519Identity)),
+  })
+  const configured = importIdentities(keys.identities)
 
   /** Returns the archive's own identity, or null if no passphrase opens it. Throws ArchiveDamageError. */
   const unwrapIdentity = async (identity: Uint8Array): Promise<string | null> => {
@@ -176,12 +185,12 @@ export const createArchiveKeyring = async (
   return {
     unlock: async (identity) => {
       const archiveIdentity = identity !== null && keys.passphrases.length > 0 ? await unwrapOnce(identity) : null
-      const identities = archiveIdentity === null ? keys.identities : [archiveIdentity, ...keys.identities]
-      if (identities.length === 0) throw wrongKeyError()
-      const decrypter = createDecrypter(identities)
+      if (archiveIdentity === null && keys.identities.length === 0) throw wrongKeyError()
+      const privateKeys =
+        archiveIdentity === null ? configured : importIdentities([archiveIdentity, ...keys.identities])
       return {
         decrypt: async (content) => {
-          const plain = await decryptAgeFile(decrypter, toBuffer(content))
+          const plain = await decryptAgeFile(privateKeys, toBuffer(content))
           if (plain === 'wrong key') throw wrongKeyError()
           return plain
         },

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { createCipheriv, hkdfSync, randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { Decrypter, generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { Decrypter, generateHybridIdentity, generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
 import { readAgeHeader } from '../../../../src/backup/format/age-file.ts'
 import { createArchiveEncrypter, createArchiveKeyring } from '../../../../src/backup/format/encryption.ts'
@@ -69,6 +69,23 @@ describe.skipIf(spawnSync('age', ['--version']).error !== undefined)(
       expect((await decrypt(runAge('--encrypt', content)!))?.equals(content)).toBe(true)
     })
 
+    it('finds its own key among several recipients, as age does', async () => {
+      const recipients = await Promise.all([await generateX25519Identity(), identity].map(identityToRecipient))
+      const file = await (await createArchiveEncrypter({ recipients, passphrase: null })).encrypt([Buffer.from('kdr')])
+      expect([runAge('--decrypt', file), await decrypt(file)].map(String)).toEqual(['kdr', 'kdr'])
+    })
+
+    it.each([
+      ['is all zeros', 'A'.repeat(43)],
+      ['is too short', 'B'.repeat(40)],
+      ['has bits beyond its end', 'B'.repeat(43)],
+      ['has another argument behind it', `${'E'.repeat(43)} x`],
+    ])('rejects, as age does, an ephemeral key that %s', async (_, share) => {
+      const text = (await encrypt(Buffer.from('kdr'))).toString('latin1')
+      const file = Buffer.from(text.replace(/(?<=-> X25519 )\S+/, share), 'latin1')
+      expect([await decrypt(file), runAge('--decrypt', file)]).toEqual([null, null])
+    })
+
     it.each(Object.entries(DAMAGE))('rejects, as age does, a payload that %s', async (_, damage) => {
       for (const content of [randomBytes(3 * CHUNK), randomBytes(8 * CHUNK)])
         for (const file of [await encrypt(content), runAge('--encrypt', content)!]) {
@@ -102,11 +119,20 @@ it('refuses to decrypt a file with an altered header MAC, or an altered or trunc
     expect(await decrypt(damaged)).toBeNull()
 })
 
-it('encrypts many files concurrently, each with its own key and nonce', async () => {
+it('encrypts many files concurrently, each with its own file key, ephemeral key and nonce', async () => {
   const contents = Array.from({ length: 8 }, (_, at) => randomBytes((12 - at) * CHUNK))
   const files = await Promise.all(contents.map((content) => encrypt(content)))
   const parts = await Promise.all(files.map(splitFile))
   expect(new Set(parts.flatMap(({ fileKey, nonce }) => [fileKey.join(), nonce.join()])).size).toBe(16)
+  expect(new Set(parts.map(({ header }) => /-> X25519 (\S+)/.exec(String(header))?.[1])).size).toBe(8)
   const decrypted = await Promise.all(files.map(decrypt))
   expect(decrypted.map((content, at) => content?.equals(contents[at]!))).toEqual(contents.map(() => true))
+})
+
+it('encrypts for a post-quantum key beside an X25519 key', async () => {
+  const hybrid = await generateHybridIdentity()
+  const recipients = await Promise.all([hybrid, identity].map(identityToRecipient))
+  const file = await (await createArchiveEncrypter({ recipients, passphrase: null })).encrypt([Buffer.from('kdr')])
+  const hybridKeys = await (await createArchiveKeyring({ identities: [hybrid], passphrases: [] })).unlock(null)
+  expect([await decrypt(file), await hybridKeys.decrypt(file)].map(String)).toEqual(['kdr', 'kdr'])
 })

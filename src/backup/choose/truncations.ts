@@ -8,12 +8,12 @@ import { kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { hours, type Instant, type Millis, parseInstant } from '../../units.ts'
 import {
-  ARCHIVE_FORMAT,
   type ArchiveManifest,
   type BackupManifest,
   getLastReadDate,
   isGapBackupFault,
   isPostponedGap,
+  mayHaveRestarts,
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { isTruncationRestart } from '../format/stored-reasons.ts'
@@ -112,12 +112,10 @@ export const listBackupsToCompare = (backups: readonly BackupManifest[], within:
   const history = orderBackups(backups.filter((one) => !isSavedCopy(one)))
   const since = (history.at(-1)?.at ?? 0) - within
 
-  // Only some backups can show a truncation. An incremental backup in the older format `kdr-archive/1`
-  // (`ARCHIVE_FORMAT`) has no field for one. A full backup that was made by merging a chain has not read the cluster,
-  // and only repeats what that chain had.
+  // Only some backups can show a truncation. An incremental backup shows one in its `restarts`. A full backup that was
+  // made by merging a chain has not read the cluster, and only repeats what that chain had.
   const suspects = history.filter(
-    ({ backup: { type, format, merged }, at }) =>
-      at >= since && (type === 'full' ? merged === undefined : format !== ARCHIVE_FORMAT),
+    ({ backup, at }) => at >= since && (backup.type === 'full' ? backup.merged === undefined : mayHaveRestarts(backup)),
   )
 
   /**

@@ -7,10 +7,10 @@ import type { GroupOffsets, TopicListing } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
 import { formatInstant, seconds } from '../../units.ts'
 import {
+  ARCHIVE_FORMAT,
   type ArchiveManifest,
   type BackupMetadata,
   type BlockingTransaction,
-  chooseArchiveFormat,
   type InconsistentApplication,
 } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
@@ -167,11 +167,6 @@ export const buildProvisionalManifest = (
   const overlaps = chosen.plans.flatMap(({ topic, partition, end, tail }) =>
     tail === null ? [] : [{ topic, partition, from: String(end) }],
   )
-  const version2 = omitUndefined({
-    ...chosen.link,
-    overlaps: overlaps.length === 0 ? undefined : overlaps,
-    inconsistent: plan.inconsistent.length === 0 ? undefined : plan.inconsistent,
-  })
 
   const kept = new Set(topics)
   const groupNames = groups
@@ -188,7 +183,7 @@ export const buildProvisionalManifest = (
     consumer_groups_count: groupNames.length,
     consumer_groups: groupNames,
     backup_size_bytes: 0,
-    format: chooseArchiveFormat(version2),
+    format: ARCHIVE_FORMAT,
     name,
     status: 'in-progress',
     incomplete: [],
@@ -201,7 +196,11 @@ export const buildProvisionalManifest = (
     compression: options.compression,
     left_out: plan.leftOut,
     open_transactions: open,
-    ...version2,
+    ...omitUndefined({
+      ...chosen.link,
+      overlaps: overlaps.length === 0 ? undefined : overlaps,
+      inconsistent: plan.inconsistent.length === 0 ? undefined : plan.inconsistent,
+    }),
     partitions: [],
     entries: [],
   }

@@ -20,9 +20,9 @@ import { retry } from '../../ports/retry.ts'
 import { formatInstant, type Instant, type Millis, minutes, plural } from '../../units.ts'
 import { buildMetadataEntries, CUT_ENTRY_PATH, METADATA_ENTRY_PATHS } from '../format/layout.ts'
 import {
+  ARCHIVE_FORMAT,
   type ArchiveManifest,
   type BackupManifest,
-  chooseArchiveFormat,
   createNextStartFinder,
   formatOffsetGap,
   getBackupStatus,
@@ -158,7 +158,7 @@ const addInconsistent = (manifest: ArchiveManifest, found: readonly Inconsistent
     ...(same[0] as InconsistentApplication),
     topics: unique(same.flatMap(({ topics }) => topics)),
   }))
-  return { ...manifest, inconsistent, format: chooseArchiveFormat({ inconsistent }) }
+  return { ...manifest, inconsistent }
 }
 
 /** Completes the provisional manifest with the partitions that were read, and decides whether it is complete. */
@@ -182,6 +182,8 @@ export const buildFinalManifest = (
 
   return {
     ...addInconsistent(provisional, inconsistent),
+    // An older kdr may have planned a sharded backup.
+    format: ARCHIVE_FORMAT,
     status: incomplete.length === 0 ? 'complete' : 'incomplete',
     incomplete,
     finished_at: formatInstant(now),

@@ -73,6 +73,7 @@ export const backupManifestSchema = v.object({
   manifest: v.object({ offset: countSchema, length: countSchema, bytes: countSchema, sha256: sha256Schema }),
   max_timestamp: v.pipe(v.number('expected a timestamp'), v.safeInteger('expected a timestamp')),
   encrypted: v.boolean('expected true or false'),
+  restarted_topics: v.exactOptional(countSchema),
   mends_parent: v.exactOptional(v.literal(true)),
   merged: v.exactOptional(mergeRecordSchema),
 })
@@ -148,6 +149,10 @@ export const buildBackupManifest = (
     manifest: { offset: location.offset, length: location.length, bytes: location.bytes, sha256: location.sha256 },
     max_timestamp: maxTimestamp,
     encrypted: manifest.encryption !== null,
-    ...omitUndefined({ mends_parent: manifest.mends_parent, merged: manifest.merged }),
+    ...omitUndefined({
+      restarted_topics: manifest.format === 'kdr-archive/2' ? undefined : manifest.restarts?.length,
+      mends_parent: manifest.mends_parent,
+      merged: manifest.merged,
+    }),
   }
 }

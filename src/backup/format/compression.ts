@@ -1,4 +1,4 @@
-// Chooses the compression of segments, compresses them, and decompresses them with a size limit. Batches that the
+// Chooses the compression of segments, compresses entries, and decompresses them with a size limit. Batches that the
 // producer compressed stay as they are: compressing them again would take most of the time of a backup and save
 // nothing.
 import { promisify } from 'node:util'
@@ -8,6 +8,7 @@ import { computeZstdMaxSize, loadZstd } from '../../model/batches/zstd.ts'
 import { trackThreadWork } from '../../model/thread-work.ts'
 import { MIB } from '../../units.ts'
 import { ArchiveDamageError } from './errors.ts'
+import { computeMaxJsonBytes } from './json.ts'
 import type { ParsedSegmentPath } from './layout.ts'
 import type { ArchiveCompression } from './manifest.ts'
 
@@ -78,6 +79,21 @@ export const decompressSegment = async (
         : 'it cannot be decompressed',
     )
   }
+}
+
+/**
+ * Decompresses an entry of `metadata/`. The last 4 bytes of a gzip file give the size of its content, and kdr never
+ * decompresses more than that. Throws ArchiveDamageError.
+ */
+export const decompressJson = async (content: Buffer): Promise<Buffer> => {
+  const bytes = content.length < 4 ? 0 : content.readUInt32LE(content.length - 4)
+  if (bytes > computeMaxJsonBytes(content.length))
+    throw new ArchiveDamageError(
+      `it claims ${bytes} bytes in ${content.length} compressed ones, which is not plausible`,
+    )
+  return decompressGzip(content, bytes).catch(() => {
+    throw new ArchiveDamageError('it cannot be decompressed')
+  })
 }
 
 // `--compression auto`: keeps batches that producers compressed as they are, and compresses others while a core is

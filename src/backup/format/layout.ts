@@ -4,7 +4,7 @@
 // An entry is one file inside the tar archive of a backup. A segment is an entry of the archive with a few MiB of one
 // partition's record batches.
 import { parseInstant, TAR_BLOCK_BYTES } from '../../units.ts'
-import type { BackupMetadata } from './manifest.ts'
+import type { ArchiveManifest, BackupMetadata } from './manifest.ts'
 
 /** Returns the file name of a part. Parts count from 1: `<name>.tar.gz`, `<name>.part-2.tar.gz`. */
 export const toPartFileName = (name: string, part = 1): string =>
@@ -60,6 +60,15 @@ export const CUT_ENTRY_PATH = 'metadata/cut.json'
  */
 export const IDENTITY_ENTRY_PATH = 'metadata/identity.age'
 
+/**
+ * Returns the path by which kdr asks for an entry of `metadata/`. In the tar, the path has the ending `.gz` if kdr has
+ * compressed the content before it encrypted it.
+ */
+export const toContentPath = (path: string): string => (path.endsWith('.json.gz') ? path.slice(0, -'.gz'.length) : path)
+
+export const findMetadataEntry = ({ entries }: ArchiveManifest, path: string) =>
+  entries.find((entry) => toContentPath(entry.path) === path)
+
 /** Returns the entries of `metadata/` for these parts of the metadata. */
 export const buildMetadataEntries = (
   metadata: Partial<BackupMetadata>,
@@ -104,7 +113,7 @@ export const parseSegmentPath = (path: string): ParsedSegmentPath | null => {
  * Returns whether this is a valid path for a metadata entry or a segment. The path of the manifest is not among them.
  */
 export const isArchiveEntryPath = (path: string): boolean =>
-  /^metadata\/[a-z0-9-]{1,60}\.(?:json|age)$/.test(path) || parseSegmentPath(path) !== null
+  /^metadata\/[a-z0-9-]{1,60}\.(?:json|json\.gz|age)$/.test(path) || parseSegmentPath(path) !== null
 
 // The tar header of an entry: one ustar header, with a pax header before it if the path is too long. kdr writes it in
 // only one way, so that a reader can compare bytes and does not have to trust parsed values.

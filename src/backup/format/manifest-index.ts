@@ -2,7 +2,7 @@
 // each segment of a partition with the tar entry that holds it, and reports those that do not match.
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { createProblemList } from './errors.ts'
-import { type ParsedSegmentPath, parseSegmentPath } from './layout.ts'
+import { type ParsedSegmentPath, parseSegmentPath, toContentPath } from './layout.ts'
 import type { ArchiveManifest, ArchiveSegment, ManifestEntry, PartitionBackup } from './manifest.ts'
 import { numberColumn, PackedRows } from './packed-rows.ts'
 
@@ -178,8 +178,9 @@ export const buildManifestIndex = (
   for (const [index, entry] of entries.entries()) {
     const name = parseSegmentPath(entry.path)
     visitor.entry(entry, name)
-    if (metadataEntries.has(entry.path)) problems.add(`two entries have the path ${entry.path}`)
-    if (name === null) metadataEntries.set(entry.path, index)
+    const path = toContentPath(entry.path)
+    if (metadataEntries.has(path)) problems.add(`two entries have the path ${path}`)
+    if (name === null) metadataEntries.set(path, index)
     else matchEntry(entry, name, index)
   }
 
@@ -188,7 +189,7 @@ export const buildManifestIndex = (
 
   const find = (path: string): IndexedEntry | undefined => {
     const name = parseSegmentPath(path)
-    const metadataIndex = metadataEntries.get(path)
+    const metadataIndex = metadataEntries.get(toContentPath(path))
     if (name === null)
       return metadataIndex === undefined ? undefined : { entry: entries[metadataIndex] as ManifestEntry, segment: null }
     const at = partitionIndex.indexOf(name)

@@ -19,9 +19,9 @@ import type {
 } from '../../ports/kafka-backup.ts'
 import { decodeGap, decodeLastReadDate } from './stored-reasons.ts'
 
-/** The older of the two formats. kdr still writes it whenever it can: see `chooseArchiveFormat`. */
-export const ARCHIVE_FORMAT = 'kdr-archive/1'
-export const ARCHIVE_FORMATS = [ARCHIVE_FORMAT, 'kdr-archive/2'] as const
+/** The format of new archives. */
+export const ARCHIVE_FORMAT = 'kdr-archive/3'
+export const ARCHIVE_FORMATS = ['kdr-archive/1', 'kdr-archive/2', ARCHIVE_FORMAT] as const
 type ArchiveFormat = (typeof ARCHIVE_FORMATS)[number]
 export const MANIFEST_ENTRY_PATH = 'backup-manifest.json'
 
@@ -305,21 +305,6 @@ interface Version2Fields {
   readonly inconsistent?: readonly InconsistentApplication[]
 }
 
-const VERSION_2_KEYS: readonly (keyof Version2Fields)[] = [
-  'restarts',
-  'mends_parent',
-  'merged',
-  'overlaps',
-  'inconsistent',
-]
-
-/**
- * Returns the oldest format version that can hold these fields. An older kdr refuses newer formats, so this keeps as
- * many archives as possible readable for it.
- */
-export const chooseArchiveFormat = (fields: Version2Fields): ArchiveFormat =>
-  VERSION_2_KEYS.some((key) => fields[key] !== undefined) ? 'kdr-archive/2' : ARCHIVE_FORMAT
-
 /** Returns a function that gives, for a partition of this backup, the offset at which the next backup must start. */
 export const createNextStartFinder = ({ overlaps = [] }: ArchiveManifest): ((row: PartitionBackup) => string) => {
   const starts = new PartitionMap(overlaps.map((overlap) => [overlap, overlap.from]))
@@ -420,7 +405,10 @@ export interface BackupManifest extends Pick<Version2Fields, 'mends_parent' | 'm
    */
   readonly folded?: number
   readonly encrypted: boolean
+  /** The number of the manifest's `restarts`, if it has any. Only `kdr-archive/3` has this field. */
+  readonly restarted_topics?: number
 }
 
 /** Returns whether the archive may have `restarts`. The manifest file of `kdr-archive/2` does not say. */
-export const mayHaveRestarts = ({ format }: BackupManifest): boolean => format === 'kdr-archive/2'
+export const mayHaveRestarts = ({ format, restarted_topics }: BackupManifest): boolean =>
+  restarted_topics !== undefined || format === 'kdr-archive/2'

@@ -1,5 +1,5 @@
 // The reasons in a backup's manifest that code decides by, such as the reason for a gap. A manifest stores them only
-// as sentences, which released versions of kdr read, so they must not change. All other code writes and reads codes.
+// as sentences, so they must not change: kdr decodes stored manifests by them. All other code writes and reads codes.
 
 /** The words with which the reason of each kind of gap begins. */
 export const GAP_REASONS = {

@@ -18,8 +18,14 @@ import { toManifestFileName } from '../format/backup-manifest.ts'
 import { createCompressionPolicy } from '../format/compression.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../format/encryption.ts'
 import { CorruptArchiveError, formatArchiveProblem } from '../format/errors.ts'
-import { IDENTITY_ENTRY_PATH, MERGED_FILE_PATTERN, METADATA_ENTRY_PATHS, parseSegmentPath } from '../format/layout.ts'
-import { type ArchiveManifest, type BackupManifest, chooseArchiveFormat, type MergeRecord } from '../format/manifest.ts'
+import {
+  IDENTITY_ENTRY_PATH,
+  MERGED_FILE_PATTERN,
+  METADATA_ENTRY_PATHS,
+  parseSegmentPath,
+  toContentPath,
+} from '../format/layout.ts'
+import { ARCHIVE_FORMAT, type ArchiveManifest, type BackupManifest, type MergeRecord } from '../format/manifest.ts'
 import { scanBackupStore, scanStoreFor } from '../read/catalog.ts'
 import type { CatalogCache } from '../read/catalog-cache.ts'
 import { requireLink } from '../read/chain.ts'
@@ -188,7 +194,7 @@ const buildProvisionalMergeManifest = async (
       restarts: await listMergedRestarts(context, members),
       mends_parent: first.mends_parent,
     }),
-    format: 'kdr-archive/2',
+    format: ARCHIVE_FORMAT,
     name: await chooseMergedName(context, plan),
     kdr_version: context.options.kdrVersion,
     chain: { ...last.chain, parent: first.chain.parent },
@@ -215,7 +221,6 @@ const buildFinalMergeManifest = (
   }
   return {
     ...provisional,
-    format: chooseArchiveFormat({ merged }),
     merged,
     // The merged archive has the metadata of the last member only. So an earlier member makes it incomplete only by
     // missing records, not by missing metadata.
@@ -282,7 +287,7 @@ const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promi
     for (const { path } of last.manifest.entries) {
       if (parseSegmentPath(path) !== null) continue
       if (copiesEntries) await copyEntry({ writer, signal }, last, path)
-      else if (path !== IDENTITY_ENTRY_PATH) await writer.add(path, await last.entry(path, signal))
+      else if (path !== IDENTITY_ENTRY_PATH) await writer.add(toContentPath(path), await last.entry(path, signal))
     }
     const written = await mergePartitions({
       members,

@@ -11,7 +11,7 @@ import { countRecordsUpTo } from '../../model/batches/time-limit.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { corruptArchiveError } from '../format/errors.ts'
 import { parseStrictJson, rfc3339TimeSchema } from '../format/json.ts'
-import { CUT_ENTRY_PATH } from '../format/layout.ts'
+import { CUT_ENTRY_PATH, findMetadataEntry } from '../format/layout.ts'
 import type { PartitionBackup } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
@@ -32,7 +32,7 @@ interface RewindRequest {
 
 /** Returns whether the archive has only whole transactions. An older kdr made no such cut. */
 export const hasConsistentCut = ({ manifest }: RestoreArchive): boolean =>
-  manifest.entries.some(({ path }) => path === CUT_ENTRY_PATH)
+  findMetadataEntry(manifest, CUT_ENTRY_PATH) !== undefined
 
 /**
  * Returns the time at which the backup chose its end offsets. For a backup of an older kdr, which did not record that,

@@ -6,7 +6,7 @@
 import { AlignedBufferPool, freeBuffer, limitHeapGrowth, type Slab, SlabPool } from '../../model/memory.ts'
 import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
 import { KIB, MIB } from '../../units.ts'
-import { decompressSegment } from '../format/compression.ts'
+import { decompressJson, decompressSegment } from '../format/compression.ts'
 import { computeSha256InWorker } from '../format/crypto-threads.ts'
 import { type ArchiveKeyring, type EntryDecrypter, missingArchiveKeyError } from '../format/encryption.ts'
 import { ArchiveDamageError, addDamageLocation, CorruptArchiveError } from '../format/errors.ts'
@@ -251,7 +251,7 @@ export const openEntryReader = (
   const readDecoded = async ({ entry, segment }: IndexedEntry, signal: AbortSignal): Promise<BorrowedBuffer> =>
     transformBorrowed(await readRaw(entry, signal), async (content) => {
       const plain = entry.encrypted ? await decryptContent(content, signal) : content
-      if (segment === null) return plain
+      if (segment === null) return entry.path.endsWith('.gz') ? decompressJson(plain) : plain
       const { bytes } = segment
       const batches = await decompressSegment(parseSegmentPath(entry.path)?.codec ?? null, plain, bytes)
       if (batches.length !== bytes)

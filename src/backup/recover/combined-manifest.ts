@@ -9,7 +9,7 @@ import { SHARE_GROUP_PROTOCOL, toAclKey } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { formatInstant, type Instant, parseInstant } from '../../units.ts'
 import { buildBackupManifest } from '../format/backup-manifest.ts'
-import { CUT_ENTRY_PATH } from '../format/layout.ts'
+import { CUT_ENTRY_PATH, toContentPath } from '../format/layout.ts'
 import {
   ARCHIVE_FORMAT,
   type ArchiveManifest,
@@ -145,7 +145,7 @@ export const buildCombinedArchive = (
     open_transactions: [],
     partitions,
     // This entry tells a restore whether the backup had a consistent cut, with only whole transactions.
-    entries: source?.entries.filter(({ path }) => path === CUT_ENTRY_PATH) ?? [],
+    entries: source?.entries.filter(({ path }) => toContentPath(path) === CUT_ENTRY_PATH) ?? [],
     ...omitUndefined({ inconsistent: source?.inconsistent }),
   }
 

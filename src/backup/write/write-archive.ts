@@ -14,6 +14,7 @@ import { compressGzip, compressZstd } from '../format/compression.ts'
 import { computeSha256InWorker, MAX_INLINE_CRYPTO_BYTES } from '../format/crypto-threads.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
 import { buildDeflatedMember, buildStoredMember, deflateMemberStream } from '../format/gzip-member.ts'
+import { computeMaxJsonBytes } from '../format/json.ts'
 import {
   buildTarHeader,
   computeTarPadding,
@@ -32,11 +33,11 @@ import {
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
 import { createEntryRows } from '../format/packed-rows.ts'
 import { putSmallObject } from '../small-objects.ts'
-import { checkNewManifestFile, readBackNewManifest } from '../verify/check-manifest.ts'
+import { checkNewManifestFile, readBackNewManifest, UnreadableArchiveError } from '../verify/check-manifest.ts'
 import { type ArchivePartRange, openPartFileWriter } from './archive-stream.ts'
 
 export interface ArchiveWriter {
-  /** Adds a small entry. Deflates it by default. */
+  /** Adds a small entry. Deflates it by default. If it is then encrypted, its path gets the ending `.gz`. */
   add(
     path: string,
     content: Buffer,
@@ -119,13 +120,13 @@ const encryptContent = async (
   return { path, pieces: [file], encrypted: true, deflate: false, release: () => slab?.release() }
 }
 
-const SEGMENT_CODECS = {
+const ENTRY_CODECS = {
   gzip: { ending: '.gz', compress: compressGzip },
   zstd: { ending: '.zst', compress: compressZstd },
 }
 
-/** Returns the content of a segment in the tar. Encrypted bytes cannot be compressed, so kdr compresses first. */
-const encodeSegment = async (
+/** Returns the content of an entry in the tar. Encrypted bytes cannot be compressed, so kdr compresses first. */
+const encodeContent = async (
   path: string,
   pieces: readonly Buffer[],
   compression: ArchiveCompression,
@@ -135,7 +136,7 @@ const encodeSegment = async (
     return encrypter === null ? plainContent(path, pieces, false) : encryptContent(path, pieces, encrypter)
   // The entry's own gzip member does this compression, so the content stays plain.
   if (compression === 'gzip' && encrypter === null) return plainContent(path, pieces, true)
-  const { ending, compress } = SEGMENT_CODECS[compression]
+  const { ending, compress } = ENTRY_CODECS[compression]
   const content = await transformJoined(pieces, compress)
   return encrypter === null
     ? plainContent(`${path}${ending}`, [content], false)
@@ -204,12 +205,19 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
     return { path, part, offset, length, bytes: countBytes(pieces), sha256, encrypted }
   }
 
+  /** The manifest lacks the size of JSON that is compressed and then encrypted, so this checks the reader's limit. */
+  const encodeJson = async (path: string, pieces: readonly Buffer[], compression: ArchiveCompression) => {
+    const [bytes, content] = [countBytes(pieces), await encodeContent(path, pieces, compression, encryption)]
+    if (bytes <= computeMaxJsonBytes(countBytes(content.pieces))) return content
+    throw new UnreadableArchiveError(name, `${path} is too large: ${bytes} bytes`)
+  }
+
   const pushText = (path: string, bytes: number, text: Iterable<Buffer>) =>
     files.push(deflateMemberStream(buildTarEntry(path, bytes, mtime, freeEachAfterUse(text))))
 
   /** Writes an entry from text in pieces. A first pass measures the text, because the tar header needs its size. */
   const writeText = async (path: string, pieces: () => Iterable<Buffer>): Promise<ManifestEntry> => {
-    if (encryption !== null) return writeContent(encryptContent(path, [...pieces()], encryption))
+    if (encryption !== null) return writeContent(encodeJson(path, [...pieces()], 'gzip'))
     const digest = createHash('sha256')
     let bytes = 0
     for (const piece of freeEachAfterUse(pieces())) {
@@ -248,17 +256,11 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
   }
 
   return {
-    add: (path, content, { compression } = {}) =>
-      addEntry(path, () =>
-        writeContent(
-          encryption === null
-            ? plainContent(path, [content], compression !== 'none')
-            : encryptContent(path, [content], encryption),
-        ),
-      ),
+    add: (path, content, { compression = 'gzip' } = {}) =>
+      addEntry(path, () => writeContent(encodeJson(path, [content], compression))),
     addText: (path, pieces) => addEntry(path, () => writeText(path, pieces)),
     addSegment: (path, pieces, { compression }) =>
-      addEntry(path, () => writeContent(encodeSegment(path, pieces, compression, encryption))),
+      addEntry(path, () => writeContent(encodeContent(path, pieces, compression, encryption))),
     addRaw: (path, content) => {
       const encrypted = provisional.encryption !== null && path !== IDENTITY_ENTRY_PATH
       return addEntry(path, () => writeContent({ path, pieces: [content], encrypted, deflate: false }))

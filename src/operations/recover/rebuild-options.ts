@@ -10,7 +10,7 @@ import { createContentsReader } from '../../backup/choose/candidate-contents.ts'
 import { withRebuildOmissions } from '../../backup/choose/omissions.ts'
 import { chooseRebuildBackup, UnusableBackupError } from '../../backup/choose/rebuild.ts'
 import { withSources } from '../../backup/choose/sources.ts'
-import { METADATA_ENTRY_PATHS } from '../../backup/format/layout.ts'
+import { findMetadataEntry, METADATA_ENTRY_PATHS } from '../../backup/format/layout.ts'
 import { openBackupChain } from '../../backup/read/chain.ts'
 import { openRemainingChain } from '../../backup/read/chain-gaps.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../backup/read/deleted-backups.ts'
@@ -216,7 +216,7 @@ const useSavedDeployment = async (
     const request = [store, backup.name, await chosen.loadKeyring(), signal] as const
     const chain = backup.allowGaps ? (await openRemainingChain(...request)).archives : await openBackupChain(...request)
     for (const { manifest, metadata } of chain.toReversed()) {
-      if (!manifest.entries.some(({ path }) => path === METADATA_ENTRY_PATHS.deployment)) continue
+      if (findMetadataEntry(manifest, METADATA_ENTRY_PATHS.deployment) === undefined) continue
       const { deployment } = await metadata(signal)
       for (const lack of deployment?.lacks ?? []) ports.note(`note: ${manifest.name} lacks ${lack}`)
       if (deployment === undefined || deployment.objects.length === 0) continue

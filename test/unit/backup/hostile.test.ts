@@ -257,7 +257,7 @@ describe('reading a maliciously crafted archive', () => {
     const sidecar = JSON.parse(store.objects.get(`${FORGED_BACKUP_NAME}.manifest.json`)!.toString())
     store.objects.set(
       `${FORGED_BACKUP_NAME}.manifest.json`,
-      Buffer.from(JSON.stringify({ ...sidecar, format: 'kdr-archive/3' })),
+      Buffer.from(JSON.stringify({ ...sidecar, format: 'kdr-archive/4' })),
     )
     await expect(openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)).rejects.toThrow('kdr-archive/1')
   })

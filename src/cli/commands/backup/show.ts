@@ -1,7 +1,7 @@
 // kdr backup show NAME: prints the contents of a backup, the offsets of its groups, and which records Kafka would
 // delete right after a restore. "The old script" is the shell script that made backups before kdr.
 import { formatBackupGap, listBackupGaps } from '../../../backup/format/gaps.ts'
-import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
+import { findMetadataEntry, METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import {
   type ArchivedGroupOffset,
   type ArchiveManifest,
@@ -333,7 +333,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       throw error
     })
 
-    const hasDeployment = archive.manifest.entries.some(({ path }) => path === METADATA_ENTRY_PATHS.deployment)
+    const hasDeployment = findMetadataEntry(archive.manifest, METADATA_ENTRY_PATHS.deployment) !== undefined
     const deploymentSummary = metadata?.deployment === undefined ? null : summarizeDeployment(metadata.deployment)
     const view: BackupDetailsView = {
       manifest: archive.manifest,

@@ -628,7 +628,7 @@ describe('backing up a partition with an open transaction', () => {
     })
     const { kept, archive } = await contentOf(result.name)
     expect(kept).toEqual({ 't-0': [...range(0, 10), ...range(12, 15)] })
-    expect(archive.manifest).toMatchObject({ format: 'kdr-archive/2', overlaps: [{ topic: 't', from: '10' }] })
+    expect(archive.manifest).toMatchObject({ overlaps: [{ topic: 't', from: '10' }] })
   })
 
   it('marks the backup incomplete if the transaction hangs, and names its transactional id', async () => {

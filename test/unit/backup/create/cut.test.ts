@@ -81,7 +81,7 @@ const openWorld = (seed: number, newEpochs: boolean) => {
           if (offset < position && !kept.has(`${from} ${key}`)) problems.push(`${to} ${key} has no input`)
         }
       }
-    return { problems, keys, format: last.manifest.format }
+    return { problems, keys, hasOverlaps: last.manifest.overlaps !== undefined }
   }
   return { cluster, backUp, judge }
 }
@@ -93,20 +93,20 @@ describe.each([
   it('captures one consistent point in time, and stores every committed record once in the chain', {
     timeout: 600_000,
   }, async () => {
-    const formats = new Set<string>()
+    let backupsWithOverlaps = 0
     for (let seed = 1; seed <= SEEDS; seed += 1) {
       const { cluster, backUp, judge } = openWorld(seed, newEpochs)
       cluster.pace = 1 + (seed % 4)
       for (let round = 0; round < 3; round += 1) {
         const { name, inconsistent, status } = await backUp()
-        const { problems, format } = await judge(name)
+        const { problems, hasOverlaps } = await judge(name)
         expect({ seed, status, inconsistent, problems }).toEqual({
           seed,
           status: 'complete',
           inconsistent: [],
           problems: [],
         })
-        formats.add(format)
+        if (hasOverlaps) backupsWithOverlaps += 1
       }
       cluster.stop()
       const { name, chain } = await backUp()
@@ -115,12 +115,12 @@ describe.each([
           .filter(({ transaction }) => transaction?.state !== 'aborted')
           .map(({ key }) => `${at.slice(0, -2)} ${key}`),
       )
-      const { keys, format } = await judge(name)
-      expect([chain.sequence, format]).toEqual([3, 'kdr-archive/1'])
+      const { keys, hasOverlaps } = await judge(name)
+      expect([chain.sequence, hasOverlaps]).toEqual([3, false])
       expect(keys.sort()).toEqual(committed.sort())
       expect(cluster.unreleased).toBe(0)
     }
-    expect(formats).toContain('kdr-archive/2')
+    expect(backupsWithOverlaps).toBeGreaterThan(0)
   })
 
   it('either stays consistent or names the inconsistent applications if they write much faster than kdr reads', {
@@ -157,6 +157,6 @@ it('a backup marks the consumer groups of transactional applications as inconsis
   expect(status).toBe('complete')
   expect(inconsistent.map(({ what }) => what).sort()).toEqual(['group to-middle', 'group to-out'])
   expect(inconsistent[0]?.why).toContain('TOPIC_AUTHORIZATION_FAILED')
-  const { problems, format } = await judge(name)
-  expect([problems.filter((problem) => problem.startsWith('half')), format]).toEqual([[], 'kdr-archive/2'])
+  const { problems } = await judge(name)
+  expect(problems.filter((problem) => problem.startsWith('half'))).toEqual([])
 })

@@ -32,7 +32,7 @@ describe('parsing a backup manifest file', () => {
   it('names the file and the problem in the error', () => {
     expect(wordsFor('{"format":')).toBe('s3://b/x.manifest.json is not a valid backup manifest: it is not JSON')
     expect(wordsFor({ bytes: '1000' })).toContain('bytes: expected a whole number')
-    expect(wordsFor({ format: 'kdr-archive/3' })).toContain('a later kdr')
+    expect(wordsFor({ format: 'kdr-archive/4' })).toContain('a later kdr')
   })
 
   it.each([

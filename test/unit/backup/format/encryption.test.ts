@@ -1,6 +1,11 @@
 // Encrypted archives: only the manifest is readable without the key, and a wrong key is not reported as damage.
-import { Decrypter, generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { gzipSync } from 'node:zlib'
+import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
+import { decompressJson } from '../../../../src/backup/format/compression.ts'
 import {
   createArchiveEncrypter,
   createArchiveKeyring,
@@ -11,6 +16,7 @@ import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { SAMPLE_METADATA, writeSampleArchive } from '../../../helpers/sample-archive.ts'
+import { createTestFolder } from '../../../helpers/temp-folder.ts'
 
 const NAME = 'full_backup_20261123_031500'
 const openerOf = (identities: readonly string[], passphrases: readonly string[] = []) =>
@@ -72,20 +78,36 @@ describe('an archive encrypted with a passphrase', () => {
   })
 })
 
-describe('an entry extracted from an encrypted archive', () => {
-  it('decrypts as a standard age file', async () => {
-    const key = await generateX25519Identity()
+describe('the metadata of an encrypted archive', () => {
+  const writeEncrypted = async (metadata = SAMPLE_METADATA) => {
+    const [key, store] = [await generateX25519Identity(), createMemoryStore()]
     const sealer = await createArchiveEncrypter({ recipients: [await identityToRecipient(key)], passphrase: null })
-    const store = createMemoryStore()
-    await writeSampleArchive({ store, sealer })
-    const archive = await openArchive(store, NAME, null, NO_ABORT)
-    const entry = archive.manifest.entries.find(({ path }) => path === 'metadata/topics.json')!
-    const member = store.objects.get(`${NAME}.tar.gz`)!.subarray(entry.offset, entry.offset + entry.length)
-    // Skips the gzip header, the block header and the tar header.
-    const content = member.subarray(15 + 512, 15 + 512 + entry.bytes)
-    const decrypter = new Decrypter()
-    decrypter.addIdentity(key)
-    expect(JSON.parse(await decrypter.decrypt(content, 'text'))).toEqual(SAMPLE_METADATA.topics)
+    return { key, store, ...(await writeSampleArchive({ store, sealer, metadata })) }
+  }
+
+  it.skipIf(spawnSync('age', ['--version']).error !== undefined)('opens by the recipe of the manual', async () => {
+    const [{ key, store }, cwd] = [await writeEncrypted(), createTestFolder('by-hand')]
+    writeFileSync(join(cwd, 'key.txt'), key)
+    execFileSync('tar', ['-xz'], { cwd, input: store.objects.get(`${NAME}.tar.gz`) })
+    const page = readFileSync(join(import.meta.dirname, '../../../../docs/reference/archive-format.md'), 'utf8')
+    const [recipe] = /^age -d -i key\.txt metadata\/topics.*$/m.exec(page)!
+    expect(JSON.parse(execFileSync('sh', ['-c', recipe], { cwd, encoding: 'utf8' }))).toEqual(SAMPLE_METADATA.topics)
+  })
+
+  it('takes at most twice the space of plain metadata', async () => {
+    const groups = Array.from({ length: 10_000 }, (_, at) => ({ ...SAMPLE_METADATA.groups[0]!, group: `group-${at}` }))
+    const metadata = { ...SAMPLE_METADATA, groups }
+    const plain = await writeSampleArchive({ store: createMemoryStore(), metadata })
+    expect((await writeEncrypted(metadata)).sidecar.bytes).toBeLessThan(2 * plain.sidecar.bytes)
+  })
+
+  it.each([
+    ['less content than it has', 1, 'cannot be decompressed'],
+    ['gigabytes of content', 2 ** 32 - 1, 'not plausible'],
+  ])('counts as damaged if its gzip file claims %s', async (_, bytes, why) => {
+    const file = gzipSync(JSON.stringify(SAMPLE_METADATA))
+    file.writeUInt32LE(bytes, file.length - 4)
+    await expect(decompressJson(file)).rejects.toThrow(why)
   })
 })
 

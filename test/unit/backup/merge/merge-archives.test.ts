@@ -62,7 +62,7 @@ const damage = async (name: string): Promise<void> => {
 describe('merging incremental backups into one archive', () => {
   it('joins small segments, and still finds the merged archive by the name of the last backup in it', async () => {
     const { names, merged } = await mergeOneMinute()
-    expect(merged).toMatchObject({ name: `${names[5]}_5`, format: 'kdr-archive/2', records: 25 })
+    expect(merged).toMatchObject({ name: `${names[5]}_5`, format: 'kdr-archive/3', records: 25 })
     expect(await countSegments(merged.name)).toBe(1)
     expect(await world.deleteReplaced()).toEqual(names.slice(1).reverse())
     expect(await findStandInName(store, names[5]!, NO_ABORT)).toBe(merged.name)

@@ -3,7 +3,7 @@
 // could not be read.
 import type { AclBinding, ClientQuota, RunningGroup } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
-import type { PartitionRow } from '../model/partitions.ts'
+import type { PartitionRow, ReadonlyPartitionMap } from '../model/partitions.ts'
 import type { QuotaChange } from '../model/quotas.ts'
 import { type Instant, MIB, type Millis } from '../units.ts'
 import type { ConfigValues, MetadataView, TopicPartition } from './kafka.ts'
@@ -179,6 +179,16 @@ export interface KafkaBackupReader {
    * request times out.
    */
   fetchRaw(at: TopicPartition, offset: bigint, options: RawFetchOptions, signal: AbortSignal): Promise<RawFetchResult>
+  /**
+   * Fetches like `fetchRaw` from many partitions, with one request to each broker and `maxBytes` for each partition. It
+   * returns only the partitions that have brought batches at the first try, and throws only the signal's reason. The
+   * results need no `release`.
+   */
+  readonly fetchTogether?: (
+    rows: readonly (TopicPartition & { readonly offset: bigint })[],
+    options: Pick<RawFetchOptions, 'maxBytes' | 'rack'>,
+    signal: AbortSignal,
+  ) => Promise<ReadonlyPartitionMap<RawFetchResult>>
 }
 
 /**

@@ -100,6 +100,29 @@ describe('producing and fetching raw record batches', () => {
     expect(spans(got)).toEqual(['0-1'])
   })
 
+  test('fetches partitions together, and omits those that bring no complete batch', async () => {
+    const partitions = [0, 1, 2, 3, 4, 5, 6, 7].map((partition) => ({ topic: 'raw-together', partition }))
+    await kafka.createTopics([{ name: 'raw-together', partitions: 8, replicationFactor: 1, configs: {} }], soon())
+    // Each of the three brokers leads one of the first three partitions, so the large batch is not its first.
+    const toBatch = (partition: number) => ready([partition === 7 ? 'x'.repeat(5000) : `in ${partition}`], 0)
+    const stored = await kafka.produceRaw(
+      partitions.filter(({ partition }) => partition !== 5).map((at) => ({ ...at, batch: toBatch(at.partition) })),
+      soon(),
+    )
+    expect(stored.map(({ error }) => error)).toEqual(Array(7).fill(null))
+
+    const rows = [...partitions, { topic: 'raw-unknown', partition: 0 }].map((at) => ({
+      ...at,
+      offset: at.partition === 6 ? 9n : 0n,
+    }))
+    const fetched = await kafka.fetchTogether?.(rows, { maxBytes: 1000, rack: null }, soon())
+    expect(rows.filter((at) => fetched?.get(at)).map(({ partition }) => partition)).toEqual([0, 1, 2, 3, 4])
+    for (const [{ partition }, { batches, ...result }] of fetched ?? []) {
+      expect(result).toMatchObject({ error: null, logStart: 0n, lastStable: 1n, highWatermark: 1n, aborted: [] })
+      expect(String(batches)).toContain(`in ${partition}`)
+    }
+  })
+
   test('returns no batch at the log end offset, and OFFSET_OUT_OF_RANGE outside the log', async () => {
     const name = await topic('raw-range')
     await produce(name, ready(['a', 'b', 'c'], 0))

@@ -176,6 +176,7 @@ export const openKafka = (
     authorizedOperations: (topics, groups, signal) => readKafkaPermissions(cluster, settings, topics, groups, signal),
     validateTopics: (topics, signal) => validator.validate(topics, signal),
     fetchRaw: (at, offset, options, signal) => fetcher.fetch(at, offset, options, signal),
+    fetchTogether: (rows, options, signal) => fetcher.fetchTogether(rows, options, signal),
     createTopics: async (topics, signal) => {
       try {
         return await createKafkaTopics(cluster, topics, signal)

@@ -203,7 +203,7 @@ export interface FetchedBatches extends FetchMemoryHold {
 }
 
 export interface FetchContext {
-  readonly backup: Pick<KafkaBackupReader, 'fetchRaw'>
+  readonly backup: Pick<KafkaBackupReader, 'fetchRaw' | 'fetchTogether'>
   readonly clock: Clock
   readonly throttle: FetchRateLimiter
   readonly memory: FetchMemoryLimiter
@@ -274,9 +274,12 @@ const fetchWithRetry = async (
   return fetched
 }
 
-/** Returns a fetcher that runs the next fetch while kdr works on the one before. */
-export const createPrefetcher = (context: FetchContext, signal: AbortSignal) => {
-  let ahead: Promise<FetchedBatches> | null = null
+/**
+ * Returns a fetcher that runs the next fetch while kdr works on the one before. `first` is the result of the first
+ * fetch, if kdr has made that together with other partitions.
+ */
+export const createPrefetcher = (context: FetchContext, signal: AbortSignal, first: FetchedBatches | null) => {
+  let ahead: Promise<FetchedBatches> | null = first && Promise.resolve(first)
   /** Begins the next fetch if there is memory for it. */
   const begin = (from: FetchPosition): void => {
     const bytes = estimateFetchBytes(context, from)

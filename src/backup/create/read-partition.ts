@@ -37,7 +37,7 @@ export interface PartitionReadContext
     LogQueryPorts,
     PartitionStateContext,
     Pick<RecordReadJob, 'onCutLost'> {
-  readonly backup: Pick<KafkaBackupReader, 'fetchRaw' | 'topics'>
+  readonly backup: FetchContext['backup'] & Pick<KafkaBackupReader, 'topics'>
 }
 
 /** After this many responses without a batch, kdr concludes that there is none, or that the log was truncated. */
@@ -83,19 +83,20 @@ export class PartitionBackupReader {
   /** A longer wait for the next fetch, which is set after an empty response. */
   #wait: { readonly wait?: Millis } = {}
 
-  /** `segments` gets a row for each segment that is written. */
+  /** `segments` gets a row for each segment that is written. `first` has the batches at the plan's start. */
   constructor(
     context: PartitionReadContext,
     plan: PartitionReadPlan,
     counter: GroupPositionCounter,
     signal: AbortSignal,
     segments = createSegmentRows(),
+    first: FetchedBatches | null = null,
   ) {
     this.#context = context
     this.#plan = plan
     this.#signal = signal
     this.#state = new PartitionBackupState(context, plan, counter, segments)
-    this.#fetches = createPrefetcher(context, signal)
+    this.#fetches = createPrefetcher(context, signal, first)
     this.#log = createLogQueries(context, plan, signal)
     this.#compaction = new CompactionWatcher(this.#log)
   }

@@ -21,6 +21,7 @@ import type { BackupContext, CreateBackupOptions } from './options.ts'
 import { createProgressTracker } from './progress.ts'
 import { PartitionBackupReader, type PartitionReadContext } from './read-partition.ts'
 import { SegmentSizePolicy } from './segments.ts'
+import { createSharedFetches } from './shared-fetches.ts'
 
 /**
  * Returns the indexes of the plans in the order in which to read them. `firstTopic` comes first, together with the
@@ -60,23 +61,23 @@ const readPlannedPartitions = async (
    * memory.
    */
   const spareRows: PackedRows<ArchiveSegment>[] = []
-  await forEachConcurrently(
-    orderPartitions(plans, options.schemasTopic),
-    Math.min(options.parallel, plans.length),
-    async (index) => {
-      if (failing.signal.aborted) return
-      try {
-        const plan = plans[index] as PartitionReadPlan
-        const counter = counters.get(formatPartition(plan)) ?? new GroupPositionCounter([], plan.start)
-        const segments = spareRows.pop() ?? createSegmentRows()
-        results.set(index, await new PartitionBackupReader(context, plan, counter, combinedSignal, segments).read())
-        segments.clear()
-        spareRows.push(segments)
-      } catch (error) {
-        failing.abort(error)
-      }
-    },
-  )
+  const order = orderPartitions(plans, options.schemasTopic)
+  const takeFirstFetch = createSharedFetches(context, plans, order, combinedSignal)
+  await forEachConcurrently(order, Math.min(options.parallel, plans.length), async (index) => {
+    if (failing.signal.aborted) return
+    try {
+      const plan = plans[index] as PartitionReadPlan
+      const counter = counters.get(formatPartition(plan)) ?? new GroupPositionCounter([], plan.start)
+      const segments = spareRows.pop() ?? createSegmentRows()
+      const first = await takeFirstFetch(plan)
+      const reader = new PartitionBackupReader(context, plan, counter, combinedSignal, segments, first)
+      results.set(index, await reader.read())
+      segments.clear()
+      spareRows.push(segments)
+    } catch (error) {
+      failing.abort(error)
+    }
+  })
   signal.throwIfAborted()
   failing.signal.throwIfAborted()
   return results

@@ -97,6 +97,7 @@ export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader 
     'runningGroups',
     'groupOffsets',
     'fetchRaw',
+    'fetchTogether',
     'sizes',
     'countConnections',
   ]),

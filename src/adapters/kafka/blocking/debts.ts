@@ -25,7 +25,7 @@ const debtSchema = v.object({
   waiter: v.nullable(v.object({ host: v.string(), pid: v.number(), start: v.nullable(v.string()) })),
   /**
    * Set once the answer is overdue, although the broker answers other requests: see `evidence.ts`. `suspects` are
-   * partitions on the stalled disk.
+   * partitions on the stalled disk. After a fetch from several, only one of them need be.
    */
   marks: v.optional(v.object({ metadata: markSchema, ends: markSchema, suspects: v.array(v.string()) })),
 })

@@ -113,11 +113,17 @@ const hasGrown = (name: string, then: BrokerState, now: BrokerState): boolean =>
 export const hasMetadataChanged = ({ metadata }: DebtMarks, now: BrokerState): boolean =>
   Object.keys(metadata).length > 0 && Object.entries(metadata).every(([name, value]) => now.metadata[name] !== value)
 
-/** Whether a log on the stalled disk has grown, or is no longer on this broker. */
-export const hasStallEnded = (marks: DebtMarks, now: BrokerState): boolean =>
-  marks.suspects.some((name) => hasGrown(name, marks, now) || now.metadata[name] === undefined)
+/**
+ * Whether a log on the stalled disk has grown, or is no longer on this broker. A fetch from several logs may wait for
+ * any of them, so all must have.
+ */
+export const hasStallEnded = (kind: Debt['kind'], marks: DebtMarks, now: BrokerState): boolean => {
+  const isSound = (name: string) => hasGrown(name, marks, now) || now.metadata[name] === undefined
+  return kind === 'fetch' ? marks.suspects.every(isSound) : marks.suspects.some(isSound)
+}
 
-/** Whether a request needs only other logs, which have grown since the marks were noted. */
-export const needsOnlySoundLogs = ({ partitions }: BlockingRequest, marks: DebtMarks, now: BrokerState): boolean =>
-  partitions?.map(formatPartition).every((name) => !marks.suspects.includes(name) && hasGrown(name, marks, now)) ??
-  false
+/** Whether a request needs only logs that have grown since the marks were noted, and not the one that has stalled. */
+export const needsOnlySoundLogs = ({ partitions }: BlockingRequest, marks: DebtMarks, now: BrokerState): boolean => {
+  const stalled = marks.suspects.length === 1 ? marks.suspects[0] : null
+  return partitions?.map(formatPartition).every((name) => name !== stalled && hasGrown(name, marks, now)) ?? false
+}

@@ -27,7 +27,7 @@ import {
   readBrokerState,
 } from './evidence.ts'
 import { awaitLateAnswer } from './late-answers.ts'
-import type { AskBroker, BlockingRequest } from './requests.ts'
+import { type AskBroker, type BlockingRequest, listRepeatedFetches } from './requests.ts'
 
 /** The ids of the brokers that have a session in ZooKeeper. It is null if kdr cannot tell. */
 export type BrokerSessions = readonly number[] | 'quorum-lost' | null
@@ -128,7 +128,7 @@ export class RequestGate {
         throw silence.error
       const { debt, earlier } = await this.#admit(target, request, signal)
       const settle = () => {
-        for (const each of earlier.filter(({ subject }) => subject === request.subject)) this.#ledger.remove(each)
+        for (const each of earlier) this.#settle(each, request)
       }
 
       let isLate = false
@@ -156,6 +156,16 @@ export class RequestGate {
     const queue = this.#queues.get(key) ?? createSerialQueue()
     this.#queues.set(key, queue)
     return raceAbort(queue(admitAndSend), signal)
+  }
+
+  /** Removes a debt if its request was repeated and answered. A fetch from several logs may be repeated log by log. */
+  #settle({ id }: Debt, answered: BlockingRequest): void {
+    const debt = this.#ledger.list().find((each) => each.id === id)
+    if (debt?.marks === undefined) return
+    const repeated = debt.kind === 'fetch' ? listRepeatedFetches(debt.subject, answered.subject) : []
+    const suspects = debt.marks.suspects.filter((name) => !repeated.includes(name))
+    if (debt.subject === answered.subject || (repeated.length > 0 && suspects.length === 0)) this.#ledger.remove(debt)
+    else if (repeated.length > 0) this.#ledger.write({ ...debt, marks: { ...debt.marks, suspects } })
   }
 
   /** Waits until the request may be sent, and records its debt. `earlier` has the overdue debts that it may settle. */
@@ -252,7 +262,7 @@ export class RequestGate {
       if (hasMetadataChanged(debt.marks, state)) return 'settled'
       // A log can grow in the page cache while its disk stalls. So growth counts only if no answer can arrive.
       const mayBeAnswered = hasLiveWaiter(debt) && getDebtAge(debt) < IDLE_CONNECTION_MS
-      if (!mayBeAnswered && hasStallEnded(debt.marks, state)) return 'settled'
+      if (!mayBeAnswered && hasStallEnded(debt.kind, debt.marks, state)) return 'settled'
       // For the same reason, kdr stops trusting growth once it has cost another thread.
       const trustsGrowth = request.kind === 'fetch' && debts.filter(isDebtOverdue).length <= MAX_DEBTS.fetch
       return trustsGrowth && needsOnlySoundLogs(request, debt.marks, state) ? 'unrelated' : 'open'

@@ -71,6 +71,7 @@ export const awaitLateAnswer = async (
     return isAnswered
   }
   if (getDebtAge(debt) > EARLY_DISCONNECT_MS) await closing
-  if (ledger.list().some(({ id }) => id === debt.id)) ledger.write({ ...debt, marks, waiter: null })
+  const open = ledger.list().find(({ id }) => id === debt.id)
+  if (open !== undefined) ledger.write({ ...open, waiter: null })
   return false
 }

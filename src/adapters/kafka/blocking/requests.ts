@@ -29,7 +29,7 @@
 import { formatPartition } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import { DescribeConfigs } from '../messages/configs.ts'
-import { EARLIEST_TIMESTAMP, Fetch, type FetchRequest, LATEST_TIMESTAMP, ListOffsets } from '../messages/records.ts'
+import { EARLIEST_TIMESTAMP, Fetch, type FetchRow, LATEST_TIMESTAMP, ListOffsets } from '../messages/records.ts'
 import { DescribeClientQuotas, DescribeUserScramCredentials } from '../messages/security.ts'
 import { CreateTopics, DescribeLogDirs } from '../messages/topics.ts'
 import { DescribeProducers } from '../messages/transactions.ts'
@@ -60,12 +60,20 @@ export interface BlockingRequest {
   readonly askOne?: (ask: AskBroker, endpoint: string, partition: TopicPartition) => Promise<unknown>
 }
 
-export const describeFetch = (fetch: FetchRequest): BlockingRequest => ({
+const toFetchSubject = (row: FetchRow): string => `${formatPartition(row)} ${row.offset}`
+
+export const describeFetch = (rows: readonly FetchRow[]): BlockingRequest => ({
   kind: 'fetch',
   name: Fetch.name,
-  partitions: [fetch],
-  subject: `${formatPartition(fetch)} ${fetch.offset}`,
+  partitions: rows,
+  subject: rows.map(toFetchSubject).join(),
 })
+
+/** Returns the partitions that the fetches with these subjects have both read at the same offset. */
+export const listRepeatedFetches = (subject = '', otherSubject = ''): readonly string[] => {
+  const rows = new Set(subject.split(','))
+  return otherSubject.split(',').flatMap((row) => (rows.has(row) ? row.slice(0, row.indexOf(' ')) : []))
+}
 
 const describeListOffsets = (request: RequestOf<typeof ListOffsets>): BlockingRequest | null =>
   request.timestamp === LATEST_TIMESTAMP || request.timestamp === EARLIEST_TIMESTAMP
@@ -103,7 +111,7 @@ export const findBlockingRequest = <Q>(message: WireMessage<Q, unknown>, request
         : { kind: 'lookup', name, askOne: (ask, at, row) => ask(at, DescribeLogDirs, row) }
     case Fetch.key:
       // The requests for the KRaft log have the same key, but go to a controller.
-      return Object.is(message, Fetch) ? describeFetch(body as FetchRequest) : null
+      return Object.is(message, Fetch) ? describeFetch([body as FetchRow]) : null
     default:
       return null
   }

@@ -1,12 +1,13 @@
 // Fetches record batches exactly as they are stored, from the partition's leader or from a follower in kdr's rack. A
 // broker answers one request of a connection at a time, so kdr opens more than one connection to each broker.
 
+import { groupBy } from '../../../collections.ts'
 import type { ErrorCode } from '../../../error-codes.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { advise, kdrNext } from '../../../model/advice.ts'
 import { measureCompleteBatches } from '../../../model/batches/batch.ts'
 import { SlabPool } from '../../../model/memory.ts'
-import { formatPartition } from '../../../model/partitions.ts'
+import { formatPartition, PartitionMap, type ReadonlyPartitionMap } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import {
   MAX_BUFFERED_FETCH_BYTES,
@@ -22,10 +23,10 @@ import type { ClusterClient } from '../connection/cluster.ts'
 import type { LinkSettings } from '../connection/link.ts'
 import { RawLink } from '../connection/raw-link.ts'
 import { clientClosedError } from '../connection/socket.ts'
-import { Fetch, type FetchRequest, type FetchResponse } from '../messages/records.ts'
+import { Fetch, type FetchRequest, type FetchResponse, type FetchRow, FetchTogether } from '../messages/records.ts'
 import { getKafkaErrorName } from '../protocol/error-codes.ts'
-import { decodeResponse, encodeRequestBody } from '../protocol/message.ts'
-import { RawLeaderCache } from './raw-leaders.ts'
+import { decodeResponse, encodeRequestBody, type WireMessage } from '../protocol/message.ts'
+import { RawLeaderCache, type RawLeaderLookup } from './raw-leaders.ts'
 
 const CONNECTIONS_PER_BROKER = 2
 /**
@@ -102,8 +103,8 @@ const transientFailure = (why: string, error: string | null = null): TransientFe
   error,
 })
 
-interface PooledFetchResponse {
-  readonly answer: FetchResponse
+interface PooledFetchResponse<Answer = FetchResponse> {
+  readonly answer: Answer
   release(): void
 }
 
@@ -166,6 +167,40 @@ export class RawFetcher {
     })
   }
 
+  /** Sends one request to each broker, and returns the partitions that have brought batches. */
+  async fetchTogether(
+    rows: readonly (TopicPartition & { readonly offset: bigint })[],
+    { maxBytes, rack }: Pick<RawFetchOptions, 'maxBytes' | 'rack'>,
+    signal: AbortSignal,
+  ): Promise<ReadonlyPartitionMap<RawFetchResult>> {
+    const leaders = await Promise.all(rows.map((row) => this.#leaders.find(row, signal)))
+    const routed = rows.flatMap((row, at) => {
+      const leader = leaders[at] as RawLeaderLookup
+      if ('why' in leader) return []
+      const rackChoice = rack === null ? null : this.#getFollower(row)
+      const endpoint = rackChoice?.endpoint ?? leader.endpoint
+      return { ...row, leaderEpoch: leader.leaderEpoch, endpoint, rack: rackChoice === null ? rack : null }
+    })
+
+    const results = new PartitionMap<RawFetchResult>()
+    const fetchFromBroker = async (group: typeof routed): Promise<void> => {
+      const { endpoint, rack } = group[0] as (typeof routed)[number]
+      const request = { rows: group, maxBytes, maxWait: MAX_WAIT_MS, rack }
+      const { answer, release } = await this.#send(endpoint, FetchTogether, request, group, signal)
+      for (const { error, batches, ...row } of answer.rows) {
+        const bytes = error === 0 ? measureCompleteBatches(batches) : 0
+        // The copy lets each partition go its own way, without holding the memory of the whole answer.
+        if (bytes > 0)
+          results.set(row, { ...EMPTY_FETCH, ...row, error: null, batches: Buffer.from(batches.subarray(0, bytes)) })
+      }
+      release()
+    }
+    // The fetch of a single partition meets the same failure, and then retries and reports it.
+    await Promise.allSettled([...groupBy(routed, (row) => `${row.endpoint} ${row.rack}`).values()].map(fetchFromBroker))
+    signal.throwIfAborted()
+    return results
+  }
+
   /**
    * Forgets the cached leaders and followers of a topic. Call it when the topic is recreated. Leader epochs then start
    * again, so the old leader would accept a fetch although it is now a follower, and records that it has not replicated
@@ -207,7 +242,7 @@ export class RawFetcher {
         rack: rackChoice === null ? rack : null,
         uncommitted,
       }
-      const response = await this.#send(endpoint, request, signal)
+      const response = await this.#send(endpoint, Fetch, request, [request], signal)
 
       const error = response.answer.error === 0 ? null : getKafkaErrorName(response.answer.error)
       const isFollower = rackChoice?.endpoint != null
@@ -289,19 +324,25 @@ export class RawFetcher {
     return { ...EMPTY_FETCH, error, logStart, lastStable, highWatermark, aborted }
   }
 
-  async #send(endpoint: string, request: FetchRequest, signal: AbortSignal): Promise<PooledFetchResponse> {
+  async #send<Request extends { readonly maxWait: Millis }, Answer extends { readonly throttle: Millis }>(
+    endpoint: string,
+    message: WireMessage<Request, Answer>,
+    request: Request,
+    rows: readonly FetchRow[],
+    signal: AbortSignal,
+  ): Promise<PooledFetchResponse<Answer>> {
     const { link, bytes, release } = await this.#cluster.sendBlocking(
       endpoint,
-      describeFetch(request),
+      describeFetch(rows),
       signal,
       async (onLate) => {
-        const [chosen, body] = [this.#link(endpoint), encodeRequestBody(Fetch, request)]
-        const frame = await chosen.request(Fetch, [body], this.#idleTimeoutMs + request.maxWait, signal, onLate)
+        const [chosen, body] = [this.#link(endpoint), encodeRequestBody(message, request)]
+        const frame = await chosen.request(message, [body], this.#idleTimeoutMs + request.maxWait, signal, onLate)
         return { link: chosen, ...frame }
       },
     )
     try {
-      const answer = decodeResponse(endpoint, Fetch, bytes)
+      const answer = decodeResponse(endpoint, message, bytes)
       link.throttle(answer.throttle)
       return { answer, release }
     } catch (error) {

@@ -1,4 +1,5 @@
 // Messages about the log of a partition: its offsets and its records.
+import { groupBy } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import type { AbortedTransaction } from '../../../ports/kafka-backup.ts'
@@ -109,16 +110,19 @@ export const OffsetForLeaderEpoch = defineMessage({
 // Fetch v11 and Produce v9. Fetch v11 is the last version with topic names that every supported broker accepts. Produce
 // v9 adds a message to its errors. Redpanda offers Produce only up to v7, so kdr has that too.
 
-export interface FetchRequest extends TopicPartition {
+export interface FetchRow extends TopicPartition {
   readonly offset: bigint
-  readonly maxBytes: number
-  /** In ms: how long the broker may wait for records. */
-  readonly maxWait: number
   /**
    * The leader epoch that kdr expects. With it, a broker refuses if it no longer leads, or not yet. Without it, a
    * follower would answer as if it led.
    */
   readonly leaderEpoch?: number
+}
+
+export interface FetchRequest extends FetchRow {
+  readonly maxBytes: number
+  /** In ms: how long the broker may wait for records. */
+  readonly maxWait: number
   /** kdr's own rack. The leader may then name a follower in that rack to fetch from. */
   readonly rack?: string | null
   readonly uncommitted?: boolean
@@ -137,36 +141,42 @@ export interface FetchResponse {
   readonly batches: Buffer
 }
 
-const NO_BATCHES = Buffer.alloc(0)
+const FETCH_V11 = { name: 'Fetch', key: 1, version: 11, flexible: false }
 
-const readFetchPartition = (row: WireReader, throttle: number): FetchResponse => {
-  row.i32() // partition
-  return {
-    throttle,
-    error: row.i16(),
-    highWatermark: row.i64(),
-    lastStable: row.i64(),
-    logStart: row.i64(),
-    aborted: row.oldArray((one) => ({ producerId: one.i64(), firstOffset: one.i64() })),
-    preferredReplica: row.i32(),
-    batches: row.raw(Math.max(0, row.i32())),
-  }
+/** A fetch from several partitions. `maxBytes` limits each of them. */
+export interface FetchTogetherRequest extends Omit<FetchRequest, keyof FetchRow> {
+  readonly rows: readonly FetchRow[]
 }
 
-/** Fetches from one partition. The first batch is complete even if it is larger than `maxBytes`. */
-export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
-  name: 'Fetch',
-  key: 1,
-  version: 11,
-  flexible: false,
-  encode: (writer, { topic, partition, offset, maxBytes, maxWait, leaderEpoch, rack, uncommitted }) => {
-    writer.i32(CONSUMER_REPLICA_ID).i32(maxWait).i32(1).i32(maxBytes) // 1 is min_bytes
-    writer.i8(uncommitted === true ? READ_UNCOMMITTED : READ_COMMITTED)
+interface FetchTogetherResponse extends Pick<FetchResponse, 'error' | 'throttle'> {
+  /** Over a quota, the answer has no rows at all (FetchContext.getThrottledResponse). */
+  readonly rows: readonly (TopicPartition & FetchResponse)[]
+}
+
+const readFetchPartition = (row: WireReader, topic: string, throttle: number): TopicPartition & FetchResponse => ({
+  topic,
+  throttle,
+  partition: row.i32(),
+  error: row.i16(),
+  highWatermark: row.i64(),
+  lastStable: row.i64(),
+  logStart: row.i64(),
+  aborted: row.oldArray((one) => ({ producerId: one.i64(), firstOffset: one.i64() })),
+  preferredReplica: row.i32(),
+  batches: row.raw(Math.max(0, row.i32())),
+})
+
+/** Only the first batch of the whole answer is complete even if it is larger than `maxBytes`. */
+export const FetchTogether: WireMessage<FetchTogetherRequest, FetchTogetherResponse> = {
+  ...FETCH_V11,
+  encode: (writer, { rows, maxBytes, maxWait, rack, uncommitted }) => {
+    writer.i32(CONSUMER_REPLICA_ID).i32(maxWait).i32(1) // 1 is min_bytes
+    writer.i32(maxBytes * rows.length).i8(uncommitted === true ? READ_UNCOMMITTED : READ_COMMITTED)
     writer.i32(0).i32(-1) // no fetch session
-    writer.oldArray([topic], (each, name) =>
-      each.oldString(name).oldArray([partition], (list, index) =>
+    writer.oldArray([...groupBy(rows, ({ topic }) => topic)], (each, [topic, partitions]) =>
+      each.oldString(topic).oldArray(partitions, (list, { partition, leaderEpoch, offset }) =>
         list
-          .i32(index)
+          .i32(partition)
           .i32(leaderEpoch ?? -1)
           .i64(offset)
           .i64(-1n) // log start offset, which only followers send
@@ -179,23 +189,31 @@ export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
     const throttle = throttleTime.read(reader)
     const error = reader.i16()
     reader.i32() // session
-    const emptyResponse = {
-      error,
-      throttle,
-      logStart: -1n,
-      lastStable: -1n,
-      highWatermark: -1n,
-      aborted: [],
-      preferredReplica: -1,
-      batches: NO_BATCHES,
+    const readTopic = (each: WireReader) => {
+      const topic = each.oldString()
+      return each.oldArray((row) => readFetchPartition(row, topic, throttle))
     }
-    if (error !== 0) return emptyResponse
-    const topics = reader.oldArray((each) => {
-      each.oldString()
-      return each.oldArray((row) => readFetchPartition(row, throttle))
-    })
-    // Over a quota, the answer has no topics at all (FetchContext.getThrottledResponse): the caller asks again later.
-    return topics.flat()[0] ?? { ...emptyResponse, error: throttle > 0 ? 0 : -1 }
+    return { error, throttle, rows: error === 0 ? reader.oldArray(readTopic).flat() : [] }
+  },
+}
+
+const NO_FETCHED_ROW = {
+  logStart: -1n,
+  lastStable: -1n,
+  highWatermark: -1n,
+  aborted: [],
+  preferredReplica: -1,
+  batches: Buffer.alloc(0),
+}
+
+/** Fetches from one partition. The first batch is complete even if it is larger than `maxBytes`. */
+export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
+  ...FETCH_V11,
+  encode: (writer, request) => FetchTogether.encode(writer, { ...request, rows: [request] }),
+  decode: (reader) => {
+    const { error, throttle, rows } = FetchTogether.decode(reader)
+    // After an answer that a quota has emptied, the caller asks again later.
+    return rows[0] ?? { ...NO_FETCHED_ROW, throttle, error: error || (throttle > 0 ? 0 : -1) }
   },
 }
 

@@ -8,6 +8,7 @@ import { type BrokerSessions, RequestGate } from '../../../../../src/adapters/ka
 import {
   type AskBroker,
   type BlockingRequest,
+  describeFetch,
   findBlockingRequest,
 } from '../../../../../src/adapters/kafka/blocking/requests.ts'
 import { DescribeConfigs } from '../../../../../src/adapters/kafka/messages/configs.ts'
@@ -302,6 +303,29 @@ describe('beside a stalled disk', () => {
     await useUpDebts(fetchOf(1))
     broker.ends = [11n, 10n, 10n]
     expect([await run(fetchOf(0)), await run(fetchOf(2))]).toEqual(['answered', OWED])
+  })
+})
+
+describe('after a fetch from several logs has stalled', () => {
+  const TOGETHER = describeFetch([0, 1, 2].map((partition) => ({ topic: 'orders', partition, offset: 0n })))
+
+  it('kdr goes on fetching from those that grow, and only the growth of all is evidence', async () => {
+    const { broker, ledger, run, useUpDebts } = openBroker()
+    await useUpDebts(TOGETHER)
+    broker.ends = [11n, 10n, 11n]
+    expect([await run(fetchOf(0)), await run(fetchOf(1)), await run(TOGETHER)]).toEqual(['answered', OWED, OWED])
+    broker.ends = [11n, 11n, 11n]
+    expect([await run(TOGETHER), ledger.list()]).toEqual(['answered', []])
+  })
+
+  it('the answers for each of them settle the debt, also if no log grows', async () => {
+    const { broker, ledger, run } = openBroker()
+    broker.delay = null
+    await run(TOGETHER)
+    broker.delay = 0
+    for (const partition of [0, 2]) await run(fetchOf(partition))
+    expect(ledger.list()).toMatchObject([{ marks: { suspects: ['orders-1'] } }])
+    expect([await run(fetchOf(1)), ledger.list()]).toEqual(['answered', []])
   })
 })
 

@@ -50,6 +50,7 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
   DescribeTopicPolicies: { type: 'topic', names: ['a', 'b'], keys: ['k'] },
   DescribeTransactions: ['x'],
   ElectLeaders: { kind: 'preferred', partitions, timeout: 9 },
+  FetchTogether: { rows: withFields({ offset: 5n, leaderEpoch: 8 }), maxBytes: 6, maxWait: 7, rack: 'r' },
   Fetch: { topic: 'a', partition: 1, offset: 5n, maxBytes: 6, maxWait: 7, leaderEpoch: 8, rack: 'r' },
   FetchMetadataLog: { leaderEpoch: 4, offset: 5n, lastEpoch: 6, maxBytes: 7 },
   FetchSnapshot: { leaderEpoch: 4, id: { endOffset: 5n, epoch: 6 }, position: 7n, maxBytes: 8 },

@@ -32,6 +32,7 @@ import { recover } from './parts/recover.mjs'
 import { recoverTopics } from './parts/recover-topics.mjs'
 import { restore } from './parts/restore.mjs'
 import { compressible, restoreMemory } from './parts/restore-memory.mjs'
+import { round } from './parts/round.mjs'
 import { SHAPE_NAMES, shapes, shapesScale, zstdNodes } from './parts/shapes.mjs'
 import { start } from './parts/start.mjs'
 import { traffic } from './parts/traffic.mjs'
@@ -66,6 +67,7 @@ const PARTS = {
   'shapes-scale': shapesScale,
   workers,
   protect,
+  round,
   requests,
   traffic,
   memory: () => memory,

@@ -17,7 +17,7 @@ const isHealthy = () =>
     () => false,
   )
 
-const sample = (pid) => {
+export const sample = (pid) => {
   const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1].split(' ')
   const status = readFileSync(`/proc/${pid}/status`, 'utf8')
   const mebibytes = (name) => Number(new RegExp(`${name}:\\s+(\\d+)`).exec(status)[1]) / 1024
@@ -48,14 +48,14 @@ const watch = async (pidFile, minutes) => {
   }
 }
 
-const measureIdle = async ({ home, program, run }, minutes) => {
-  const [store, pidFile] = [path.join(home, 'protected'), path.join(home, 'protect.pid')]
-  const args = ['protect', '--cluster', NAME, '--store', store, '--listen', String(PORT), '--keep-days', '30']
-  const grant = ['--allow', 'delete', '--confirm', store]
+/** Runs kdr protect until `use` has ended. `use` gets the file with the id of the process. */
+export const whileProtecting = async ({ program, run }, { store, port, flags = [], env }, use) => {
+  const pidFile = `${store}.pid`
+  const args = ['protect', '--cluster', NAME, '--store', store, '--listen', String(port), ...flags]
   const script = 'echo $$ > "$0" && mkdir -p "$1" && shift && exec "$@"'
-  const running = run(['sh', '-c', script, pidFile, store, ...program, ...args, ...grant])
+  const running = run(['sh', '-c', script, pidFile, store, ...program, ...args], { env })
   const ended = running.then(() => Promise.reject(new Error('kdr protect has ended by itself')))
-  const figures = await Promise.race([watch(pidFile, minutes), ended]).finally(() => {
+  const figures = await Promise.race([use(pidFile), ended]).finally(() => {
     try {
       process.kill(Number(readFileSync(pidFile, 'utf8')), 'SIGTERM')
     } catch {
@@ -65,6 +65,12 @@ const measureIdle = async ({ home, program, run }, minutes) => {
   await running
   rmSync(store, { recursive: true })
   return figures
+}
+
+const measureIdle = (machine, minutes) => {
+  const store = path.join(machine.home, 'protected')
+  const flags = ['--keep-days', '30', '--allow', 'delete', '--confirm', store]
+  return whileProtecting(machine, { store, port: PORT, flags }, (pidFile) => watch(pidFile, minutes))
 }
 
 export const protect = ({ minutes }) => {

@@ -6,13 +6,17 @@ import {
   findViolatedLimit,
   PER_ADDRESS_LIMIT_KEY,
   PER_ADDRESS_OVERRIDES_KEY,
+  stripListenerPrefix,
 } from '../../model/client-limits.ts'
-import { valueForDisplay } from '../../model/known.ts'
+import { isKnownTrue, isUnknownBecause, valueForDisplay } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 
-/** Lists the values that lock clients out. A dynamic setting takes precedence over the file. */
-export const listNodeLimits = (survey: Survey, broker: number): readonly BrokerSetting[] => {
+/** Kafka's default for max.connections. */
+const NO_CONNECTION_LIMIT = 2 ** 31 - 1
+
+/** A dynamic setting takes precedence over the file. */
+const listNodeSettings = (survey: Survey, broker: number): readonly BrokerSetting[] => {
   const { configured, dynamicSettings } = findBrokerNode(survey, broker) ?? {}
   const settings = { ...(configured && valueForDisplay(configured, {})), ...dynamicSettings }
   // With overrides, a low limit for all other addresses is an allow list.
@@ -22,8 +26,11 @@ export const listNodeLimits = (survey: Survey, broker: number): readonly BrokerS
       ([key, value]) =>
         ({ broker, key, value, source: dynamicSettings?.[key] === undefined ? 'file' : 'dynamic' }) as const,
     )
-    .filter((setting) => findViolatedLimit(setting)?.locksOut)
 }
+
+/** Lists the values that lock clients out. */
+export const listNodeLimits = (survey: Survey, broker: number): readonly BrokerSetting[] =>
+  listNodeSettings(survey, broker).filter((setting) => findViolatedLimit(setting)?.locksOut)
 
 /** Words the value that a default client needs, as in "max.connections to at least 10". */
 export const adviseOnLimit = (
@@ -62,6 +69,20 @@ const explainRejectedAddress = ({ refusals = [] }: ClusterNode) => {
   }
 }
 
+/** A broker at this limit logs nothing, and looks like one that hangs. kdr cannot count its connections. */
+const explainConnectionLimit = (survey: Survey, broker: number) => {
+  const { registered, reachable } = findBrokerById(survey, broker) ?? {}
+  const limit = listNodeSettings(survey, broker).find(
+    ({ key, value }) => stripListenerPrefix(key) === 'max.connections' && Number(value) < NO_CONNECTION_LIMIT,
+  )
+  if (!limit || !registered || !reachable || !isKnownTrue(registered) || !isUnknownBecause(reachable, 'timeout'))
+    return null
+  return {
+    because: `it may have reached ${limit.key}=${limit.value}, at which new connections get no answer`,
+    advice: 'count its connections, and end a client that leaks them',
+  }
+}
+
 /** An authorizer refuses the brokers' own requests too, unless they are super users or have ACLs. */
 const explainAuthorizer = (survey: Survey, broker: number, { settingKeys = [], repeatedErrors = [] }: ClusterNode) => {
   const isOpen = settingKeys.includes('super.users') || settingKeys.includes('allow.everyone.if.no.acl.found')
@@ -76,4 +97,7 @@ const explainAuthorizer = (survey: Survey, broker: number, { settingKeys = [], r
 
 /** Names the setting that may be why a running broker does not serve, with its cure. Returns null if there is none. */
 export const explainLockOut = (survey: Survey, broker: number, node: ClusterNode) =>
-  explainTightLimit(survey, broker) ?? explainRejectedAddress(node) ?? explainAuthorizer(survey, broker, node)
+  explainTightLimit(survey, broker) ??
+  explainRejectedAddress(node) ??
+  explainAuthorizer(survey, broker, node) ??
+  explainConnectionLimit(survey, broker)

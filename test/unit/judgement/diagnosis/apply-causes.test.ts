@@ -146,6 +146,16 @@ describe('a running broker that refuses kdr', () => {
     expect(diagnose(changeNode(silent, 'kafka2', { dynamicSettings })).instead).toMatch(advice)
   })
 
+  it.each([
+    ['300', true],
+    ['2147483647', false],
+  ])('has max.connections=%s named if that can be why it is silent', (limit, isNamed) => {
+    const reachable = unknownBecause('timeout', 'no answer', 'test')
+    const silent = changeBroker(makeHealthySurvey('kraft'), 2, { reachable })
+    const { because } = diagnose(changeNode(silent, 'kafka2', { configured: asKnown({ 'max.connections': limit }) }))
+    expect(spellCommands(because).includes('it may have reached max.connections=')).toBe(isNamed)
+  })
+
   it.each<[Partial<ClusterNode>, string]>([
     [
       { refusals: [{ kind: 'connection', address: '10.0.0.7', limit: 0, since: 0 }] },

@@ -10,6 +10,7 @@ import { PAIR_RECORD_TOPIC } from '../../../src/model/pair/pair.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
+import { openPair, RECOVERED } from '../failover-setup.ts'
 import { openSimulation } from '../harness.ts'
 import type { Simulation } from '../simulation.ts'
 
@@ -207,6 +208,14 @@ it.each([
   const { survey } = await readDiagnosisView(simulation)
   const facts = { survey, limits: { ...UNREAD_LIMITS, isActiveSide }, blocksBySize, commands: { kafka: () => '' } }
   expect(judgeLimits(facts)).toMatchObject([{ kind, command: null }])
+})
+
+it('reads from the record of a pair on which side a limit of 0 can be the write block', async () => {
+  const pair = await openPair()
+  expect(await pair.run('failover-planned')).toMatchObject(RECOVERED)
+  for (const side of Object.values(pair.sims)) setOnTopic(side, 'orders', 'max.message.bytes', '0')
+  expect(await judge(pair.sims.a)).toMatch(/^healthy: max.message.bytes is 0 for orders/)
+  expect(await judge(pair.sims.b)).toMatch(/^at-risk: max.message.bytes is 0 for orders/)
 })
 
 it.each([

@@ -124,5 +124,5 @@ it('does not say after a verified recovery that no write was tested', async () =
     ...(request[0] === 'kafka1' ? [formatError(), formatError()] : []),
   ]
   const text = await run(0, 'recover --non-interactive --allow restart,change')
-  expect(text).toContain('see Clients above. To check the applications')
+  expect(text).toContain('see Noticed above. To check the applications')
 })

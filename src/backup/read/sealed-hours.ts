@@ -8,13 +8,7 @@ import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.t
 import { hours as hoursToMillis, type Millis } from '../../units.ts'
 import { listNotedBackups, readAllNotes } from '../resets/notes.ts'
 import { listStoredObjects } from '../small-objects.ts'
-import {
-  type CatalogCache,
-  getCatalogCache,
-  type SealedHours,
-  type ShownObjects,
-  withCatalogCache,
-} from './catalog-cache.ts'
+import { type CatalogCache, getCatalogCache, type SealedHours, type ShownObjects } from './catalog-cache.ts'
 import {
   areWorthSkipping,
   type BackupPin,
@@ -272,18 +266,4 @@ export const listWholeStore = async (store: BackupStoreReader, signal: AbortSign
   const { hours, listedAt } = cache.sealed
   if (cache.clock === null || (listedAt > 0 && !areWorthSkipping(hours.values()))) return
   await (cache.listShown?.(signal, 0) ?? listAndSeal(store, cache, { maxAge: 0 }, signal))
-}
-
-/**
- * Returns the store as a diagnosis reads it, which looks for lost records and gives no good news about the backups. It
- * lists the store once, trusts an index of any age, and folds by samples.
- */
-export const withQuickCatalog = <Store extends BackupStoreReader>(store: Store, onProgress: () => void): Store => {
-  const cache = getCatalogCache(store)
-  const rules = { maxAge: Number.POSITIVE_INFINITY, maySample: true, onProgress }
-  let shown: Promise<ShownObjects> | undefined
-  return withCatalogCache(store, {
-    ...cache,
-    listShown: (signal) => (shown ??= listAndSeal(store, cache, rules, signal)),
-  })
 }

@@ -1,5 +1,5 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
-import { withQuickCatalog } from '../../backup/read/sealed-hours.ts'
+import { withQuickCatalog } from '../../backup/read/quick-store.ts'
 import { countUnsearchedBackups } from '../../backup/resets/baselines.ts'
 import { readHasUserRecords } from '../../backup/resets/user-records.ts'
 import { compact } from '../../collections.ts'

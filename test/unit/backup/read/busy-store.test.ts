@@ -9,7 +9,7 @@ import { scanBackupStore, scanStoreFor, updateStoreIndex } from '../../../../src
 import { createCatalogCache, getCatalogCache, withCatalogCache } from '../../../../src/backup/read/catalog-cache.ts'
 import { openBackupChain } from '../../../../src/backup/read/chain.ts'
 import { countArchives, linkBackups } from '../../../../src/backup/read/links.ts'
-import { withQuickCatalog } from '../../../../src/backup/read/sealed-hours.ts'
+import { withQuickCatalog } from '../../../../src/backup/read/quick-store.ts'
 import { findDeletedTopics } from '../../../../src/backup/resets/deleted-topics.ts'
 import { findNotedBackup } from '../../../../src/backup/resets/noted-losses.ts'
 import { type ResetNote, writeResetNote } from '../../../../src/backup/resets/notes.ts'

@@ -44,7 +44,7 @@ export interface LeaderChange extends Omit<PartitionRepair, 'replicas'> {
 }
 
 /** Takes the leadership from a damaged copy. */
-export interface LeaderMove extends PartitionRepair, LeaderChange {
+interface LeaderMove extends PartitionRepair, LeaderChange {
   /** The offset at which a follower stood still, or null if none did. */
   readonly offset: number | null
 }

@@ -77,7 +77,7 @@ export const writePartitionsPage = (site: PageSite): PageTexts<typeof PARTITIONS
           commands: [recover],
         },
         {
-          text: 'If one broker keeps answering slowly, let kdr move its leaderships away:',
+          text: 'If a broker stays slow, put it last in the replicas of its partitions, and elect their leaders. kdr does both:',
           commands: [kdrLine('recover', 'partitions', '--broker', 'BROKER_ID')],
         },
       ],

@@ -93,20 +93,26 @@ const measureAll = async (machine, { baseline, minutes }) => {
   }
 }
 
+const CPU_ROW = {
+  what: 'CPU of a round with 1,000 active partitions and a key ÷ 0.10.0',
+  target: () => 0.33,
+  limit: { most: 0.6 },
+}
+const SIZE_ROW = {
+  what: 'size of an encrypted increment with 10,000 group offsets ÷ a plain one',
+  target: () => 200,
+  unit: '%',
+}
+
 /** The first row needs 0.10.0 as the baseline. */
 export const round = (options) => {
   let measured
-  const toRow = (figure, what, target, unit) => ({
-    what,
-    unit,
-    target: () => target,
+  const toRow = (figure, row) => ({
+    ...row,
     run: async (machine) => {
       measured ??= measureAll(machine, options)
       return (await measured)[figure]
     },
   })
-  return [
-    ...(options.baseline ? [toRow('cpu', 'CPU of a round with 1,000 active partitions and a key ÷ 0.10.0', 0.33)] : []),
-    toRow('size', 'size of an encrypted increment with 10,000 group offsets ÷ a plain one', 200, '%'),
-  ]
+  return [...(options.baseline ? [toRow('cpu', CPU_ROW)] : []), toRow('size', SIZE_ROW)]
 }

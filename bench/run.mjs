@@ -24,6 +24,7 @@ import { diagnoseStore } from './parts/diagnose-store.mjs'
 import { keyCpu, keyScale } from './parts/encrypted.mjs'
 import { failover } from './parts/failover.mjs'
 import { growth } from './parts/growth.mjs'
+import { journals } from './parts/journals.mjs'
 import { limits } from './parts/limits.mjs'
 import { manifest } from './parts/manifest.mjs'
 import { memory } from './parts/memory.mjs'
@@ -75,6 +76,7 @@ const PARTS = {
   comparison,
   week: () => week,
   'busy-store': busyStore,
+  journals: () => journals,
 }
 const CODECS = ['none', 'lz4', 'zstd']
 

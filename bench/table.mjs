@@ -7,6 +7,7 @@ const WORDS = {
   min: (value) => `${short(value)} min`,
   objects: String,
   requests: String,
+  times: (value) => `${short(value)} times`,
   rows: (value) => `${value} rows`,
   '%': (value) => `${short(value)} %`,
   MiB: (value) => `${Math.round(value)} MiB`,

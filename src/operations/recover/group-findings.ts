@@ -3,7 +3,7 @@
 import { parseSurveyName, readSavedSurvey } from '../../backup/saved-surveys.ts'
 import type { AssessBaseline } from '../../judgement/loss/partition.ts'
 import { isSameCluster } from '../../model/node.ts'
-import { isRunOfScenario, VERIFY_RUNBOOK_ID } from '../../model/run-id.ts'
+import { isRoutineRun } from '../../model/run-id.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { type RunSummary, readRunSummary } from '../../report/history.ts'
 import { listRestoredTopics, readBackupBaseline } from '../../scenarios/shared/loss-baseline.ts'
@@ -41,9 +41,7 @@ export const openGroupFindings = (
 
   return async (signal) => {
     const [history, target] = await Promise.all([ports.openHistory(world), world.ports.platform.identity(signal)])
-    const runs = history
-      .list()
-      .flatMap((run) => (isRunOfScenario(run, VERIFY_RUNBOOK_ID) ? [] : readRunSummary(history, run)))
+    const runs = history.list().flatMap((run) => (isRoutineRun(run) ? [] : readRunSummary(history, run)))
     const isOwnCluster = ({ started }: RunSummary): boolean =>
       started !== null && isSameCluster(target, started.identity)
     const assessments = await assessBaselines(runs, signal)

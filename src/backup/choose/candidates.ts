@@ -21,7 +21,7 @@ import { openRemainingChain } from '../read/chain-gaps.ts'
 import { findFormerClusterId, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../read/links.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
-import { tryKeys } from '../read/try-keys.ts'
+import { selectKeySamples, tryKeys } from '../read/try-keys.ts'
 import { classifyUnlistedArchives } from '../read/unlisted-archives.ts'
 import { isUserTopic } from '../resets/states.ts'
 import { readSavedNodes } from '../saved-nodes.ts'
@@ -195,7 +195,7 @@ export const checkForPartialBackup = async (
 
 /**
  * Returns the candidate with any defect that opening its chain reveals. Reads the manifests of the chain and one
- * encrypted entry of each backup, because the key may have changed between two of them. Throws the store's errors.
+ * encrypted entry for each set of keys, which may have changed between two backups. Throws the store's errors.
  */
 export const inspectCandidate = async (
   { store, opener: keyring, signal }: BackupSearch,
@@ -208,7 +208,7 @@ export const inspectCandidate = async (
     const chain = candidate.defect?.hasGaps
       ? (await openRemainingChain(...request)).archives
       : await openBackupChain(...request)
-    for (const archive of chain) {
+    for (const archive of selectKeySamples(chain)) {
       link = archive.manifest.name
       await tryKeys([archive], signal)
     }

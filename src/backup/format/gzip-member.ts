@@ -377,7 +377,8 @@ const isZlibError = (error: unknown): boolean => (errorCode(error) ?? '') in con
  */
 export async function* inflateMemberStream(member: AsyncIterable<Buffer>, length: number): AsyncGenerator<Buffer> {
   if (length < DEFLATED_HEADER_BYTES + GZIP_TRAILER_BYTES) throw memberError('is cut off')
-  const inflate = createInflateRaw({ chunkSize: ZLIB_CHUNK_BYTES })
+  // zlib allocates a whole chunk at once, and most members are small.
+  const inflate = createInflateRaw({ chunkSize: Math.min(ZLIB_CHUNK_BYTES, 16 * length) })
   const splitter = new GzipMemberSplitter(length)
   let isInputWritten = false
 

@@ -4,7 +4,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import { createProblemList } from './errors.ts'
 import { type ParsedSegmentPath, parseSegmentPath, toContentPath } from './layout.ts'
 import type { ArchiveManifest, ArchiveSegment, ManifestEntry, PartitionBackup } from './manifest.ts'
-import { numberColumn, PackedRows } from './packed-rows.ts'
+import type { ManifestTables } from './manifest-tables.ts'
 
 export interface IndexedEntry {
   readonly entry: ManifestEntry
@@ -66,45 +66,61 @@ interface SegmentCursor {
 // The index below finds a partition in a list that may have 200,000. It uses typed arrays, because a Map with a string
 // key for each partition would take more memory than the list itself.
 
-/** Builds the index that gives the position of a partition in the list. */
-export const buildPartitionIndex = (partitions: Iterable<TopicPartition>): PartitionIndex => {
-  const topics = new Map<string, number>()
-  const counts: number[] = []
-  for (const { topic } of partitions) {
-    const topicNumber = topics.get(topic) ?? topics.size
-    if (topicNumber === topics.size) topics.set(topic, topicNumber)
-    counts[topicNumber] = (counts[topicNumber] ?? 0) + 1
-  }
-
-  /** Each partition has one slot in `slots`. Those of topic number `i` lie from `firsts[i]` up to `firsts[i + 1]`. */
-  const firstSlots = new Uint32Array(counts.length + 1)
-  for (const [topicNumber, count] of counts.entries())
-    firstSlots[topicNumber + 1] = (firstSlots[topicNumber] as number) + count
+/** Gives the position of a partition in a list. Its fields are public, so that two indexes can be compared. */
+class PartitionIndex {
+  readonly topics = new Map<string, number>()
+  /** Each partition has one slot in `slots`. Those of topic number `i` lie from `firstSlots[i]` up to the next. */
+  readonly firstSlots: Uint32Array
   /** Each slot has the partition's position in the list plus 1, or 0 if the list lacks that partition. */
-  const slots = new Uint32Array(firstSlots[counts.length] as number)
+  readonly slots: Uint32Array
+  /** Descriptions of wrong partition numbers. Kafka numbers the partitions of a topic from 0, without gaps. */
+  readonly problems: readonly string[]
 
-  const findSlot = ({ topic, partition }: TopicPartition): number => {
-    const topicNumber = topics.get(topic)
+  constructor(partitions: Iterable<TopicPartition>) {
+    const { topics } = this
+    const counts: number[] = []
+    for (const { topic } of partitions) {
+      const topicNumber = topics.get(topic) ?? topics.size
+      if (topicNumber === topics.size) topics.set(topic, topicNumber)
+      counts[topicNumber] = (counts[topicNumber] ?? 0) + 1
+    }
+
+    this.firstSlots = new Uint32Array(counts.length + 1)
+    for (const [topicNumber, count] of counts.entries())
+      this.firstSlots[topicNumber + 1] = (this.firstSlots[topicNumber] as number) + count
+    this.slots = new Uint32Array(this.firstSlots[counts.length] as number)
+
+    const problems = createProblemList(MAX_INDEX_PROBLEMS)
+    let index = 0
+    for (const row of partitions) {
+      index += 1
+      const slot = this.#findSlot(row)
+      if (this.slots[slot] === 0) this.slots[slot] = index
+      else if (slot >= 0) problems.add(`it lists partition ${row.partition} of ${row.topic} twice`)
+      else
+        problems.add(
+          `it lists partition ${row.partition} of ${row.topic}, ` +
+            `but only ${counts[topics.get(row.topic) as number]} partitions of this topic`,
+        )
+    }
+    this.problems = problems.first
+  }
+
+  /** Returns the position of a partition in the list, or -1 if it is not there. */
+  indexOf(at: TopicPartition): number {
+    return (this.slots[this.#findSlot(at)] ?? 0) - 1
+  }
+
+  #findSlot({ topic, partition }: TopicPartition): number {
+    const topicNumber = this.topics.get(topic)
     if (topicNumber === undefined || partition < 0) return -1
-    const slot = (firstSlots[topicNumber] as number) + partition
-    return slot < (firstSlots[topicNumber + 1] as number) ? slot : -1
+    const slot = (this.firstSlots[topicNumber] as number) + partition
+    return slot < (this.firstSlots[topicNumber + 1] as number) ? slot : -1
   }
-
-  const problems = createProblemList(MAX_INDEX_PROBLEMS)
-  let index = 0
-  for (const row of partitions) {
-    index += 1
-    const slot = findSlot(row)
-    if (slots[slot] === 0) slots[slot] = index
-    else if (slot >= 0) problems.add(`it lists partition ${row.partition} of ${row.topic} twice`)
-    else
-      problems.add(
-        `it lists partition ${row.partition} of ${row.topic}, ` +
-          `but only ${counts[topics.get(row.topic) as number]} partitions of this topic`,
-      )
-  }
-  return { indexOf: (row) => (slots[findSlot(row)] ?? 0) - 1, problems: problems.first }
 }
+
+/** Builds the index that gives the position of a partition in the list. */
+export const buildPartitionIndex = (partitions: Iterable<TopicPartition>) => new PartitionIndex(partitions)
 
 /** Returns a function that finds the row of a partition by topic and number. */
 export const createPartitionFinder = (
@@ -114,20 +130,52 @@ export const createPartitionFinder = (
   return (at) => partitions[index.indexOf(at)]
 }
 
+/**
+ * The finished index of a manifest. It keeps almost nothing on the heap. From the row `first` on, the table `numbers`
+ * has for each partition the row of its first segment, and then for each segment and each metadata entry the position
+ * of its entry in the manifest.
+ */
+interface PackedIndex extends Pick<ArchiveManifest, 'partitions' | 'entries'> {
+  readonly numbers: ManifestTables['index']
+  readonly first: number
+  readonly partitionIndex: PartitionIndex
+  /** The paths of the metadata entries, in the order of their rows, which begin at `firstMetadata`. */
+  readonly metadataPaths: readonly string[]
+  readonly firstMetadata: number
+}
+
+const createEntryFinder =
+  (index: PackedIndex): ManifestIndex['find'] =>
+  (path) => {
+    const { partitions, entries, numbers } = index
+    const readEntry = (row: number) => entries[numbers.get(row).number] as ManifestEntry
+    const name = parseSegmentPath(path)
+    if (name === null) {
+      const at = index.metadataPaths.indexOf(toContentPath(path))
+      return at < 0 ? undefined : { entry: readEntry(index.firstMetadata + at), segment: null }
+    }
+    const at = index.partitionIndex.indexOf(name)
+    const segments = partitions[at]?.segments ?? []
+    const position = findSegmentIndex(segments, name.baseOffset)
+    const segment = segments[position]
+    if (segment?.path !== path) return undefined
+    return { entry: readEntry(numbers.get(index.first + at).number + position), segment }
+  }
+
 /** Builds the index from the path of an entry to that entry and its segment. */
 export const buildManifestIndex = (
   { partitions, entries }: ArchiveManifest,
   visitor: ManifestRowVisitor,
+  tables: ManifestTables,
 ): ManifestIndex => {
-  const partitionIndex = buildPartitionIndex(partitions)
+  const [numbers, first] = [tables.index, tables.index.length]
+  const partitionIndex = tables.share('partition index', buildPartitionIndex(partitions))
   const problems = createProblemList(MAX_INDEX_PROBLEMS)
-  /** For each partition, the number of segments in all partitions before it. */
-  const segmentsBefore = new Float64Array(partitions.length + 1)
+  /** For each partition, the row of its first segment in `numbers`. */
+  const firstRows = new Float64Array(partitions.length + 1).fill(first + partitions.length)
   /** For each partition, how many of its segments have been matched with an entry so far. */
   const matchedCounts = new Uint32Array(partitions.length)
 
-  /** For each segment of each partition, the index of its entry in the manifest. */
-  const segmentEntries = new PackedRows<{ readonly entry: number }>({ entry: numberColumn })
   const metadataEntries = new Map<string, number>()
   const cursors = new Map<number, SegmentCursor>()
 
@@ -165,14 +213,15 @@ export const buildManifestIndex = (
     }
 
     visitor.segment(cursor.next, entry, at)
-    segmentEntries.set((segmentsBefore[at] as number) + (matchedCounts[at] as number), { entry: index })
+    numbers.set((firstRows[at] as number) + (matchedCounts[at] as number), { number: index })
     advance(at, cursor)
   }
 
   for (const problem of partitionIndex.problems) problems.add(problem)
   for (const [at, partition] of partitions.entries()) {
     visitor.partition(partition)
-    segmentsBefore[at + 1] = (segmentsBefore[at] as number) + partition.segments.length
+    numbers.push({ number: firstRows[at] as number })
+    firstRows[at + 1] = (firstRows[at] as number) + partition.segments.length
   }
 
   for (const [index, entry] of entries.entries()) {
@@ -185,29 +234,11 @@ export const buildManifestIndex = (
   }
 
   for (const [at, count] of matchedCounts.entries())
-    if (count < (segmentsBefore[at + 1] as number) - (segmentsBefore[at] as number)) reportMissing(getCursor(at))
+    if (count < (firstRows[at + 1] as number) - (firstRows[at] as number)) reportMissing(getCursor(at))
 
-  const find = (path: string): IndexedEntry | undefined => {
-    const name = parseSegmentPath(path)
-    const metadataIndex = metadataEntries.get(toContentPath(path))
-    if (name === null)
-      return metadataIndex === undefined ? undefined : { entry: entries[metadataIndex] as ManifestEntry, segment: null }
-    const at = partitionIndex.indexOf(name)
-    const segments = at < 0 ? [] : getCursor(at).segments
-    const index = findSegmentIndex(segments, name.baseOffset)
-    const segment = segments[index]
-    if (segment?.path !== path) return undefined
-    return {
-      entry: entries[segmentEntries.get((segmentsBefore[at] as number) + index).entry] as ManifestEntry,
-      segment,
-    }
-  }
-  return { find, problems: problems.first }
-}
-
-interface PartitionIndex {
-  /** Returns the position of a partition in the list, or -1 if it is not there. */
-  indexOf(at: TopicPartition): number
-  /** Descriptions of wrong partition numbers. Kafka numbers the partitions of a topic from 0, without gaps. */
-  readonly problems: readonly string[]
+  const firstMetadata = firstRows[partitions.length] as number
+  for (const [at, number] of [...metadataEntries.values()].entries()) numbers.set(firstMetadata + at, { number })
+  const metadataPaths = tables.share('metadata paths', [...metadataEntries.keys()])
+  const index = { partitions, entries, numbers, first, partitionIndex, metadataPaths, firstMetadata }
+  return { find: createEntryFinder(index), problems: problems.first }
 }

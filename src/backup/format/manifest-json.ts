@@ -11,7 +11,8 @@ import { addDamageLocation, corruptArchiveError } from './errors.ts'
 import { parseStrictJson, StreamingJsonParser } from './json.ts'
 import { ARCHIVE_TOPIC_PATTERN, BACKUP_NAME_PATTERN, isArchiveEntryPath } from './layout.ts'
 import { ARCHIVE_FORMATS, type ArchiveManifest, type BackupMetadata, type GroupBackup } from './manifest.ts'
-import { createArchivedOffsetRows, createEntryRows, PartitionBackupRows, packOffsets } from './packed-rows.ts'
+import { ManifestTables } from './manifest-tables.ts'
+import { createArchivedOffsetRows, packOffsets } from './packed-rows.ts'
 
 const integerSchema = v.pipe(v.number(), v.safeInteger())
 /** An offset of 63 bits, as in Kafka. */
@@ -288,15 +289,17 @@ export const parseBackupMetadata = (
 // of packed-rows.ts.
 
 /**
- * Once a manifest has this many partitions, the parser limits the growth of V8's heap, so that its garbage does not
+ * Once its tables have this many partitions, the parser limits the growth of V8's heap, so that its garbage does not
  * pile up.
  */
 const HOLD_HEAP_PARTITIONS = 5000
 
 export class ArchiveManifestParser {
   readonly #where: string
-  readonly #partitions = new PartitionBackupRows()
-  readonly #entries = createEntryRows()
+  readonly #tables: ManifestTables
+  /** The numbers of partitions and of entries that were read. */
+  #partitions = 0
+  #entries = 0
   /** The number of segments that were read for the current partition. */
   #segments = 0
   /**
@@ -310,8 +313,9 @@ export class ArchiveManifestParser {
     entries: (rows) => this.#check(() => this.#addEntries(rows)),
   })
 
-  constructor(where: string) {
+  constructor(where: string, tables = new ManifestTables()) {
     this.#where = where
+    this.#tables = tables
   }
 
   /** Reads the next bytes. The caller may reuse their memory afterwards. Throws ArchiveDamageError. */
@@ -328,7 +332,13 @@ export class ArchiveManifestParser {
     requireKnownFormat(json, this.#where)
     if (this.#firstError !== null) throw this.#firstError.error
     const rest = parseWithSchema(archiveManifestSchema, json, this.#where)
-    return { ...rest, partitions: this.#partitions.list(), entries: this.#entries.list() }
+    const { partitions, entries } = this.#tables
+    const shared = Object.entries(rest).map(([key, value]) => [key, this.#tables.share(key, value)])
+    return {
+      ...(Object.fromEntries(shared) as typeof rest),
+      partitions: partitions.list(partitions.length - this.#partitions),
+      entries: entries.list(entries.length - this.#entries),
+    }
   }
 
   /** Runs `work` unless a row was already invalid, and keeps its error for `end`. */
@@ -343,23 +353,25 @@ export class ArchiveManifestParser {
   }
 
   #addSegments(rows: readonly unknown[]): void {
-    const at = `partitions.${this.#partitions.length}.segments`
+    const at = `partitions.${this.#partitions}.segments`
     for (const row of validateRows(segmentSchema, rows, this.#where, at, this.#segments))
-      this.#partitions.addSegment(row)
+      this.#tables.partitions.addSegment(row)
     this.#segments += rows.length
   }
 
   #addPartitions(rows: readonly unknown[]): void {
     // The partition's segments were read before its own row, and `#addSegments` has already stored them.
-    for (const row of validateRows(partitionSchema, rows, this.#where, 'partitions', this.#partitions.length))
-      this.#partitions.push({ ...row, segments: [] })
+    for (const row of validateRows(partitionSchema, rows, this.#where, 'partitions', this.#partitions))
+      this.#tables.partitions.push({ ...row, segments: [] })
+    this.#partitions += rows.length
     this.#segments = 0
-    if (this.#partitions.length > HOLD_HEAP_PARTITIONS) limitHeapGrowth()
+    if (this.#tables.partitions.length > HOLD_HEAP_PARTITIONS) limitHeapGrowth()
   }
 
   #addEntries(rows: readonly unknown[]): void {
-    for (const row of validateRows(entrySchema, rows, this.#where, 'entries', this.#entries.length))
-      this.#entries.push(row)
+    for (const row of validateRows(entrySchema, rows, this.#where, 'entries', this.#entries))
+      this.#tables.entries.push(row)
+    this.#entries += rows.length
   }
 }
 

@@ -16,29 +16,55 @@ const parseArrayIndex = (key: string | symbol): number => {
   return first >= DIGIT_ZERO && first <= DIGIT_NINE ? Number(key) : -1
 }
 
+/** A class, because closures would take 300 bytes more for each array. */
+class LazyArrayHandler<T> implements ProxyHandler<readonly T[]> {
+  readonly #length: number
+  readonly #at: (index: number) => T
+
+  constructor(length: number, at: (index: number) => T) {
+    this.#length = length
+    this.#at = at
+  }
+
+  get(target: readonly T[], key: string | symbol, self: unknown): unknown {
+    if (key === 'length') return this.#length
+    // The iterator of an array would ask the proxy twice for each item.
+    if (key === Symbol.iterator) return () => this.#iterate()
+    const index = parseArrayIndex(key)
+    return this.#hasIndex(index) ? this.#at(index) : Reflect.get(target, key, self)
+  }
+
+  has(target: readonly T[], key: string | symbol): boolean {
+    return this.#hasIndex(parseArrayIndex(key)) || Reflect.has(target, key)
+  }
+
+  ownKeys(): string[] {
+    return [...Array.from({ length: this.#length }, (_, index) => String(index)), 'length']
+  }
+
+  getOwnPropertyDescriptor(target: readonly T[], key: string | symbol): PropertyDescriptor | undefined {
+    if (key === 'length') return { value: this.#length, writable: true, enumerable: false, configurable: false }
+    const index = parseArrayIndex(key)
+    if (!this.#hasIndex(index)) return Reflect.getOwnPropertyDescriptor(target, key)
+    return { value: this.#at(index), writable: true, enumerable: true, configurable: true }
+  }
+
+  #hasIndex(index: number): boolean {
+    return index >= 0 && index < this.#length
+  }
+
+  *#iterate(): Generator<T> {
+    for (let index = 0; index < this.#length; index += 1) yield this.#at(index)
+  }
+}
+
 /**
  * Returns a read-only array that creates its items only when the caller reads them. A backup can have millions of rows:
  * all of them would take gigabytes, and kdr needs only one at a time. `at` runs for every read, so two reads return
  * equal items, not the same one. Methods such as `map` and `filter` return an ordinary array.
  */
-export const createLazyArray = <T>(length: number, at: (index: number) => T): readonly T[] => {
-  const has = (index: number): boolean => index >= 0 && index < length
-  return new Proxy<readonly T[]>([], {
-    get: (target, key, self) => {
-      if (key === 'length') return length
-      const index = parseArrayIndex(key)
-      return has(index) ? at(index) : Reflect.get(target, key, self)
-    },
-    has: (target, key) => has(parseArrayIndex(key)) || Reflect.has(target, key),
-    ownKeys: () => [...Array.from({ length }, (_, index) => String(index)), 'length'],
-    getOwnPropertyDescriptor: (target, key) => {
-      if (key === 'length') return { value: length, writable: true, enumerable: false, configurable: false }
-      const index = parseArrayIndex(key)
-      if (!has(index)) return Reflect.getOwnPropertyDescriptor(target, key)
-      return { value: at(index), writable: true, enumerable: true, configurable: true }
-    },
-  })
-}
+export const createLazyArray = <T>(length: number, at: (index: number) => T): readonly T[] =>
+  new Proxy<readonly T[]>([], new LazyArrayHandler(length, at))
 
 // The columns of packed rows. Each field takes one or more cells of 8 bytes. Texts that repeat, such as topic names,
 // are stored once, and a cell has their number.
@@ -340,8 +366,8 @@ export class PartitionBackupRows {
     }
   }
 
-  list(): readonly PartitionBackup[] {
-    return this.#rows.list()
+  list(from = 0): readonly PartitionBackup[] {
+    return this.#rows.list(from)
   }
 }
 

@@ -5,7 +5,6 @@ import { compact, groupBy, joinTruncated, sumBy } from '../../collections.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { PartitionMap } from '../../model/partitions.ts'
-import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
@@ -21,7 +20,7 @@ import { createPartitionFinder } from '../format/manifest-index.ts'
 import { createLazyArray } from '../format/packed-rows.ts'
 import { minOffset } from '../offsets.ts'
 import { scanChain } from './catalog.ts'
-import { applyMending, PARALLEL_ARCHIVES, requireLink } from './chain.ts'
+import { applyMending, indexUndamaged, openKnownArchives, requireLink } from './chain.ts'
 import {
   type ChainGap,
   findArchiveOrStandIn,
@@ -30,7 +29,7 @@ import {
   listRemainingChain,
   omitVerifiedDamage,
 } from './links.ts'
-import { type BackupArchive, type IndexedArchive, openArchive } from './read-archive.ts'
+import type { BackupArchive, IndexedArchive } from './read-archive.ts'
 import { withBorrowedBuffer } from './read-entries.ts'
 
 /** Returns why a topic's records before a gap may belong to another log than those after it, or null. */
@@ -114,9 +113,11 @@ export const openRemainingChain = async (
   const route: readonly { name: string }[] = isKept
     ? chosen
     : ((last && listRemainingChain(last, listing)) ?? [{ name }])
-  const originals = await mapConcurrently(route, PARALLEL_ARCHIVES, (one) =>
-    openArchive(store, one.name, keyring, signal),
-  )
+  const known = route.map((one) => one.name)
+  const open = await openKnownArchives(store, { known, listed: indexUndamaged(listing) }, keyring, signal)
+  const originals: IndexedArchive[] = []
+  for (const one of known.toReversed()) originals.push(await open(one))
+  originals.reverse()
 
   const [archives, gaps]: [IndexedArchive[], ChainGap[]] = [[], []]
   for (const archive of originals) {

@@ -5,8 +5,9 @@
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { mapConcurrently } from '../../ports/async.ts'
+import { forEachConcurrently, mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { MIB } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { corruptArchiveError } from '../format/errors.ts'
 import {
@@ -19,6 +20,7 @@ import { createPartitionFinder } from '../format/manifest-index.ts'
 import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
 import { scanIfMerged, scanStoreFor } from './catalog.ts'
 import {
+  type BackupListing,
   chooseChainToRestore,
   findArchiveOrStandIn,
   getFirstSequence,
@@ -26,7 +28,7 @@ import {
   isMendedBy,
   linkBackups,
 } from './links.ts'
-import { type BackupArchive, type IndexedArchive, openArchive } from './read-archive.ts'
+import { type BackupArchive, createArchiveOpener, type IndexedArchive } from './read-archive.ts'
 
 const brokenChainError = (what: string, cause?: unknown): KdrError =>
   new KdrError(what, {
@@ -107,8 +109,17 @@ export interface ChainRoute {
   readonly last: string
   /** The archives of the chain, as far as they are known before any is opened. */
   readonly known: readonly string[]
+  /** The manifest files that kdr has already read, of archives without known damage, by name. */
+  readonly listed: ReadonlyMap<string, BackupManifest>
   /** Returns the archive to read before this one, or undefined for a full backup. */
   findParent(backup: Pick<BackupManifest, 'name' | 'chain'>): string | undefined
+}
+
+export const indexUndamaged = ({ backups, damaged }: BackupListing): ChainRoute['listed'] => {
+  const listed = new Map<string, BackupManifest>()
+  for (const backup of backups) listed.set(backup.name, backup)
+  for (const { name } of damaged) listed.delete(name)
+  return listed
 }
 
 /**
@@ -125,12 +136,13 @@ export const findChainRoute = async (
   const listing = await scanIfMerged(store, name, signal)
   const last = listing === null ? undefined : findArchiveOrStandIn(name, listing, linkBackups(listing))
   const chain = listing === null || last === undefined ? [] : chooseChainToRestore(last, listing)
-  const listed = new Set(listing?.backups.map(({ manifest }) => manifest.sha256))
-  const route = chosen.at(-1)?.name === name && chosen.every(({ sha256 }) => listed.has(sha256)) ? chosen : chain
+  const digests = new Set(listing?.backups.map(({ manifest }) => manifest.sha256))
+  const route = chosen.at(-1)?.name === name && chosen.every(({ sha256 }) => digests.has(sha256)) ? chosen : chain
   const parents = new Map(route.map((link, at) => [link.name, route[at - 1]?.name]))
   return {
     last: last?.name ?? name,
     known: [...parents.keys()],
+    listed: indexUndamaged(listing ?? { backups: [], damaged: [] }),
     findParent: (backup) => parents.get(backup.name) ?? backup.chain.parent?.name,
   }
 }
@@ -145,8 +157,41 @@ export const applyMending = (archive: IndexedArchive, child: BackupArchive): Ind
       }
     : archive
 
-/** The most archives to open at once. A chain of kdr protect has a hundred, and each takes several requests. */
+/** The most archives to read at once. */
 export const PARALLEL_ARCHIVES = 8
+/** Opening an archive with a small manifest mostly waits for the store, and takes little memory. */
+const PARALLEL_SMALL_MANIFESTS = 32
+const MAX_SMALL_MANIFEST_BYTES = MIB
+
+/**
+ * Opens the archives of a route in parallel, the newest first, and stops at the first error. Returns the function that
+ * gives an archive or its error, so that the caller can report errors in the order of the chain.
+ */
+export const openKnownArchives = async (
+  store: BackupStoreReader,
+  { known, listed }: Pick<ChainRoute, 'known' | 'listed'>,
+  keyring: ArchiveKeyring | null,
+  signal: AbortSignal,
+) => {
+  const openOne = createArchiveOpener(store, keyring)
+  const opened = new Map<string, Promise<IndexedArchive>>()
+  const open = (name: string): Promise<IndexedArchive> => {
+    const opening = opened.get(name) ?? openOne(name, signal, listed.get(name))
+    opened.set(name, opening)
+    return opening
+  }
+
+  const isSmall = known.every((name) => (listed.get(name)?.manifest.bytes ?? 0) <= MAX_SMALL_MANIFEST_BYTES)
+  let hasFailed = false
+  await forEachConcurrently(
+    known.toReversed(),
+    isSmall ? PARALLEL_SMALL_MANIFESTS : PARALLEL_ARCHIVES,
+    async (name) => {
+      if (!hasFailed && (await open(name).catch(() => null)) === null) hasFailed = true
+    },
+  )
+  return open
+}
 
 /**
  * Opens every archive of a backup's chain, the full one first, and checks each link. Throws `chain-broken` (exit 21)
@@ -159,17 +204,8 @@ export const openBackupChain = async (
   signal: AbortSignal,
   route?: ChainRoute,
 ) => {
-  const { last, known, findParent } = route ?? (await findChainRoute(store, name, signal))
-  const opened = new Map<string, Promise<IndexedArchive>>()
-
-  const open = (archive: string): Promise<IndexedArchive> => {
-    const opening = opened.get(archive) ?? openArchive(store, archive, keyring, signal)
-    opened.set(archive, opening)
-    return opening
-  }
-
-  // Open the known archives in parallel, and ignore errors here. The loop below reports them in the order of the chain.
-  await mapConcurrently(known, PARALLEL_ARCHIVES, (archive) => open(archive).catch(() => null))
+  const { last, findParent, ...known } = route ?? (await findChainRoute(store, name, signal))
+  const open = await openKnownArchives(store, known, keyring, signal)
 
   // Walk back from the requested backup to the full one.
   let oldest = await open(last)
@@ -182,14 +218,14 @@ export const openBackupChain = async (
         : error
     })
     requireLink(oldest, parent)
-    chain.unshift(applyMending(parent, oldest))
+    chain.push(applyMending(parent, oldest))
     oldest = parent
   }
 
   const full = oldest.manifest
   if (full.backup_type !== 'full' || getFirstSequence(full) !== 0)
     throw brokenChainError(`${full.name} begins its chain but is not a full backup`)
-  return chain
+  return chain.reverse()
 }
 
 /** An archive, or the part of it that a restore needs. */

@@ -6,7 +6,7 @@
 // The manifest in the archive is streamed, so that its size does not matter. kdr uses none of it before its last byte
 // has arrived and all checksums match.
 import { createHash } from 'node:crypto'
-import { KdrError } from '../../errors.ts'
+import { hasCode, KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import type { BackupStoreReader, ByteRange, StoredObject } from '../../ports/backup-store.ts'
 import { MIB, TAR_BLOCK_BYTES } from '../../units.ts'
@@ -35,9 +35,16 @@ import {
 } from '../format/manifest.ts'
 import type { ManifestIndex } from '../format/manifest-index.ts'
 import { ArchiveManifestParser, parseBackupMetadata } from '../format/manifest-json.ts'
+import { ManifestTables } from '../format/manifest-tables.ts'
 import { hasObject, readWholeObject } from '../small-objects.ts'
 import { checkManifestConsistency, findBackupNameProblems } from '../verify/check-manifest.ts'
-import { type BorrowedBuffer, type IndexedManifestPair, openEntryReader, withBorrowedBuffer } from './read-entries.ts'
+import {
+  type ArchiveEntryReader,
+  type BorrowedBuffer,
+  type IndexedManifestPair,
+  openEntryReader,
+  withBorrowedBuffer,
+} from './read-entries.ts'
 
 type ManifestDigest = Pick<HashedManifest, 'bytes' | 'sha256'>
 
@@ -70,8 +77,8 @@ class ManifestEntryParser {
   /** The size of the text; undefined before its tar header has arrived, null if it is the header of another entry. */
   bytes: number | null | undefined
 
-  constructor(where: string) {
-    this.#reader = new ArchiveManifestParser(where)
+  constructor(where: string, tables?: ManifestTables) {
+    this.#reader = new ArchiveManifestParser(where, tables)
   }
 
   /** Reads the next bytes of the entry. Throws ArchiveDamageError. */
@@ -139,9 +146,10 @@ export const readArchiveManifestInRange = async (
   range: ByteRange,
   expected: ManifestDigest | null,
   signal: AbortSignal,
+  tables?: ManifestTables,
 ) => {
   const length = range.end - range.start
-  const entry = new ManifestEntryParser(`${part}: ${MANIFEST_ENTRY_PATH}`)
+  const entry = new ManifestEntryParser(`${part}: ${MANIFEST_ENTRY_PATH}`, tables)
   for await (const piece of inflateMemberStream(readRangeChunks(store, part, range, signal), length)) {
     entry.push(piece)
     if (entry.bytes === null) return null
@@ -257,6 +265,7 @@ const readFinalManifest = async (
   store: BackupStoreReader,
   backupManifest: BackupManifest,
   signal: AbortSignal,
+  tables?: ManifestTables,
 ): Promise<ArchiveManifest> => {
   const part = backupManifest.parts.at(-1)
   const { offset, length } = backupManifest.manifest
@@ -274,6 +283,7 @@ const readFinalManifest = async (
       { start: offset, end: offset + length },
       backupManifest.manifest,
       signal,
+      tables,
     )
     if (found === null) throw new ArchiveDamageError('another entry is in its place')
     return found.manifest
@@ -317,55 +327,129 @@ export const loadManifestPair = async (
 }
 
 /**
- * Opens an archive after checking its manifests. The key is used only when an entry needs it. Throws `no-such-backup`
- * (exit 23), `archive-corrupt` (exit 21) and `format-unknown`.
+ * Reads the manifest of a listed backup with one request. Returns null if anything is wrong with the archive: the
+ * listing may be out of date, so only `loadManifestPair` can say what.
  */
-export const openArchive = async (
+const loadListedManifest = async (
   store: BackupStoreReader,
-  name: string,
-  keyring: ArchiveKeyring | null,
+  backupManifest: BackupManifest,
+  tables: ManifestTables,
   signal: AbortSignal,
-): Promise<IndexedArchive> => {
-  const manifests = await loadManifestPair(store, name, signal)
-  for (const problem of manifests.problems) throw corruptArchiveError(problem)
-  const { backupManifest, manifest, index } = manifests
-  const entries = openEntryReader(store, manifests, keyring, false)
-
-  const borrowEntry = async (path: string, signal: AbortSignal, raw = false): Promise<BorrowedBuffer> => {
-    const found = index.find(path)
-    if (found === undefined)
-      throw corruptArchiveError({ where: `${manifest.name}: ${path}`, what: 'this entry does not exist' })
-    return (raw ? entries.readRaw(found.entry, signal) : entries.readDecoded(found, signal)).catch((error: unknown) => {
-      throw addDamageLocation(error, entries.formatLocation(found.entry))
-    })
+): Promise<IndexedManifestPair | null> => {
+  // The request proves only that the last part exists.
+  if (backupManifest.parts.length > 1 || findBackupNameProblems(backupManifest, backupManifest.name).length > 0)
+    return null
+  try {
+    const read = await readFinalManifest(store, backupManifest, signal, tables)
+    const { index, problems } = checkManifestConsistency(null, backupManifest, read, { tables })
+    // The check has shown that these fields are equal, so one copy of them is enough.
+    const { name, date, chain } = backupManifest
+    return problems.length > 0 ? null : { backupManifest, index, manifest: { ...read, name, backup_date: date, chain } }
+  } catch (error) {
+    if (hasCode(error, 'no-such-object', 'archive-corrupt', 'store-failed')) return null
+    throw error
   }
+}
 
-  const readText = (path: string, signal: AbortSignal): Promise<string> =>
-    withBorrowedBuffer(borrowEntry(path, signal), decodeJsonText).catch((error: unknown) => {
+type EntryReaderLookup = (manifests: IndexedManifestPair) => ArchiveEntryReader
+
+/** The most archives of a chain that keep their key and what was read ahead. A merged chain has fewer. */
+const MAX_ENTRY_READERS = 256
+
+const cacheEntryReaders = (store: BackupStoreReader, keyring: ArchiveKeyring | null): EntryReaderLookup => {
+  /** The one that was used last is the last. */
+  const readers = new Map<IndexedManifestPair, ArchiveEntryReader>()
+  return (manifests) => {
+    const reader = readers.get(manifests) ?? openEntryReader(store, manifests, keyring, false)
+    readers.delete(manifests)
+    const [oldest] = readers.size < MAX_ENTRY_READERS ? [] : readers.keys()
+    if (oldest !== undefined) readers.delete(oldest)
+    readers.set(manifests, reader)
+    return reader
+  }
+}
+
+const borrowEntry = async (
+  manifests: IndexedManifestPair,
+  entries: ArchiveEntryReader,
+  path: string,
+  signal: AbortSignal,
+  raw = false,
+): Promise<BorrowedBuffer> => {
+  const found = manifests.index.find(path)
+  if (found === undefined)
+    throw corruptArchiveError({ where: `${manifests.manifest.name}: ${path}`, what: 'this entry does not exist' })
+  return (raw ? entries.readRaw(found.entry, signal) : entries.readDecoded(found, signal)).catch((error: unknown) => {
+    throw addDamageLocation(error, entries.formatLocation(found.entry))
+  })
+}
+
+const readMetadata = async (
+  manifests: IndexedManifestPair,
+  entries: ArchiveEntryReader,
+  signal: AbortSignal,
+): Promise<BackupMetadata> => {
+  const { manifest, index } = manifests
+  const readText = (path: string): Promise<string> =>
+    withBorrowedBuffer(borrowEntry(manifests, entries, path, signal), decodeJsonText).catch((error: unknown) => {
       throw addDamageLocation(error, `${manifest.name}: ${path}`)
     })
+  const keys = (Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[]).filter(
+    (key) => !OPTIONAL_METADATA_KEYS.has(key) || index.find(METADATA_ENTRY_PATHS[key]) !== undefined,
+  )
+  const texts = await Promise.all(keys.map(async (key) => [key, await readText(METADATA_ENTRY_PATHS[key])]))
+  // An archive without the entry for the brokers' settings gets the JSON value null for them.
+  return parseBackupMetadata({ brokerSettings: 'null', ...Object.fromEntries(texts) }, manifest.name)
+}
 
-  const readMetadata = async (signal: AbortSignal): Promise<BackupMetadata> => {
-    const keys = (Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[]).filter(
-      (key) => !OPTIONAL_METADATA_KEYS.has(key) || index.find(METADATA_ENTRY_PATHS[key]) !== undefined,
-    )
-    const texts = await Promise.all(keys.map(async (key) => [key, await readText(METADATA_ENTRY_PATHS[key], signal)]))
-    // An archive without the entry for the brokers' settings gets the JSON value null for them.
-    return parseBackupMetadata({ brokerSettings: 'null', ...Object.fromEntries(texts) }, manifest.name)
-  }
-
+const toArchive = (manifests: IndexedManifestPair, getReader: EntryReaderLookup): IndexedArchive => {
+  const { backupManifest, manifest, index } = manifests
   /** The metadata is cached, because most steps of a restore need it. */
   let metadata: BackupMetadata | null = null
   return {
     backupManifest,
     manifest,
     index,
-    entry: (path, signal) => withBorrowedBuffer(borrowEntry(path, signal), (bytes) => Buffer.from(bytes)),
-    rawEntry: (path, signal) => borrowEntry(path, signal, true),
-    segment: (_partition, { path }, signal) => borrowEntry(path, signal),
+    entry: (path, signal) =>
+      withBorrowedBuffer(borrowEntry(manifests, getReader(manifests), path, signal), (bytes) => Buffer.from(bytes)),
+    rawEntry: (path, signal) => borrowEntry(manifests, getReader(manifests), path, signal, true),
+    segment: (_partition, { path }, signal) => borrowEntry(manifests, getReader(manifests), path, signal),
     metadata: async (signal) => {
-      metadata ??= await readMetadata(signal)
+      metadata ??= await readMetadata(manifests, getReader(manifests), signal)
       return metadata
     },
   }
 }
+
+/**
+ * Returns a function that opens archives like `openArchive`, with little memory for each. If it gets the backup's row
+ * of a listing, it needs one request instead of four.
+ */
+export const createArchiveOpener = (store: BackupStoreReader, keyring: ArchiveKeyring | null) => {
+  const getReader = cacheEntryReaders(store, keyring)
+  const idleTables: ManifestTables[] = []
+  return async (name: string, signal: AbortSignal, listed?: BackupManifest): Promise<IndexedArchive> => {
+    if (listed !== undefined) {
+      const tables = idleTables.pop() ?? new ManifestTables()
+      const manifests = await loadListedManifest(store, listed, tables, signal)
+      if (manifests !== null) {
+        idleTables.push(tables)
+        return toArchive(manifests, getReader)
+      }
+    }
+    const manifests = await loadManifestPair(store, name, signal)
+    for (const problem of manifests.problems) throw corruptArchiveError(problem)
+    return toArchive(manifests, getReader)
+  }
+}
+
+/**
+ * Opens an archive after checking its manifests. The key is used only when an entry needs it. Throws `no-such-backup`
+ * (exit 23), `archive-corrupt` (exit 21) and `format-unknown`.
+ */
+export const openArchive = (
+  store: BackupStoreReader,
+  name: string,
+  keyring: ArchiveKeyring | null,
+  signal: AbortSignal,
+): Promise<IndexedArchive> => createArchiveOpener(store, keyring)(name, signal)

@@ -1,8 +1,10 @@
 // Checks that the configured keys decrypt some archives, before a restore or a backup relies on them. Checksums cannot
-// show this, because they need no key. Each archive is tried, because the keys may have changed within a chain.
+// show this, because they need no key. The keys may have changed within a chain, so each set of them is tried.
+import { groupBy } from '../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import { type ArchiveEncrypter, type ArchiveKeyring, formatRecipients } from '../format/encryption.ts'
+import { type ArchiveEncrypter, type ArchiveKeyring, formatRecipients, joinRecipients } from '../format/encryption.ts'
+import { IDENTITY_ENTRY_PATH } from '../format/layout.ts'
 import type { ManifestEntry } from '../format/manifest.ts'
 import type { BackupArchive } from './read-archive.ts'
 
@@ -33,12 +35,26 @@ const tryArchiveKeys = async ({ manifest, entry: read }: BackupArchive, signal: 
   }
 }
 
+/** Returns a text that is equal for two archives only if the same keys open them. */
+const describeKeys = ({
+  backupManifest: { name, parts },
+  manifest: { encryption, entries },
+}: BackupArchive): string => {
+  if (parts.length > 1) return name
+  if (!encryption?.recipients.includes('passphrase')) return joinRecipients(encryption)
+  return `${joinRecipients(encryption)} ${entries.find(({ path }) => path === IDENTITY_ENTRY_PATH)?.sha256 ?? name}`
+}
+
+/** Returns the first archive for each set of keys. */
+export const selectKeySamples = (archives: readonly BackupArchive[]): readonly BackupArchive[] =>
+  Array.from(groupBy(archives, describeKeys).values(), ([first]) => first as BackupArchive)
+
 /**
  * Checks that the keys open every one of these archives. Throws `wrong-key` (exit 22) with the name of the archive,
  * `archive-corrupt`, and the store's errors.
  */
 export const tryKeys = async (archives: readonly BackupArchive[], signal: AbortSignal): Promise<void> => {
-  await mapConcurrently(archives, PARALLEL_KEY_TRIALS, (archive) => tryArchiveKeys(archive, signal))
+  await mapConcurrently(selectKeySamples(archives), PARALLEL_KEY_TRIALS, (archive) => tryArchiveKeys(archive, signal))
 }
 
 /** Returns whether the keyring opens what the encrypter writes. */

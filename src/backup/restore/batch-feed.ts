@@ -44,6 +44,8 @@ export interface BatchFeed {
  * 1 MiB, which would be wasteful when thousands of small partitions are open at once.
  */
 const MAX_COPIED_SEGMENT_BYTES = MIB / 4
+/** Each segment of a run takes a request to the store, and nothing is sent before the last one has answered. */
+const MAX_RUN_SEGMENTS = 200
 /** Uncompressed records grow a little when they are merged. A slice of this size still fits into one merged batch. */
 const SLICE_BYTES = MERGED_BATCH_BYTES - 32 * KIB
 /** Tiny batches go to a thread, and larger slices need fewer messages. */
@@ -71,19 +73,17 @@ export const estimateFeedMemory = (stored: Pick<StoredPartition, 'largestSegment
  * leave about a hundred segments for each partition, and each would otherwise need its own request to the broker. Each
  * group is called a run.
  */
-const joinSmallSegments = (segments: readonly StoredSegment[]): readonly (readonly StoredSegment[])[] => {
-  const runs: StoredSegment[][] = []
-  // The room begins below zero, so that the first segment always starts a run.
-  let room = -1
+function* joinSmallSegments(segments: readonly StoredSegment[]): Generator<readonly StoredSegment[], undefined> {
+  let [run, room]: [StoredSegment[], number] = [[], MAX_COPIED_SEGMENT_BYTES]
   for (const stored of segments) {
-    if (stored.segment.bytes > room) {
-      runs.push([])
-      room = MAX_COPIED_SEGMENT_BYTES
+    if (run.length === MAX_RUN_SEGMENTS || (run.length > 0 && stored.segment.bytes > room)) {
+      yield run
+      ;[run, room] = [[], MAX_COPIED_SEGMENT_BYTES]
     }
-    runs.at(-1)?.push(stored)
+    run.push(stored)
     room -= stored.segment.bytes
   }
-  return runs
+  if (run.length > 0) yield run
 }
 
 /** A single batch has none to be merged with, so it counts as infinitely large. */
@@ -130,13 +130,14 @@ async function* prepareSlices(
 ): AsyncGenerator<readonly OutgoingBatch[], undefined> {
   const start = locateRecordInSegments(segments, firstRecord, toTime)
   if (start === null) return
-  const runs = joinSmallSegments(segments.slice(start.at))
+  const runs = joinSmallSegments(start.rest)
   let skip = start.within
   let ahead: Promise<BorrowedBuffer> | undefined
 
-  for (const [index, run] of runs.entries()) {
+  for (let nextRun = runs.next().value; nextRun !== undefined; ) {
+    const run = nextRun
     const content = await (ahead ?? readSegmentRun(run, signal))
-    const nextRun = runs[index + 1]
+    nextRun = runs.next().value
     ahead = undefined
 
     const averageBatchBytes = computeAverageBatchBytes(run)

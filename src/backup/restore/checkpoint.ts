@@ -15,6 +15,7 @@ import { parseSchemaRecord } from '../../model/schemas/records.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import { type Instant, KIB } from '../../units.ts'
+import { createLazyArray } from '../format/packed-rows.ts'
 import { splitByExpandedSize } from '../read/segment-parts.ts'
 import { decodeRecordInThread } from './repack-threads.ts'
 import {
@@ -52,11 +53,10 @@ const MAX_KEPT_VALUE_BYTES = 64 * KIB
  * then need not read them again.
  */
 export const keepBoundaryRecords = (stored: StoredPartition): Pick<StoredPartition, 'segments'> => {
-  const [segments, kept] = [[...stored.segments], new Map<number, DecodedRecord>()]
+  const [{ segments }, kept] = [stored, new Map<number, DecodedRecord>()]
   boundaryRecords.set(stored, kept)
-  // Wrap the first segment (0) and the last one (-1). The same index picks the record in the batch.
-  for (const edge of segments.length === 0 ? [] : [0, -1]) {
-    const original = segments.at(edge) as StoredSegment
+  /** Wraps the first segment (0) or the last one (-1). The same index picks the record in the batch. */
+  const wrap = (original: StoredSegment, edge: 0 | -1): StoredSegment => {
     const segment: StoredSegment['archive']['segment'] = async (...args) => {
       const content = await original.archive.segment(...args)
       const batch = findEdgeBatch(content.bytes, edge === 0 ? 'first' : 'last')
@@ -65,9 +65,14 @@ export const keepBoundaryRecords = (stored: StoredPartition): Pick<StoredPartiti
         kept.set(edge === 0 ? 0 : stored.records - 1, record)
       return content
     }
-    segments.splice(edge, 1, { ...original, archive: { ...original.archive, segment } })
+    return { ...original, archive: { ...original.archive, segment } }
   }
-  return { segments }
+  const segmentAt = (at: number): StoredSegment => {
+    const original = segments[at] as StoredSegment
+    const one = at === 0 ? wrap(original, 0) : original
+    return at === segments.length - 1 ? wrap(one, -1) : one
+  }
+  return { segments: createLazyArray(segments.length, segmentAt) }
 }
 
 /**
@@ -84,12 +89,11 @@ export const readBackupRecord = async (
   // The cache counts all records, so its positions are wrong if `toTime` leaves some out.
   if (cached !== undefined && (toTime === null || stored.maxTimestamp <= toTime)) return cached
 
-  const { segments } = stored
-  const location = locateRecordInSegments(segments, index, toTime)
+  const location = locateRecordInSegments(stored.segments, index, toTime)
   if (location === null) return null
 
   let toSkip = location.within
-  for (const segment of segments.slice(location.at)) {
+  for (const segment of location.rest) {
     const { bytes, release } = await readStoredSegment(segment, signal)
     try {
       for await (const part of splitByExpandedSize(bytes))

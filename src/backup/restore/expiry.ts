@@ -9,8 +9,10 @@ import { withBorrowedBuffer } from '../read/read-entries.ts'
 import type { RestorePlan, TopicRestorePlan } from './plan.ts'
 import { readStoredSegment, type StoredPartition } from './stored-partitions.ts'
 import {
+  addExpiringRecords,
   type BrokerConfigDefaults,
   describeRetention,
+  type ExpiringRecords,
   findExpiringRecords,
   getRetentionMs,
   type RecordRun,
@@ -55,12 +57,13 @@ const createRunReader = ({ defaults, toTime, loadedAt, signal }: ExpiryScope) =>
   let reads = 0
   return async ({ segments }: StoredPartition, settings: TopicSettings): Promise<readonly RecordRun[]> => {
     const oldest = loadedAt + EXPIRY_GRACE_MS - (getRetentionMs(settings, defaults) ?? Number.POSITIVE_INFINITY)
-    const edge = segments.find(({ segment }) => segment.maxTimestamp >= oldest)
+    const edgeAt = segments.findIndex(({ segment }) => segment.maxTimestamp >= oldest)
+    const edge = segments[edgeAt]
     const isDivided = edge !== undefined && edge.segment.minTimestamp < oldest && reads < MAX_SEGMENT_READS
     if (isDivided) reads += 1
     const batches = isDivided ? await withBorrowedBuffer(readStoredSegment(edge, signal), listBatches) : null
     return segments
-      .flatMap((each) => (each === edge && batches !== null ? batches : [each.segment]))
+      .flatMap((each, at) => (at === edgeAt && batches !== null ? batches : [each.segment]))
       .filter(({ minTimestamp }) => minTimestamp <= latest)
       .map((run) => ({ ...run, maxTimestamp: Math.min(run.maxTimestamp, latest) }))
   }
@@ -96,20 +99,19 @@ const measureTopic = async (
   readRuns: ReturnType<typeof createRunReader>,
   { defaults, loadedAt }: ExpiryScope,
 ) => {
-  const logs: { readonly stored: StoredPartition; readonly runs: readonly RecordRun[] }[] = []
-  if (describeRetention(settings, defaults) !== '')
-    for (const stored of partitions) logs.push({ stored, runs: await readRuns(stored, settings) })
-  const find = (some: readonly ReturnType<typeof toPartition>[]) =>
-    findExpiringRecords(settings, defaults, some, loadedAt + EXPIRY_GRACE_MS)
-  return {
-    found: find(logs.map(({ stored, runs }) => toPartition(stored.partition, runs))),
-    /** For each partition, how many records are restored, and how many of them Kafka deletes at once. */
-    logs: logs.map(({ stored, runs }) => ({
-      stored,
-      restored: sumBy(runs, ({ records }) => records),
-      deleted: find([toPartition(stored.partition, toLogSegments(runs, settings))]).records,
-    })),
+  const find = ({ partition }: StoredPartition, runs: readonly RecordRun[]) =>
+    findExpiringRecords(settings, defaults, [toPartition(partition, runs)], loadedAt + EXPIRY_GRACE_MS)
+  const found: ExpiringRecords[] = []
+  /** For each partition, how many records are restored, and how many of them Kafka deletes at once. */
+  const logs: { readonly stored: StoredPartition; readonly restored: number; readonly deleted: number }[] = []
+  // The runs of all partitions of a long chain would fill the memory.
+  for (const stored of describeRetention(settings, defaults) === '' ? [] : partitions) {
+    const runs = await readRuns(stored, settings)
+    found.push(find(stored, runs))
+    const deleted = find(stored, toLogSegments(runs, settings)).records
+    logs.push({ stored, restored: sumBy(runs, ({ records }) => records), deleted })
   }
+  return { found: addExpiringRecords(found), logs }
 }
 
 /** Returns a lower bound of the records that are beyond the retention, for each of these topics. */

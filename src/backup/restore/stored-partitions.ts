@@ -11,6 +11,7 @@ import {
   type PartitionBackup,
   type TopicRestart,
 } from '../format/manifest.ts'
+import { createLazyArray, numberColumn, PackedRows } from '../format/packed-rows.ts'
 import { compareByPartition, maxOffset, minOffset } from '../offsets.ts'
 import { isMendedBy } from '../read/links.ts'
 import type { RestoreArchive } from './options.ts'
@@ -29,8 +30,8 @@ export interface StoredPartition extends TopicPartition {
   /** The id of the topic in the last archive. */
   readonly topicId: string | null
   /**
-   * The segments in the order of their offsets. Each access reads them from the manifests again, because all segments
-   * of a large backup would fill the memory.
+   * The segments in the order of their offsets. Each access builds an item from its manifest again, because all
+   * segments of a large backup would fill the memory.
    */
   readonly segments: readonly StoredSegment[]
   /** The size of its largest segment. */
@@ -120,29 +121,46 @@ export interface ArchivePartitionRef<Archive = RestoreArchive> {
   readonly at: number
 }
 
+interface SegmentPlace {
+  /** The index of the archive from the end of the chain: the last one has -1. */
+  readonly archive: number
+  /** The index of the partition in its manifest, and of the segment in that partition. */
+  readonly at: number
+  readonly index: number
+}
+
 /**
  * Yields the segments of a partition across its archives. If a later archive has read a range of offsets again, only
  * its segments are used for that range (see `PartitionOverlap`).
  */
 export function* iterateSegments<Archive extends RestoreArchive>(
   parts: readonly ArchivePartitionRef<Archive>[],
-): Generator<StoredSegment & { readonly archive: Archive }> {
-  for (const [index, { archive, at }] of parts.entries()) {
+): Generator<StoredSegment & { readonly archive: Archive; readonly place: SegmentPlace }> {
+  for (const [part, { archive, at }] of parts.entries()) {
     const partition = archive.manifest.partitions[at]
     if (partition === undefined) continue
-    const next = archive.manifest.overlaps === undefined ? undefined : parts[index + 1]
+    const next = archive.manifest.overlaps === undefined ? undefined : parts[part + 1]
     const nextStart = next?.archive.manifest.partitions[next.at]?.start
-    for (const segment of partition.segments) {
+    for (const [index, segment] of partition.segments.entries()) {
       const replaced = nextStart !== undefined && BigInt(segment.baseOffset) >= BigInt(nextStart)
-      if (segment.records > 0 && !replaced) yield { archive, partition, segment }
+      if (segment.records > 0 && !replaced)
+        yield { archive, partition, segment, place: { archive: part - parts.length, at, index } }
     }
   }
 }
 
 const NO_GAPS: readonly OffsetGap[] = []
 
+interface ChainSegments {
+  readonly archives: readonly RestoreArchive[]
+  readonly places: PackedRows<SegmentPlace>
+}
+
 class ChainPartition implements StoredPartition {
-  readonly #parts: readonly ArchivePartitionRef[]
+  readonly #chain: ChainSegments
+  /** The rows of this partition in the chain's `places`. */
+  readonly #from: number
+  readonly #count: number
   readonly topic: string
   readonly partition: number
   readonly topicId: string | null = null
@@ -157,8 +175,9 @@ class ChainPartition implements StoredPartition {
   readonly end: bigint = 0n
   readonly gaps: readonly OffsetGap[] = NO_GAPS
 
-  constructor(topic: string, partition: number, parts: readonly ArchivePartitionRef[]) {
-    this.#parts = parts
+  constructor(topic: string, partition: number, parts: readonly ArchivePartitionRef[], chain: ChainSegments) {
+    this.#chain = chain
+    this.#from = chain.places.length
     this.topic = topic
     this.partition = partition
     for (const [index, { archive, at }] of parts.entries()) {
@@ -175,7 +194,8 @@ class ChainPartition implements StoredPartition {
     }
 
     let [first, last]: [bigint | null, bigint] = [null, -1n]
-    for (const { segment } of iterateSegments(parts)) {
+    for (const { segment, place } of iterateSegments(parts)) {
+      chain.places.push(place)
       first ??= BigInt(segment.baseOffset)
       last = BigInt(segment.lastOffset)
       this.records += segment.records
@@ -185,12 +205,22 @@ class ChainPartition implements StoredPartition {
       this.maxTimestamp = Math.max(this.maxTimestamp, segment.maxTimestamp)
     }
 
+    this.#count = chain.places.length - this.#from
     this.first = first ?? this.end
     this.dense = this.records === 0 || BigInt(this.records) === countDenseRecordsBefore(this, last + 1n)
   }
 
   get segments(): readonly StoredSegment[] {
-    return [...iterateSegments(this.#parts)]
+    const { archives, places } = this.#chain
+    // Neighbouring segments have the same row, which a view of an archive may need long to build.
+    let last: Omit<StoredSegment, 'segment'> | undefined
+    return createLazyArray(this.#count, (position) => {
+      const place = places.get(this.#from + position)
+      const archive = archives.at(place.archive) as RestoreArchive
+      if (last?.archive !== archive)
+        last = { archive, partition: archive.manifest.partitions[place.at] as PartitionBackup }
+      return { archive, partition: last.partition, segment: last.partition.segments[place.index] as ArchiveSegment }
+    })
   }
 }
 
@@ -226,10 +256,13 @@ export const indexArchivePartitions = <Archive extends RestoreArchive>(
 export const listStoredPartitions = (
   archives: readonly RestoreArchive[],
   topics: readonly string[],
-): readonly StoredPartition[] =>
-  [...indexArchivePartitions(archives, new Set(topics))]
-    .flatMap(([topic, rows]) => Array.from(rows, ([partition, parts]) => new ChainPartition(topic, partition, parts)))
+): readonly StoredPartition[] => {
+  const places = new PackedRows<SegmentPlace>({ archive: numberColumn, at: numberColumn, index: numberColumn })
+  const chain = { archives, places }
+  return [...indexArchivePartitions(archives, new Set(topics))]
+    .flatMap(([topic, rows]) => Array.from(rows, ([number, parts]) => new ChainPartition(topic, number, parts, chain)))
     .sort(compareByPartition)
+}
 
 /**
  * Returns the topics that begin again within the chain, each with the reason and the first archive of the current
@@ -259,19 +292,22 @@ export const findRestartsInChain = (
 }
 
 /**
- * Finds the record at position `index` of a partition, counted from 0. Returns the index of its segment (`at`), and its
- * position counted from that segment's start (`within`). The search stops early at a segment with records after
+ * Finds the record at position `index` of a partition, counted from 0. Returns the segments from its own on
+ * (`rest`), and its position counted from their start (`within`). The search stops early at a segment with records after
  * `toTime`, because only reading that segment shows how many of its records count.
  */
 export const locateRecordInSegments = (
   segments: readonly StoredSegment[],
   index: number,
   toTime: number | null,
-): { readonly at: number; readonly within: number } | null => {
+): { readonly rest: readonly StoredSegment[]; readonly within: number } | null => {
   let recordsBefore = 0
   for (const [at, { segment }] of segments.entries()) {
     const hasLateRecords = toTime !== null && segment.maxTimestamp > toTime
-    if (hasLateRecords || index < recordsBefore + segment.records) return { at, within: index - recordsBefore }
+    if (hasLateRecords || index < recordsBefore + segment.records) {
+      const rest = createLazyArray(segments.length - at, (position) => segments[at + position] as StoredSegment)
+      return { rest, within: index - recordsBefore }
+    }
     recordsBefore += segment.records
   }
   return null

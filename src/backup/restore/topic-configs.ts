@@ -309,19 +309,29 @@ interface PartitionSegments {
   readonly segments: Segments
 }
 
-/** Returns the segments whose newest record is too old. Without timestamps, the age counts from the restore. */
-const findSegmentsOverAge = (segments: Segments, oldest: Instant | null): Segments =>
-  oldest === null ? [] : segments.filter(({ segment }) => segment.maxTimestamp >= 0 && segment.maxTimestamp < oldest)
-
-/** Returns the oldest segments, until the rest fits the size limit of the topic. */
-const findSegmentsOverSize = (segments: Segments, bytes: number, maxBytes: number | null): Segments => {
-  if (maxBytes === null) return []
-  let remainingBytes = bytes
-  return segments.filter(({ segment }) => {
+/**
+ * Counts the records of the segments whose newest record is too old, and of the oldest ones until the rest fits the
+ * size limit of the topic. Without timestamps, the age counts from the restore.
+ */
+const countExpiring = (stored: PartitionSegments, oldest: Instant | null, maxBytes: number | null): ExpiringRecords => {
+  const limits = new Set<'age' | 'size'>()
+  let [records, remainingBytes] = [0, stored.bytes]
+  for (const { segment } of stored.segments) {
     remainingBytes -= segment.bytes
-    return remainingBytes >= maxBytes
-  })
+    const isOverAge = oldest !== null && segment.maxTimestamp >= 0 && segment.maxTimestamp < oldest
+    const isOverSize = maxBytes !== null && remainingBytes >= maxBytes
+    if (isOverAge) limits.add('age')
+    if (isOverSize) limits.add('size')
+    if (isOverAge || isOverSize) records += segment.records
+  }
+  return { records, partitions: records > 0 ? [stored.partition] : [], by: [...limits] }
 }
+
+export const addExpiringRecords = (all: readonly ExpiringRecords[]): ExpiringRecords => ({
+  records: sumBy(all, ({ records }) => records),
+  partitions: all.flatMap(({ partitions }) => partitions),
+  by: (['age', 'size'] as const).filter((limit) => all.some(({ by }) => by.includes(limit))),
+})
 
 /**
  * Returns the restored records that Kafka's retention would delete at once under these settings. The count is a lower
@@ -337,19 +347,8 @@ export const findExpiringRecords = (
   const maxBytes = getRetentionBytes(configs, defaults)
   if (retention === null && maxBytes === null) return NOTHING_EXPIRES
 
-  const found = partitions.map((stored) => {
-    const { segments, bytes } = stored
-    const overAge = findSegmentsOverAge(segments, retention === null ? null : now - retention)
-    const overSize = findSegmentsOverSize(segments, bytes, maxBytes)
-    const records = sumBy(new Set([...overAge, ...overSize]), ({ segment }) => segment.records)
-    return { partition: stored.partition, records, age: overAge.length > 0, size: overSize.length > 0 }
-  })
-
-  return {
-    records: sumBy(found, ({ records }) => records),
-    partitions: found.filter(({ records }) => records > 0).map(({ partition }) => partition),
-    by: (['age', 'size'] as const).filter((limit) => found.some((each) => each[limit])),
-  }
+  const oldest = retention === null ? null : now - retention
+  return addExpiringRecords(partitions.map((stored) => countExpiring(stored, oldest, maxBytes)))
 }
 
 /** Records that expire this soon after a restore count as lost by it: no consumer has had time to read them. */

@@ -11,14 +11,14 @@
 // Every worker does step 2 for its shard, and at record level also decodes the batches of its shard. The other checks
 // cannot be split, so the first worker alone does them.
 
-import { sumBy } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { type ArchiveProblem, CorruptArchiveError } from '../format/errors.ts'
 import { formatBackupGap, listBackupGaps } from '../format/gaps.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { type ChainRoute, findChainRoute, openBackupChain } from '../read/chain.ts'
+import { type ChainRoute, findChainRoute, indexUndamaged, openBackupChain } from '../read/chain.ts'
 import { isMendedBy } from '../read/links.ts'
 import { type BackupArchive, loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { assignShardsBySize } from '../shards/balance.ts'
@@ -72,14 +72,14 @@ export const readChainLinks = async (
   name: string,
   signal: AbortSignal,
 ): Promise<readonly ChainLinkStatus[]> => {
-  const links: ChainLinkStatus[] = []
+  const links = new Map<string, ChainLinkStatus>()
   const { last, findParent } = await findChainRoute(store, name, signal)
-  for (let next: string | undefined = last; next !== undefined && !links.some((link) => link.name === next); ) {
+  for (let next: string | undefined = last; next !== undefined && !links.has(next); ) {
     const link: ChainLinkStatus = await readChainLink(store, next, next === last, signal)
-    links.unshift(link)
+    links.set(next, link)
     next = link.backupManifest === null ? undefined : findParent(link.backupManifest)
   }
-  return links
+  return [...links.values()].reverse()
 }
 
 interface ChainCheckTask {
@@ -293,7 +293,13 @@ export const checkBackupChain = async (
       // Check the links between the archives that were read above, and do not list the store again. A merge may have
       // replaced some of them meanwhile.
       const parents = new Map(links.map(({ name }, at) => [name, links[at - 1]?.name]))
-      const route: ChainRoute = { last, known: [...parents.keys()], findParent: ({ name }) => parents.get(name) }
+      const listed = indexUndamaged({ backups: compact(links.map((link) => link.backupManifest)), damaged: [] })
+      const route: ChainRoute = {
+        last,
+        known: [...parents.keys()],
+        listed,
+        findParent: ({ name }) => parents.get(name),
+      }
       await openBackupChain(store, last, keyring, signal, route)
       return []
     }, last)

@@ -39,6 +39,7 @@ import {
 } from '../format/manifest.ts'
 import { buildManifestIndex, buildPartitionIndex, type ManifestRowVisitor } from '../format/manifest-index.ts'
 import { ArchiveManifestParser, parseBackupMetadata, validateGroupBackup } from '../format/manifest-json.ts'
+import { ManifestTables } from '../format/manifest-tables.ts'
 
 /**
  * The largest segment. A segment has up to 15 MiB, or a single batch, which brokers limit by socket.request.max.bytes
@@ -140,7 +141,7 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
 
 /** Returns the fields of the manifest file that contradict the manifest in the archive, or that kdr did not write. */
 const findManifestFileProblems = (
-  text: string,
+  text: string | null,
   backupManifest: BackupManifest,
   manifest: ArchiveManifest,
 ): string[] => {
@@ -151,6 +152,7 @@ const findManifestFileProblems = (
     JSON.stringify(value) === JSON.stringify(expectedFields[key]) ? [] : [key],
   )
   if (differing.length > 0) return [`it differs from the manifest in the archive: ${differing.join(', ')}`]
+  if (text === null) return []
   const { content } = splitChecksum(
     parseJsonOrThrow(text, (what) => corruptArchiveError({ where: toManifestFileName(backupManifest.name), what })),
   )
@@ -172,17 +174,17 @@ const nameManifests = ({ name, parts }: BackupManifest) => ({
 })
 
 /**
- * Checks both manifests and builds the index of the entries. `text` is that of the manifest file. `where` names the two
- * manifests in the problems.
+ * Checks both manifests and builds the index of the entries. `text` is that of the manifest file, or null if
+ * only a listing has its fields. `where` names the two manifests in the problems. The index goes into `tables`.
  */
 export const checkManifestConsistency = (
-  text: string,
+  text: string | null,
   backupManifest: BackupManifest,
   manifest: ArchiveManifest,
-  where = nameManifests(backupManifest),
+  { where = nameManifests(backupManifest), tables = new ManifestTables() } = {},
 ) => {
   const checks = createRowChecker(backupManifest, manifest)
-  const index = buildManifestIndex(manifest, checks.visitor)
+  const index = buildManifestIndex(manifest, checks.visitor, tables)
   const inArchive = compact([
     manifest.status === 'in-progress' && 'it is the manifest of an unfinished archive',
     backupManifest.manifest.bytes > computeMaxManifestBytes(backupManifest.manifest.length) &&
@@ -348,12 +350,9 @@ export const readBackNewManifest = async (name: string, text: Iterable<Buffer>):
 export const checkNewManifestFile = (name: string, text: string, own: HashedManifest): void => {
   const where = { file: 'its backup manifest', inArchive: 'its manifest' }
   try {
-    const [problem] = checkManifestConsistency(
-      text,
-      parseBackupManifest(text, where.file),
-      own.manifest,
+    const [problem] = checkManifestConsistency(text, parseBackupManifest(text, where.file), own.manifest, {
       where,
-    ).problems
+    }).problems
     if (problem !== undefined) throw new UnreadableArchiveError(name, formatArchiveProblem(problem))
   } catch (error) {
     throw error instanceof UnreadableArchiveError ? error : new UnreadableArchiveError(name, errorMessage(error), error)

@@ -84,6 +84,16 @@ const describeBackupCheck = (options: RestoreOptions): Pick<Step, 'title' | 'why
   }
 }
 
+const MAX_NAMED_ARCHIVES = 10
+
+/** Names the archives of a chain, and of a long one only the first and the last. */
+const listChainNames = (archives: ChosenBackup['archives']): readonly string[] => {
+  const names = archives.map(({ name }) => name)
+  return names.length > MAX_NAMED_ARCHIVES
+    ? names.toSpliced(1, names.length - 2, plural(names.length - 2, 'other archive'))
+    : names
+}
+
 export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext['open']): Decision<ChosenBackup> =>
   decide<ChosenBackup>({
     id: 'choose-backup',
@@ -142,7 +152,7 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
       options.isTopicRecovery
         ? 'write their digest to the journal'
         : {
-            sentence: `restore from ${archives.map(({ name }) => name).join(', then ')}`,
+            sentence: `restore from ${listChainNames(archives).join(', then ')}`,
             commands: [formatShowCommand(options)],
           },
     brief: ({ archives, status, incomplete, lossy, borrowed, gaps }) =>

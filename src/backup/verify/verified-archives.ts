@@ -25,7 +25,8 @@ const TIME_TOLERANCE_MS = minutes(10)
 interface ArchiveReading {
   readonly at: Instant
   readonly file: string
-  readonly archives: ReadonlySet<string>
+  /** Lists their names. A store has many readings of one long chain, so none keeps its list. */
+  readonly listArchives: () => readonly string[]
 }
 
 /**
@@ -36,7 +37,7 @@ interface ArchiveReading {
 const listReadings = async (store: BackupStoreReader, archives: readonly BackupArchive[], signal: AbortSignal) => {
   const records = await listVerifications(store, signal)
   const merges = archives.flatMap(({ manifest: { name, merged } }): ArchiveReading[] =>
-    merged ? [{ at: parseInstant(merged.at), file: toManifestFileName(name), archives: new Set([name]) }] : [],
+    merged ? [{ at: parseInstant(merged.at), file: toManifestFileName(name), listArchives: () => [name] }] : [],
   )
   if (records.length === 0) return merges
 
@@ -49,8 +50,8 @@ const listReadings = async (store: BackupStoreReader, archives: readonly BackupA
   const results = records.flatMap((record): ArchiveReading[] => {
     const last = findArchiveOrStandIn(record.backup, listing, links)
     if (record.outcome === 'corrupt' || last === undefined || !chains.has(last.chain.id)) return []
-    const names = listChain(last, links).map(({ name }) => name)
-    return [{ at: record.at, file: toVerificationFileName(record), archives: new Set(names) }]
+    const listArchives = () => listChain(last, links).map(({ name }) => name)
+    return [{ at: record.at, file: toVerificationFileName(record), listArchives }]
   })
   return [...merges, ...results]
 }
@@ -93,7 +94,11 @@ export const findVerifiedArchives = async (
   ])
   const times = new Map(folders.flat().map(({ name, modified }) => [name, modified]))
   const getModified = (file: string): Instant => times.get(file) ?? Number.NaN
-  const isVerified = (archive: BackupArchive): boolean =>
-    readings.some((one) => one.archives.has(archive.manifest.name) && isUnchangedSince(archive, one, getModified))
-  return new Set(archives.filter(isVerified).map(({ manifest }) => manifest.name))
+  const unverified = new Map(archives.map((archive) => [archive.manifest.name, archive]))
+  for (const reading of readings)
+    for (const name of reading.listArchives()) {
+      const archive = unverified.get(name)
+      if (archive !== undefined && isUnchangedSince(archive, reading, getModified)) unverified.delete(name)
+    }
+  return new Set(names.filter((name) => !unverified.has(name)))
 }

@@ -7,6 +7,7 @@ import type { RestoreOptions } from '../../../../backup/restore/options.ts'
 import { pick } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { advise, kdr, type Message } from '../../../../model/advice.ts'
+import { limitHeapGrowth } from '../../../../model/memory.ts'
 import type { RestoreChoices } from '../../../../operations/requests.ts'
 import { chooseRestoreOptions, restore } from '../../../../operations/restore/restore.ts'
 import { groupFlags } from '../../../command-loader.ts'
@@ -111,6 +112,8 @@ const parseRestoreScope = (word: string | undefined): RestoreOptions['what'] =>
   word === 'metadata' || word === 'data' ? word : 'all'
 
 export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
+  // The load would do this too, but the listing of a long chain comes first.
+  limitHeapGrowth()
   const { args, options } = invocation
   const inPods = isInClusterRequested(invocation)
   const [backupArgument = '', what] = args

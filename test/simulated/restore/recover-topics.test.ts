@@ -103,7 +103,7 @@ describe('the recovery of several topics', () => {
     const { lines, events, result } = await transcribeRun((await mall.compose(topicScenario, ALL)).deps)
     expect([result.exit, await mall.readAll(), await mall.readOffsets()], result.why).toEqual(['ok', BACK, OFFSETS])
     const answers = events.flatMap((event) => (event.type === 'gate.answered' ? [event.answer] : []))
-    expect(answers.filter((answer) => answer !== 'a')).toEqual(['2'])
+    expect(answers.filter((answer) => answer !== 'a')).toEqual(['delete 2 topics'])
 
     const reporter = createDataRecoveryReporter({ columns: 80 })
     for (const event of events) reporter.sink(event)

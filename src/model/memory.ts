@@ -209,3 +209,12 @@ export const limitHeapGrowth = (): void => {
   v8.setFlagsFromString('--semi-space-growth-factor=1')
   v8.setFlagsFromString(`--heap-growing-percent=${OLD_HEAP_GROWTH_PERCENT}`)
 }
+
+/** For a heap of 200 MiB that stays in use, doubling costs more memory than the collections cost time. */
+const LARGE_HEAP_GROWTH_PERCENT = 25
+
+/** Like `limitHeapGrowth`, for a process that is about to keep hundreds of thousands of objects. */
+export const limitLargeHeapGrowth = (): void => {
+  limitHeapGrowth()
+  v8.setFlagsFromString(`--heap-growing-percent=${LARGE_HEAP_GROWTH_PERCENT}`)
+}

@@ -4,6 +4,7 @@
 
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { hasCode, KdrError } from '../../errors.ts'
+import { limitLargeHeapGrowth } from '../../model/memory.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { forEachConcurrently, mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -162,6 +163,8 @@ export const PARALLEL_ARCHIVES = 8
 /** Opening an archive with a small manifest mostly waits for the store, and takes little memory. */
 const PARALLEL_SMALL_MANIFESTS = 32
 const MAX_SMALL_MANIFEST_BYTES = MIB
+/** An opened archive keeps about 3 KB on the heap, with its row of the listing. */
+const MIN_LONG_CHAIN_ARCHIVES = 20_000
 
 /**
  * Opens the archives of a route in parallel, the newest first, and stops at the first error. Returns the function that
@@ -173,6 +176,7 @@ export const openKnownArchives = async (
   keyring: ArchiveKeyring | null,
   signal: AbortSignal,
 ) => {
+  if (known.length >= MIN_LONG_CHAIN_ARCHIVES) limitLargeHeapGrowth()
   const openOne = createArchiveOpener(store, keyring)
   const opened = new Map<string, Promise<IndexedArchive>>()
   const open = (name: string): Promise<IndexedArchive> => {

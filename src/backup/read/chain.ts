@@ -3,7 +3,7 @@
 // a restore that lacks records would look like a success.
 
 import { omitUndefined, sumBy } from '../../collections.ts'
-import { hasCode, KdrError } from '../../errors.ts'
+import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { limitLargeHeapGrowth } from '../../model/memory.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { forEachConcurrently, mapConcurrently } from '../../ports/async.ts'
@@ -19,7 +19,7 @@ import {
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
-import { scanIfMerged, scanStoreFor } from './catalog.ts'
+import { scanChain, scanStoreFor } from './catalog.ts'
 import {
   type BackupListing,
   chooseChainToRestore,
@@ -116,6 +116,8 @@ export interface ChainRoute {
   findParent(backup: Pick<BackupManifest, 'name' | 'chain'>): string | undefined
 }
 
+const NO_BACKUPS: BackupListing = { backups: [], damaged: [] }
+
 export const indexUndamaged = ({ backups, damaged }: BackupListing): ChainRoute['listed'] => {
   const listed = new Map<string, BackupManifest>()
   for (const backup of backups) listed.set(backup.name, backup)
@@ -124,9 +126,9 @@ export const indexUndamaged = ({ backups, damaged }: BackupListing): ChainRoute[
 }
 
 /**
- * Finds which archives make up the chain of a backup. Without merged archives, each backup simply names the one before
- * it. `chosen` is the result of an earlier call, which is kept as long as the store has all its archives. Throws the
- * store's errors.
+ * Finds which archives make up the chain of a backup. If kdr may not list the store, it follows the parent that each
+ * backup names. `chosen` is the result of an earlier call, which is kept as long as the store has all its archives.
+ * Throws the store's errors.
  */
 export const findChainRoute = async (
   store: BackupStoreReader,
@@ -134,16 +136,16 @@ export const findChainRoute = async (
   signal: AbortSignal,
   chosen: readonly ArchiveReference[] = [],
 ): Promise<ChainRoute> => {
-  const listing = await scanIfMerged(store, name, signal)
-  const last = listing === null ? undefined : findArchiveOrStandIn(name, listing, linkBackups(listing))
-  const chain = listing === null || last === undefined ? [] : chooseChainToRestore(last, listing)
-  const digests = new Set(listing?.backups.map(({ manifest }) => manifest.sha256))
+  const listing = await scanChain(store, name, signal).catch(onCode(NO_BACKUPS, 'store-denied'))
+  const last = findArchiveOrStandIn(name, listing, linkBackups(listing))
+  const chain = last === undefined ? [] : chooseChainToRestore(last, listing)
+  const digests = new Set(listing.backups.map(({ manifest }) => manifest.sha256))
   const route = chosen.at(-1)?.name === name && chosen.every(({ sha256 }) => digests.has(sha256)) ? chosen : chain
   const parents = new Map(route.map((link, at) => [link.name, route[at - 1]?.name]))
   return {
     last: last?.name ?? name,
     known: [...parents.keys()],
-    listed: indexUndamaged(listing ?? { backups: [], damaged: [] }),
+    listed: indexUndamaged(listing),
     findParent: (backup) => parents.get(backup.name) ?? backup.chain.parent?.name,
   }
 }

@@ -78,8 +78,8 @@ const explainConnectionLimit = (survey: Survey, broker: number) => {
   if (!limit || !registered || !reachable || !isKnownTrue(registered) || !isUnknownBecause(reachable, 'timeout'))
     return null
   return {
-    because: `it may have reached ${limit.key}=${limit.value}, at which new connections get no answer`,
-    advice: 'count its connections, and end a client that leaks them',
+    because: `it may have reached ${limit.key}, at which new connections get no answer`,
+    advice: `compare its connections with ${limit.key}=${limit.value}, and end a client that leaks them`,
   }
 }
 

@@ -152,8 +152,8 @@ describe('a running broker that refuses kdr', () => {
   ])('has max.connections=%s named if that can be why it is silent', (limit, isNamed) => {
     const reachable = unknownBecause('timeout', 'no answer', 'test')
     const silent = changeBroker(makeHealthySurvey('kraft'), 2, { reachable })
-    const { because } = diagnose(changeNode(silent, 'kafka2', { configured: asKnown({ 'max.connections': limit }) }))
-    expect(spellCommands(because).includes('it may have reached max.connections=')).toBe(isNamed)
+    const { instead } = diagnose(changeNode(silent, 'kafka2', { configured: asKnown({ 'max.connections': limit }) }))
+    expect(instead?.includes(`with max.connections=${limit}`)).toBe(isNamed)
   })
 
   it.each<[Partial<ClusterNode>, string]>([

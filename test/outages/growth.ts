@@ -103,7 +103,7 @@ const LINK_FAULTS = {
   'drops packets above 576 bytes': 'meta length > 576',
 }
 
-const SLOW_BROKER = near('broker 1\\b|kafka1', 'slow|time[sd]? out|timing out|takes|took|network|link')
+const SLOW_BROKER = near('broker 1\\b|kafka1', 'is slow|unanswered|times out|network')
 
 /** The rules match only the ports at which the node serves clients and brokers. */
 export const badLink = (shape: Shape, fault: keyof typeof LINK_FAULTS): Change => ({

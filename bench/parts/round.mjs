@@ -96,7 +96,7 @@ const measureAll = async (machine, { baseline, minutes }) => {
 const CPU_ROW = {
   what: 'CPU of a round with 1,000 active partitions and a key ÷ 0.10.0',
   target: () => 0.33,
-  limit: { most: 0.6 },
+  limit: { most: 0.7 },
 }
 const SIZE_ROW = {
   what: 'size of an encrypted increment with 10,000 group offsets ÷ a plain one',

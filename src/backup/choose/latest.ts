@@ -7,11 +7,10 @@ import { advise } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { findBackup, noUsableBackupError, type StoreListing, scanStoreFor } from '../read/catalog.ts'
+import { findBackup, hasChangedChain, noUsableBackupError, type StoreListing, scanStoreFor } from '../read/catalog.ts'
 import { describeGaps, formatGapRestore, openRemainingChain, selectGaps } from '../read/chain-gaps.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import { type BackupListing, linkBackups, omitVerifiedDamage } from '../read/links.ts'
-import { hasChangedHour } from '../read/sealed-hours.ts'
 import type { NotRestoredItem } from '../restore/options.ts'
 import { type BackupAfterReset, findBackupAfterReset } from './after-reset.ts'
 import { type BackupCriteria, DEFECT_CODES, filterOwnBackups, listRebuildCandidates } from './candidates.ts'
@@ -95,19 +94,12 @@ export const chooseLatest = async (
   request: LatestRequest,
   signal: AbortSignal,
 ): Promise<LatestBackup> => {
-  const around = [request.toTime]
-  let listing = await scanStoreFor(store, { around }, signal)
+  const listing = await scanStoreFor(store, { around: [request.toTime] }, signal)
   const id = await chooseCluster(store, listing, request, signal)
-  const selectOwn = () => (id === undefined ? listing.backups : listClusterHistory(listing.backups, id))
-  // The folds of a chain may be hours old, so only its files show that it is still whole.
-  for (let isChecked = false; !isChecked; ) {
-    const { backup } = chooseLatestBackup(listing, selectOwn(), request.allowGaps)
-    const folds = listing.backups.filter(({ folded, chain }) => folded !== undefined && chain.id === backup?.chain.id)
-    isChecked = !(await hasChangedHour(store, folds, signal))
-    if (!isChecked) listing = await scanStoreFor(store, { around }, signal)
-  }
-  const among = selectOwn()
+  const among = id === undefined ? listing.backups : listClusterHistory(listing.backups, id)
   const { backup: newest, passedOver } = chooseLatestBackup(listing, among, request.allowGaps)
+  // The listing of old hours may be outdated, so only its files show that the chain is still whole.
+  if (await hasChangedChain(store, { listing, last: newest }, signal)) return chooseLatest(store, request, signal)
   if (newest === null) {
     const rest = await findRemainder(store, listing, passedOver, signal)
     const command = rest && request.what && formatGapRestore(rest.name, request.what, store.location)

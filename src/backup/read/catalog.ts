@@ -33,10 +33,11 @@ import {
   getOriginal,
   linkBackups,
   listChain,
+  listRemainingChain,
 } from './links.ts'
 import { readManifestFiles } from './manifest-files.ts'
 import { headManifestFile, openArchive } from './read-archive.ts'
-import { listShownObjects, listWholeHours, noteChangedObjects } from './sealed-hours.ts'
+import { hasChangedHour, listShownObjects, listWholeHours, noteChangedObjects } from './sealed-hours.ts'
 import { writeStoreIndex } from './store-index.ts'
 
 export interface ParentBackup {
@@ -116,13 +117,44 @@ const readListing = async (
   return { backups: orderBackups(backups).map(({ backup }) => backup), damaged, loose: filterUnlistedParts(objects) }
 }
 
-/** Lists the hours that may hide the parent of a listed backup, or the members of a damaged merged archive. */
-const listNeededHours = ({ backups, damaged }: BackupListing, hours: readonly SealedHour[]): readonly SealedHour[] => {
-  if (hours.length === 0) return []
+/** Names the backups that are damaged, and the parents that the listing lacks. */
+const listLackedBackups = ({ backups, damaged }: BackupListing): readonly string[] => {
   const originals = new Set(backups.map((backup) => getOriginal(backup).name))
   const missing = backups.flatMap(({ chain: { parent } }) => (parent && !originals.has(parent.name) ? parent.name : []))
-  const byHour = groupBy([...missing, ...damaged.map(({ name }) => name)], findHourOfName)
+  return [...missing, ...damaged.map(({ name }) => name)]
+}
+
+/** Selects the hours that may hide a backup of one of these names, or its members. */
+const selectHidingHours = (hours: readonly SealedHour[], names: readonly string[]): readonly SealedHour[] => {
+  const byHour = groupBy(names, findHourOfName)
   return hours.filter((hour) => byHour.get(hour.hour)?.some((name) => mayHideBackup(hour, name)))
+}
+
+/** Lists the store, and unfolds the hours that were `asked` for, and those that may hide what a chain lacks. */
+const scanAndUnfold = async (
+  store: BackupStoreReader,
+  { asked, withReplaced, cache }: { asked: ReadonlySet<string>; withReplaced: boolean; cache: CatalogCache },
+  signal: AbortSignal,
+): Promise<StoreListing> => {
+  const shown = await listShownObjects(store, signal, cache)
+  forgetDeleted(cache, shown.objects)
+  const corrupt = findCorruptBackups(await listVerifications(store, signal))
+  const hiding = shown.hours.filter(hasHiddenBackups)
+  const wanted = hiding.filter(({ hour, hidesReplaced }) => asked.has(hour) || (withReplaced && hidesReplaced))
+  const unfolded = new Set([...wanted, ...selectHidingHours(hiding, [...corrupt])].map(({ hour }) => hour))
+  for (;;) {
+    const folded = hiding.filter(({ hour }) => !unfolded.has(hour))
+    const objects = [
+      ...shown.objects.filter(({ name }) => !unfolded.has(findHourOfName(name) ?? '')),
+      ...(await listWholeHours(store, [...unfolded], cache, signal)),
+    ]
+    const folds = folded.flatMap((hour) => hour.folds)
+    const listing = await readListing(store, objects, { folds, corrupt, cache }, signal)
+    if (folded.length === 0) return listing
+    const needed = selectHidingHours(folded, listLackedBackups(listing))
+    if (needed.length === 0) return { ...listing, hidesBackups: true }
+    for (const { hour } of needed) unfolded.add(hour)
+  }
 }
 
 /**
@@ -134,29 +166,27 @@ export const scanStoreFor = async (
   { around = [], withReplaced = false, cache = getCatalogCache(store) }: ScanRequest,
   signal: AbortSignal,
 ): Promise<StoreListing> => {
-  const shown = await listShownObjects(store, signal, cache)
-  forgetDeleted(cache, shown.objects)
-  const corrupt = findCorruptBackups(await listVerifications(store, signal))
   const asked = new Set(compact(around).flatMap(listHoursAround))
-  const isWanted = (hour: SealedHour): boolean =>
-    (withReplaced && hour.hidesReplaced) ||
-    (asked.has(hour.hour) && hasHiddenBackups(hour)) ||
-    [...corrupt].some((name) => mayHideBackup(hour, name))
-
-  const unfolded = new Set(shown.hours.filter(isWanted))
   for (;;) {
-    const folded = shown.hours.filter((hour) => hasHiddenBackups(hour) && !unfolded.has(hour))
-    const whole = new Set<string | undefined>(Array.from(unfolded, ({ hour }) => hour))
-    const objects = [
-      ...shown.objects.filter(({ name }) => whole.size === 0 || !whole.has(findHourOfName(name))),
-      ...(await listWholeHours(store, compact([...whole]), cache, signal)),
-    ]
-    const folds = folded.flatMap((hour) => hour.folds)
-    const listing = await readListing(store, objects, { folds, corrupt, cache }, signal)
-    const needed = listNeededHours(listing, folded)
-    if (needed.length === 0) return folded.length === 0 ? listing : { ...listing, hidesBackups: true }
-    for (const hour of needed) unfolded.add(hour)
+    const listing = await scanAndUnfold(store, { asked, withReplaced, cache }, signal)
+    // A sealed hour proves no fault, because the operator may just have thawed an archive, or put one back.
+    const doubts = [...asked, ...listLackedBackups(listing), ...listing.loose.map(({ name }) => name)]
+    if (!(await hasChangedHour(store, doubts, signal, cache))) return listing
   }
+}
+
+/**
+ * Compares the archives that a restore of `last` reads with the store's files. Returns true if the listing is outdated
+ * there, which the next scan mends. Throws the store's errors.
+ */
+export const hasChangedChain = (
+  store: BackupStoreReader,
+  { listing, last }: { readonly listing: BackupListing; readonly last: BackupManifest | null | undefined },
+  signal: AbortSignal,
+  cache = getCatalogCache(store),
+): Promise<boolean> => {
+  const names = last ? listRemainingChain(last, listing).map(({ name }) => name) : []
+  return hasChangedHour(store, names, signal, cache)
 }
 
 /** The usual scan. It is enough to find the newest backups, and those on either side of any event. */
@@ -198,6 +228,7 @@ export const scanChain = async (
 ): Promise<StoreListing> => {
   const listing = await scanStoreFor(store, { around: [name], cache }, signal)
   const last = findArchiveOrStandIn(name, listing, linkBackups(listing))
+  if (await hasChangedChain(store, { listing, last }, signal, cache)) return scanChain(store, name, signal, cache)
   const folds = listing.backups.filter(
     ({ folded, chain }) => folded !== undefined && chain.id === last?.chain.id && chain.sequence <= last.chain.sequence,
   )

@@ -42,6 +42,8 @@ export interface ListingRules {
 export const readBackupPins = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly BackupPin[]> =>
   (await readAllNotes(store, signal).catch(onCode([], 'store-denied', 'object-archived'))).flatMap(listNotedBackups)
 
+const findLastHour = ({ hours }: SealedHours): string => [...hours.keys()].sort().at(-1) ?? ''
+
 /** One listing of a store. It also brings the cache's sealed hours up to date, which other listings may do meanwhile. */
 class HourSealer {
   readonly #store: BackupStoreReader
@@ -89,9 +91,11 @@ class HourSealer {
   /** Seals an hour, which it lists unless it gets its objects. The hour is stale until that has worked. */
   async #seal(hour: string, listed?: readonly StoredObject[]): Promise<void> {
     const { stale } = this.#sealed
+    // This process may have changed the hour since the store listed these objects.
+    const current = stale.has(hour) ? undefined : listed
     const mark = Symbol()
     stale.set(hour, mark)
-    const objects = listed ?? (await listStoredObjects(this.#store, hour, this.#signal))
+    const objects = current ?? (await listStoredObjects(this.#store, hour, this.#signal))
     const sealed = await this.#foldUnlessKnown(hour, objects)
     for (const hours of [this.#hours, this.#sealed.hours])
       if (objects.length === 0) hours.delete(hour)
@@ -112,7 +116,7 @@ class HourSealer {
     const isRecent = sealed.listedAt > 0 && age < (this.#rules.maxAge ?? MAX_LISTING_AGE_MS)
     if (!isRecent || !areWorthSkipping(sealed.hours.values())) return
     this.#hours = new Map(sealed.hours)
-    this.#jump = { last: [...sealed.hours.keys()].sort().at(-1) ?? '', stale: new Set(sealed.stale.keys()) }
+    this.#jump = { last: findLastHour(sealed), stale: new Set(sealed.stale.keys()) }
   }
 
   /** Yields the objects at the top of the store, without those that it jumps over. */
@@ -212,30 +216,41 @@ export const listShownObjects = (
   cache = getCatalogCache(store),
 ): Promise<ShownObjects> => cache.listShown?.(signal) ?? listAndSeal(store, cache, {}, signal)
 
+/** Makes the next listing take the hour of this name from the store itself. */
+export const markHourStale = ({ sealed }: CatalogCache, name: string): void => {
+  const hour = findHourOfName(name)
+  if (hour !== undefined) sealed.stale.set(hour, Symbol())
+}
+
 /** Tells the cache of objects that this process has written or deleted. */
 export const noteChangedObjects = (cache: CatalogCache, names: readonly string[]): void => {
   for (const hour of compact(names.map(findHourOfName))) {
-    cache.sealed.stale.set(hour, Symbol())
+    markHourStale(cache, hour)
     cache.unfolded.delete(hour)
   }
+}
+
+/** Lists all objects of an old hour, once for each seal. If they are not those of the seal, the hour becomes stale. */
+const listWholeHour = async (store: BackupStoreReader, hour: string, cache: CatalogCache, signal: AbortSignal) => {
+  const { unfolded, sealed } = cache
+  const known = unfolded.get(hour)?.objects
+  const objects = known ?? (await listStoredObjects(store, hour, signal))
+  unfolded.set(hour, { objects, isUsed: true })
+  const hasChanged =
+    known === undefined && digestObjects(objects) !== (sealed.hours.get(hour)?.digest ?? digestObjects([]))
+  if (hasChanged) markHourStale(cache, hour)
+  return { objects, hasChanged }
 }
 
 /** Lists all objects of these sealed hours. Throws the store's errors. */
 export const listWholeHours = async (
   store: BackupStoreReader,
   hours: readonly string[],
-  { unfolded, sealed }: CatalogCache,
+  cache: CatalogCache,
   signal: AbortSignal,
 ): Promise<readonly StoredObject[]> => {
-  const lists = await mapConcurrently(hours, PARALLEL_HOURS, async (hour) => {
-    const known = unfolded.get(hour)?.objects
-    const objects = known ?? (await listStoredObjects(store, hour, signal))
-    if (known === undefined && digestObjects(objects) !== sealed.hours.get(hour)?.digest)
-      sealed.stale.set(hour, Symbol())
-    unfolded.set(hour, { objects, isUsed: true })
-    return objects
-  })
-  return lists.flat()
+  const lists = await mapConcurrently(hours, PARALLEL_HOURS, (hour) => listWholeHour(store, hour, cache, signal))
+  return lists.flatMap(({ objects }) => objects)
 }
 
 /** Lists the top of the store with all files of the backups of these names. Throws the store's errors. */
@@ -246,18 +261,23 @@ export const listObjectsAround = async (store: BackupStoreReader, names: readonl
   return [...objects, ...(await listWholeHours(store, folded, getCatalogCache(store), signal))]
 }
 
-/** Lists the hours of these backups again. If one has changed, the next scan shows that. Throws the store's errors. */
+/**
+ * Lists the hours of these names, if scans jump over them. Returns true if one has changed, which the next scan then
+ * shows. Throws the store's errors.
+ */
 export const hasChangedHour = async (
   store: BackupStoreReader,
-  backups: readonly { readonly name: string }[],
+  names: readonly string[],
   signal: AbortSignal,
+  cache = getCatalogCache(store),
 ): Promise<boolean> => {
-  const cache = getCatalogCache(store)
-  // Without a clock, every scan has listed the whole store.
-  if (cache.clock === null) return false
-  const hours = unique(compact(backups.map(({ name }) => findHourOfName(name))))
-  await listWholeHours(store, hours, cache, signal)
-  return hours.some((hour) => cache.sealed.stale.has(hour))
+  const { clock, listShown, sealed } = cache
+  // Without a clock no scan jumps, and a reader with a shared listing has accepted its age.
+  if (clock === null || listShown !== undefined || !areWorthSkipping(sealed.hours.values())) return false
+  const last = findLastHour(sealed)
+  const hours = unique(compact(names.map(findHourOfName))).filter((hour) => hour <= last)
+  const lists = await mapConcurrently(hours, PARALLEL_HOURS, (hour) => listWholeHour(store, hour, cache, signal))
+  return lists.some(({ hasChanged }) => hasChanged)
 }
 
 /** Lists the whole store, so that the following scans show every missing archive. Throws the store's errors. */

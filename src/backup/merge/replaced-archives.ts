@@ -24,10 +24,10 @@ import {
   linkBackups,
 } from '../read/links.ts'
 import { listLeasedArchives } from '../read/read-leases.ts'
+import { markHourStale } from '../read/sealed-hours.ts'
 import { isShardedBackupAbandoned, listPendingShardedBackups } from '../shards/shard-files.ts'
 import { verifyArchiveFiles } from '../verify/verify-file.ts'
-import type { MergeCandidate } from './plan-merges.ts'
-import { isMergeable } from './plan-merges.ts'
+import { isMergeable, type MergeCandidate } from './plan-merges.ts'
 
 /**
  * How long kdr keeps the members after their merge. A command that has just listed the store needs that time to write
@@ -198,7 +198,10 @@ export const listReplacedArchives = async (
       continue
     const hasMembers = findMembers(archive).length > 0 || merged.replaces.some((one) => halfDeleted.has(one.name))
     const isDue = hasMembers && parseInstant(merged.at) <= now - DELETE_AFTER_MS
-    if (isDue && (await isIntact(store, archive, cache, signal))) addMembers(archive)
+    if (!isDue || !(await isIntact(store, archive, cache, signal))) continue
+    addMembers(archive)
+    // The call with the lock must see that the merged archive still exists.
+    markHourStale(cache, name)
   }
   if (removals.size === 0 || (await isIncrementPending(store, now, signal))) return []
 

@@ -15,8 +15,8 @@ import type { PrunePolicy } from './retention-rules.ts'
 import { findSpareTopics } from './spare-topics.ts'
 
 /**
- * Returns what to keep and what to delete. This reads the manifest, the table of contents, of every listed archive. Throws the
- * errors of `planPrune` and of the store.
+ * Returns what to keep and what to delete. This reads the manifest, the table of contents, of every listed archive.
+ * Throws the errors of `planPrune` and of the store.
  */
 export const planStorePrune = async (
   store: BackupStoreReader,
@@ -28,7 +28,8 @@ export const planStorePrune = async (
   await listWholeStore(store, signal, cache)
   const replaced = await listReplacedArchives(store, { now, inUse, cache, foreign }, signal)
   const around = [...inUse.map(({ backup }) => backup), ...(policy.forgetChains ?? [])]
-  const inventory = await readStoreInventory(store, signal, replaced, { cache, around })
+  // A replaced archive that may not go yet must be deleted with its chain.
+  const inventory = await readStoreInventory(store, signal, replaced, { cache, around, withReplaced: true })
   const notes = await readAllNotes(store, signal)
   const holds = await findLossHolds(store, inventory.backups, signal, notes)
   const spareTopics = await findSpareTopics(store, inventory.backups, notes, signal)

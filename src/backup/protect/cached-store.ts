@@ -107,7 +107,14 @@ export const createCachedStore = (store: BackupStore, clock: Pick<Clock, 'now'>)
     return listing
   }
 
+  const isAmongHidden = (name: string): boolean => {
+    const sealed = catalog.sealed.hours.get(findHourOfName(name) ?? '')
+    return sealed !== undefined && hasHiddenBackups(sealed)
+  }
+
   const listCached = async (folder: string, signal: AbortSignal): Promise<ShownObjects> => {
+    // A change among hidden backups outdates their folds. The listing is then still good for finding single objects.
+    if ([...(listings.get(folder)?.changes.keys() ?? [])].some(isAmongHidden)) listings.delete(folder)
     const { shown, objects, changes } = getListing(folder, signal)
     const all = compact([...new Map([...(await objects), ...changes]).values()])
     return { objects: all.sort((one, other) => (one.name < other.name ? -1 : 1)), hours: (await shown).hours }
@@ -132,9 +139,6 @@ export const createCachedStore = (store: BackupStore, clock: Pick<Clock, 'now'>)
     listings.get(getFolder(name))?.changes.set(name, object)
     noteChangedObjects(catalog, [name])
     if (name.startsWith(NOTES_FOLDER)) pins = undefined
-    // The cached listing cannot show a change among the hidden backups.
-    const sealed = catalog.sealed.hours.get(findHourOfName(name) ?? '')
-    if (sealed !== undefined && hasHiddenBackups(sealed)) listings.delete('')
   }
 
   /**

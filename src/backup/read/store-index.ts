@@ -25,6 +25,8 @@ const MAX_LISTED_INDEXES = 10
 export const MIN_INDEXED_BACKUPS = 200
 /** Each backup that the index lacks costs every reader a request. */
 const MAX_UNINDEXED_BACKUPS = 20
+/** An index of backups that cannot be folded, such as incomplete ones, is large, and so written less often. */
+const MAX_UNINDEXED_SHARE = 0.005
 
 const objectSchema = v.object({
   name: v.string(),
@@ -118,7 +120,8 @@ export const writeStoreIndex = async (
   const { listedAt } = sealed
   const fingerprint = summarizeHours(hours, listedAt)
   const lacking = manifestFiles.filter(({ object }) => !sealed.indexed?.files.has(object.name))
-  if (fingerprint === sealed.indexed?.fingerprint && lacking.length < MAX_UNINDEXED_BACKUPS) return
+  const maxLacking = Math.max(MAX_UNINDEXED_BACKUPS, MAX_UNINDEXED_SHARE * manifestFiles.length)
+  if (fingerprint === sealed.indexed?.fingerprint && lacking.length < maxLacking) return
 
   const earlier = (await listIndexes(store, signal)).map(({ name }) => name)
   const number = Number(INDEX_NAME_PATTERN.exec(earlier[0] ?? '')?.[1] ?? FIRST_INDEX_NUMBER + 1) - 1

@@ -7,7 +7,7 @@ import { hours, type Instant, type Millis } from '../../units.ts'
 import type { BackupContext, CreateBackupPorts } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { scanChain } from '../read/catalog.ts'
+import { scanStoreFor, unfoldBackups } from '../read/catalog.ts'
 import { linkBackups, listChain } from '../read/links.ts'
 
 /**
@@ -50,9 +50,12 @@ export const extendChainLock = async (
 
   locked.checkedAt.set(chain.id, clock.monotonic())
   const extend = async (): Promise<void> => {
-    const listing = await scanChain(store, name, signal, cache)
-    const files = listing.backups
+    const listing = await scanStoreFor(store, { around: [name], cache }, signal)
+    // If the last backup of a fold is locked, so are its hidden ones.
+    const unlocked = listing.backups
       .flatMap((one) => (one.name === name ? listChain(one, linkBackups(listing)) : []))
+      .filter((link) => !locked.files.has(toManifestFileName(link.name)))
+    const files = (await unfoldBackups(store, unlocked, signal, cache))
       .flatMap((link) => [toManifestFileName(link.name), ...link.parts.map((part) => part.name)])
       .filter((file) => !locked.files.has(file))
     await retention.extend(files, until, signal)

@@ -67,22 +67,18 @@ export class ChainVerifier {
    */
   async #recallReadings(chain: readonly BackupManifest[], signal: AbortSignal): Promise<void> {
     const { store, clock } = this.#setup.ports
-    const records = await listVerifications(store, signal)
-    // The result of a hidden backup counts from the parent of its fold back.
-    const isCoveredBy = (backup: string, name: string) => (parents.get(backup) ?? backup) === name
-    const names = new Set(chain.map(({ name }) => name))
+    const listed = new Set(this.#view.listing.backups.map(({ name }) => name))
     const folds = chain.filter(({ folded }) => folded !== undefined)
-    const parents = new Map(
-      records.map(({ backup }) => [
-        backup,
-        names.has(backup) ? backup : findMergedInto(backup, folds)?.chain.parent?.name,
-      ]),
-    )
+    // The result of a hidden backup counts from the parent of its fold back.
+    const records = (await listVerifications(store, signal)).map(({ backup, ...result }) => ({
+      ...result,
+      backup: listed.has(backup) ? backup : findMergedInto(backup, folds)?.chain.parent?.name,
+    }))
     const readAt = new Map<string, Instant>()
     let lastResultAt = Number.NEGATIVE_INFINITY
     for (const { name, manifest, merged } of chain.toReversed()) {
       for (const { backup, at, outcome } of records)
-        if (isCoveredBy(backup, name) && outcome !== 'corrupt') lastResultAt = Math.max(lastResultAt, at)
+        if (backup === name && outcome !== 'corrupt') lastResultAt = Math.max(lastResultAt, at)
       const mergedAt = merged === undefined ? lastResultAt : parseInstant(merged.at)
       // A time in the future comes from a wrong clock, and does not count. With no time left, the result is -Infinity.
       const times = [lastResultAt, mergedAt, this.#readAt.get(manifest.sha256) ?? lastResultAt]

@@ -126,13 +126,11 @@ const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Prom
     ])
     const restorable = listRestorableBackups(listing, clusterId.value)
     const { whole: last, partial } = await findNewestWholeBackup(store, restorable, signal)
-    const ownNames = new Set(
-      listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])),
-    )
 
-    // A verified backup also counts if `kdr protect` has since merged it into a larger one.
+    // A verified backup also counts if it is hidden, or `kdr protect` has since merged it into a larger one.
+    const byName = new Map(listing.backups.map((backup) => [backup.name, backup]))
     const isOwn = (name: string): boolean =>
-      ownNames.has(name) || ownNames.has(findMergedInto(name, listing.backups)?.name ?? '')
+      (byName.get(name) ?? findMergedInto(name, listing.backups))?.cluster_id === clusterId.value
     const [lastVerification] = verifications.filter(({ backup }) => isOwn(backup)).sort((a, b) => b.at - a.at)
 
     const { listExpiryRules } = store

@@ -64,6 +64,8 @@ export interface CatalogCache {
   readonly unfolded: Map<string, { readonly objects: readonly StoredObject[]; readonly isUsed: boolean }>
   /** Without a clock, kdr cannot tell the age of a listing, and so every scan lists the whole store. */
   readonly clock: Pick<Clock, 'now'> | null
+  /** Set for a diagnosis, which has only seconds. */
+  readonly isQuick?: true
   /** Set by a reader that lets several scans share one listing. With `maxAge`, it must list again. */
   readonly listShown?: (signal: AbortSignal, maxAge?: Millis) => Promise<ShownObjects>
 }

@@ -29,5 +29,5 @@ export const withQuickCatalog = <Store extends BackupStoreReader>(store: Store, 
     // The caller gets a copy, because it may change the bytes.
     return Buffer.from(await reading)
   }
-  return withCatalogCache({ ...store, head, read }, { ...cache, listShown })
+  return withCatalogCache({ ...store, head, read }, { ...cache, isQuick: true, listShown })
 }

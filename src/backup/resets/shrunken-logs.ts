@@ -15,6 +15,7 @@ import {
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { scanBackupStore } from '../read/catalog.ts'
+import { getCatalogCache } from '../read/catalog-cache.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { countArchives, getOriginal, linkBackups, listChain } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
@@ -283,8 +284,10 @@ const listSuspectedTopics = (shrunken: readonly ComparedTopic[], all: readonly C
   )
 }
 
+/** The manifests of a longer chain take too much memory. */
+const MAX_OPENED_ARCHIVES = 5000
 /** A diagnosis has no time to open a longer chain. */
-const MAX_OPENED_ARCHIVES = 200
+const MAX_QUICKLY_OPENED_ARCHIVES = 200
 const OPENED_END_ARCHIVES = 4
 
 /** Opens the manifests of a chain, or those of its last archives if it is long. Throws like `openBackupChain`. */
@@ -292,7 +295,8 @@ export const openChainEnd = async (store: BackupStoreReader, name: string, signa
   const listing = await scanBackupStore(store, signal)
   const last = listing.backups.find((one) => one.name === name)
   const chain = last === undefined ? [] : listChain(last, linkBackups(listing))
-  if (countArchives(chain) <= MAX_OPENED_ARCHIVES) return openBackupChain(store, name, null, signal)
+  const limit = getCatalogCache(store).isQuick ? MAX_QUICKLY_OPENED_ARCHIVES : MAX_OPENED_ARCHIVES
+  if (countArchives(chain) <= limit) return openBackupChain(store, name, null, signal)
   // The archives must follow each other, so a fold can only be the first of them.
   const first = Math.max(
     chain.length - OPENED_END_ARCHIVES,

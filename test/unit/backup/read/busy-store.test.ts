@@ -1,12 +1,18 @@
 // A store with hours of real backups that nothing has merged, in memory. Each reader must find there what a listing of
 // every backup shows, at a cost that does not depend on the store's age.
 import { gunzipSync } from 'node:zlib'
-import { beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it, vi } from 'vitest'
 import { chooseLatest } from '../../../../src/backup/choose/latest.ts'
+import { listReplacedArchives } from '../../../../src/backup/merge/replaced-archives.ts'
 import { planStorePrune } from '../../../../src/backup/prune/plan-store.ts'
 import { listBackupRemovals, removeBackups } from '../../../../src/backup/prune/remove.ts'
-import { scanBackupStore, scanStoreFor, updateStoreIndex } from '../../../../src/backup/read/catalog.ts'
-import { createCatalogCache, getCatalogCache, withCatalogCache } from '../../../../src/backup/read/catalog-cache.ts'
+import { findBackup, scanBackupStore, scanStoreFor, updateStoreIndex } from '../../../../src/backup/read/catalog.ts'
+import {
+  createCatalogCache,
+  getCatalogCache,
+  releaseUnfolded,
+  withCatalogCache,
+} from '../../../../src/backup/read/catalog-cache.ts'
 import { openBackupChain } from '../../../../src/backup/read/chain.ts'
 import { countArchives, linkBackups } from '../../../../src/backup/read/links.ts'
 import { withQuickCatalog } from '../../../../src/backup/read/quick-store.ts'
@@ -15,10 +21,12 @@ import { findNotedBackup } from '../../../../src/backup/resets/noted-losses.ts'
 import { type ResetNote, writeResetNote } from '../../../../src/backup/resets/notes.ts'
 import { listBackedUpLogs } from '../../../../src/backup/resets/returned-records.ts'
 import { openChainEnd } from '../../../../src/backup/resets/shrunken-logs.ts'
+import { toVerificationFileName } from '../../../../src/backup/verify/results.ts'
+import { extendChainLock } from '../../../../src/backup/write/chain-lock.ts'
 import { sumBy } from '../../../../src/collections.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
 import { days, hours, minutes, parseInstant, seconds } from '../../../../src/units.ts'
-import { makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
+import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { ProtectProcess } from '../../../helpers/protect-process.ts'
 import { appendBatch, NO_JOURNAL } from '../../../helpers/protected-store.ts'
@@ -127,6 +135,11 @@ describe('the listing', () => {
     expect(chain.map(({ manifest }) => manifest.name)).toEqual(names.slice(0, 334))
   })
 
+  it('gives other readers than a diagnosis the newest record of a quiet log', async () => {
+    const logs = listBackedUpLogs(await openChainEnd(copyStore().open(), getName(-1), NO_ABORT), ['quiet'])
+    expect(logs[0]?.newestAt).toBeGreaterThan(0)
+  })
+
   it('gives a diagnosis every log of a long chain from its last archives', async () => {
     const { open, used } = copyStore()
     const store = withQuickCatalog(open(), () => {})
@@ -173,12 +186,65 @@ describe('the index', () => {
     expect((await scan()).damaged).toMatchObject([{ name: getName(260) }])
   })
 
+  it('hides no missing archive from the choice of latest in an hour without a fold', async () => {
+    const { kdr, index, open } = copyStore()
+    const note = { kind: 'loaded', clusterId: 'other', formerClusterId: 'other', by: '', at: 0, lastSeenAt: 0 } as const
+    // Every backup of the third hour is pinned.
+    const sources = { source: getName(195), otherSources: names.slice(195, 305) }
+    await writeResetNote(kdr.store, { ...note, ...sources, topics: [] }, NO_ABORT)
+    await index()
+    kdr.store.objects.delete(`${getName(260)}.tar.gz`)
+    expect((await chooseLatest(open(), { identify: async () => null }, NO_ABORT)).backup.name).toBe(getName(259))
+  })
+
+  it('does not keep archives unusable that have been thawed', async () => {
+    const { kdr, index, scan } = copyStore()
+    for (const name of names.slice(150, 350)) kdr.store.archived.add(`${name}.tar.gz`)
+    await index()
+    kdr.store.archived.clear()
+    expect((await scan()).damaged).toEqual([])
+  })
+
+  it('does not hide backups that have been put back', async () => {
+    const { kdr, index, scan } = copyStore()
+    const files = [...kdr.store.objects].filter(([name]) => getName(250) < name && name < getName(260))
+    for (const [name] of files) kdr.store.objects.delete(name)
+    await index()
+    expect(linkBackups(await scan()).isUsable(getName(-1))).toBe(false)
+    for (const [name, content] of files) kdr.store.objects.set(name, content)
+    expect(linkBackups(await scan()).isUsable(getName(-1))).toBe(true)
+  })
+
   it('is noticed to be stale when its chain is deleted', async () => {
     const { kdr, index, scan } = copyStore()
     await index()
     for (const name of names.slice(0, -110))
       for (const suffix of ['.tar.gz', '.manifest.json']) kdr.store.objects.delete(`${name}${suffix}`)
     expect((await scan()).backups.map(({ name }) => name)).toEqual(names.slice(-110))
+  })
+})
+
+describe('Object Lock', () => {
+  it('covers the hidden backups, and its hourly check does not read them again', async () => {
+    const { kdr, open, used } = copyStore()
+    const locked = new Set<string>()
+    const extend = async (files: readonly string[]) => {
+      for (const file of files) locked.add(file)
+    }
+    const store = { ...open(), retention: { until: () => 1, extend } }
+    const ports = { store, clock: { ...kdr.clock, monotonic: () => kdr.now } }
+    const lockChain = async () => {
+      const last = await findBackup(store, 'latest', NO_ABORT)
+      await extendChainLock({ ports, report: () => {}, signal: NO_ABORT }, last)
+    }
+    await lockChain()
+    expect(locked.size).toBe(2 * BACKUPS)
+
+    kdr.now += hours(1)
+    for (const _ of [1, 2]) releaseUnfolded(getCatalogCache(store))
+    used.reads = 0
+    await lockChain()
+    expect(used.reads).toBe(0)
   })
 })
 
@@ -235,6 +301,57 @@ describe('kdr protect', () => {
     await kdr.observe()
     expect(kdr.tasks.view.links.isUsable(getName(-1))).toBe(false)
   })
+
+  it("does not take the verification of another cluster's backup for one of its hidden backups", async () => {
+    const { kdr } = copyStore()
+    const other = Object.assign(new FakeCluster(), { clusterId: 'other' })
+    other.topic('orders', makeFakePartition(makeBatch(0, 1)))
+    kdr.skew = -minutes(100)
+    const { name } = await kdr.backUpByHand(other, 'full')
+    kdr.skew = 0
+    kdr.store.objects.set(toVerificationFileName({ backup: name, at: kdr.now, outcome: 'intact' }), Buffer.from('{}'))
+    const file = `${getName(60)}.tar.gz`
+    kdr.store.objects.set(file, Buffer.from(kdr.store.objects.get(file) as Buffer).fill(0, 100, 140))
+    await expect(kdr.tasks.verifier.verify('cluster-1', NO_ABORT)).rejects.toThrow(`${getName(60)} is corrupted`)
+  })
+
+  it('deletes an old chain without listing the store for each of its backups', async () => {
+    const { kdr } = copyStore({ keepDays: 1, forget: ['short-lived'] })
+    kdr.now += days(3)
+    await kdr.backUpByHand(kdr.cluster, 'full')
+    await kdr.observe()
+    const list = vi.spyOn(kdr.store, 'list')
+    await kdr.tasks.upkeep.remove(NO_ABORT)
+    expect(kdr.store.objects.has(`${getName(0)}.tar.gz`)).toBe(false)
+    expect(list.mock.calls.length).toBeLessThan(BACKUPS / 10)
+  })
+
+  it('deletes an old chain with the archives that a merge has only just replaced', async () => {
+    const { kdr, scan } = copyStore({ keepDays: 1, forget: ['short-lived'] })
+    kdr.now += days(3)
+    const { name } = await kdr.backUpByHand(kdr.cluster, 'full')
+    await kdr.observe()
+    await kdr.tidy()
+    expect((await scan()).backups.map((one) => one.name)).toEqual([name])
+  }, 300_000)
+
+  it('keeps the members of a merged archive that has vanished from a sealed hour', async () => {
+    const { kdr } = copyStore({ keepDays: 30 })
+    const { upkeep, view } = kdr.tasks
+    kdr.now += minutes(10)
+    await kdr.observe()
+    await upkeep.merge('cluster-1', NO_ABORT)
+    kdr.now += minutes(2)
+    // An earlier pass has verified the merged archives, but has not got the lock.
+    await listReplacedArchives(view.store, { now: kdr.now, inUse: [], cache: view.cache }, NO_ABORT)
+    kdr.now += minutes(2)
+    await kdr.observe()
+    const merged = view.listing.backups.filter((one) => one.merged !== undefined)
+    expect(merged).not.toEqual([])
+    for (const { name } of merged) kdr.store.objects.delete(`${name}.tar.gz`)
+    await upkeep.remove(NO_ABORT)
+    expect(names.filter((name) => !kdr.store.objects.has(`${name}.tar.gz`)).length).toBe(0)
+  }, 300_000)
 
   it('merges folded backups, hides the replaced ones, and deletes them later', async () => {
     const { kdr, scan } = copyStore()

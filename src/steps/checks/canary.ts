@@ -39,7 +39,10 @@ const CANARY_STALL_TIMEOUT_MS = seconds(45)
 const HEALTHY_STALL_TIMEOUT_MS = seconds(15)
 
 /** The ports of a canary. With `looksHealthy`, it waits less, and does not repeat a forbidden request. */
-type CanaryWorld = ActWorld & { readonly looksHealthy?: true }
+type CanaryWorld = ActWorld & { readonly looksHealthy?: true; readonly recordPause?: Millis }
+
+/** A slow follower may work in bursts. Records that are sent without a pause would all pass in one of them. */
+const SLOW_FOLLOWER_PAUSE_MS = seconds(0.5)
 
 /** Whether a permission, a policy or a setting of the cluster forbids a request. That is no failure of a broker. */
 const isForbidden = (error: unknown): boolean =>
@@ -159,7 +162,7 @@ const sendRound = async (
 
 /** Sends records to one partition, and returns how many came back. Adds the write latencies to `latencies`. */
 const roundTripPartition = async (
-  world: WriteWorld,
+  world: CanaryWorld,
   at: TopicPartition,
   pending: PendingCanaryRecords,
   latencies: Millis[],
@@ -176,6 +179,7 @@ const roundTripPartition = async (
   if (missing.size === 0) pending.from = null
   for (const id of ids) {
     const record = { key: Buffer.from(id), value: Buffer.from(id) }
+    if (world.recordPause !== undefined) await clock.sleep(world.recordPause, signal)
     const start = clock.monotonic()
     // A retry sends the same id again, which counts once.
     const offset = await progress.retry(seconds(0.5), () => change.probe.produce(at, [record], signal), signal)
@@ -476,9 +480,12 @@ export const sendCanaryRecords = ({
         'read them back, then delete the topic',
       outcome: 'kdr changes only its own topic, and deletes it at the end',
     }),
-    act: async (world, target, signal) => ({
-      canary: known(await runCanary(world, target, thresholds.roundTripP99, signal), `canary ${target.topic}`),
-    }),
+    act: async (world, target, signal) => {
+      const paced = follower === undefined ? world : { ...world, recordPause: SLOW_FOLLOWER_PAUSE_MS }
+      return {
+        canary: known(await runCanary(paced, target, thresholds.roundTripP99, signal), `canary ${target.topic}`),
+      }
+    },
     expect: (now) => now,
     done: (now, { topic }) => {
       // The engine puts the result of `act` into the survey. A result for another topic is from an earlier canary.

@@ -23,10 +23,13 @@ const partitionsRunbook = await loadRunbook(partitionsScenario)
 const ORDERS = { name: 'orders', partitions: 6, configs: { 'min.insync.replicas': '2' } }
 const STRICT = { name: 'strict', partitions: 3, configs: { 'min.insync.replicas': '3' } }
 
-/** A cluster whose brokers in `slow.brokers` need 4 s for a ping. With `slow.writes`, every test write needs 3 s. */
+/**
+ * A cluster whose brokers in `slow.brokers` need 4 s for a ping. With `slow.writes`, every test write needs 3 s. With
+ * `slow.bursts`, test writes pass only in the first 300 ms of every 3 s.
+ */
 const openSlowCluster = (options: Partial<SimulationOptions> = {}) => {
   const simulation = openSimulation({ mode: 'kraft', registries: 0, topics: [ORDERS], ...options })
-  const slow = { brokers: [2], writes: false }
+  const slow = { brokers: [2], writes: false, bursts: false }
   const compose = (given: Parameters<typeof composeRealRun>[1] = {}) => {
     const deps = composeRealRun(simulation.beside(), { mode: 'scripted', ...given })
     const { ports, write } = deps
@@ -36,7 +39,9 @@ const openSlowCluster = (options: Partial<SimulationOptions> = {}) => {
       return pings
     }
     const produce: typeof write.probe.produce = async (...request) => {
+      const phase = ports.clock.now() % seconds(3)
       if (slow.writes) await ports.clock.sleep(seconds(3))
+      if (slow.bursts && phase > seconds(0.3)) await ports.clock.sleep(seconds(3) - phase)
       return write.probe.produce(...request)
     }
     const slowPorts = { ...ports, kafka: { ...ports.kafka, ping } }
@@ -147,7 +152,7 @@ describe('kdr recover with a slow broker', () => {
 
   it('says so if writes stay slow, and offers the stop of the broker', async () => {
     const { slow, repair, diagnose } = openSlowCluster()
-    slow.writes = true
+    slow.bursts = true
     const { lines } = await transcribeRun(repair({ ifNeeded: true }))
     expect(lines.join(' ').replace(/ +/g, ' ')).toContain('writes stay slow until broker 2 is repaired or stopped')
     expect((await diagnose()).instead).toMatch(

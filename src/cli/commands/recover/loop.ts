@@ -61,6 +61,8 @@ interface LoopSession {
   readonly ports: OperationPorts
   /** The events of the last run. */
   events: readonly RunEvent[]
+  /** The last diagnosis, if it has found a slow broker. A few quick answers must not clear that broker. */
+  slowView?: DiagnosisView | undefined
   /** The advice of the last run, while the loop has yet to find out whether it is the next thing to do. */
   advice?: { readonly format: (label: string) => readonly string[]; readonly events: readonly RunEvent[] } | undefined
 }
@@ -101,10 +103,8 @@ export const toDiagnosedState = (view: DiagnosisView): ViewedState => {
 }
 
 /** Diagnoses the cluster. It opens the cluster again each time, because a recovery may have replaced its nodes. */
-const diagnoseReopenedCluster = async (
-  { invocation, style }: LoopSession,
-  writeTest?: WriteTest,
-): Promise<ViewedState> => {
+const diagnoseReopenedCluster = async (session: LoopSession, writeTest?: WriteTest): Promise<ViewedState> => {
+  const { invocation, style, slowView } = session
   const runs = await watchRunHistory(invocation, { quick: true })
   const view = await withWorld(invocation, 'read', (world) => {
     const busy = openBusyLine(invocation.terminal, style)
@@ -112,12 +112,14 @@ const diagnoseReopenedCluster = async (
     const request = {
       world,
       writeTest,
+      previous: slowView?.clientView,
       onWait: busy.update,
       signal: invocation.interruption.signal,
       selection: invocation.terminal.selection,
     }
     return diagnoseAndAdvise(request, openDiagnosisPorts(invocation, runs)).finally(busy.close)
   }).finally(runs.close)
+  session.slowView = view.serverDiagnosis.isSlowVerdict && view
   return toDiagnosedState(view)
 }
 

@@ -208,13 +208,12 @@ export const unfoldBackups = async (
   return entries.flatMap((entry) => {
     if (entry.folded === undefined) return entry
     const members: BackupManifest[] = []
+    let member = byName.get(entry.name)
     // A backup that has been deleted meanwhile ends the walk.
-    for (
-      let one = byName.get(entry.name);
-      one && members.length < entry.folded;
-      one = byName.get(one.chain.parent?.name)
-    )
-      members.push(one)
+    while (member && members.length < entry.folded) {
+      members.push(member)
+      member = byName.get(member.chain.parent?.name)
+    }
     return members.reverse()
   })
 }

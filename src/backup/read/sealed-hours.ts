@@ -1,7 +1,7 @@
 // Lists the top of a backup store at a cost that does not depend on its age. The names of incremental backups sort by
 // time, and old hours rarely change. So kdr seals such an hour: it folds its backups once, and later listings jump over
 // it. Only a listing of the whole store compares each sealed hour with its digest, and so finds a missing archive.
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import { forEachConcurrently, mapConcurrently, suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
@@ -119,11 +119,10 @@ class HourSealer {
     this.#jump = { last: findLastHour(sealed), stale: new Set(sealed.stale.keys()) }
   }
 
-  /** Yields the objects at the top of the store, without those that it jumps over. */
+  /** Yields the objects at the top of the store. Its first ones show whether it is large enough for a jump. */
   async *#listObjects(): AsyncGenerator<StoredObject> {
-    const [store, signal] = [this.#store, this.#signal]
     const first: StoredObject[] = []
-    for await (const object of store.list({}, signal)) {
+    for await (const object of this.#store.list({}, this.#signal)) {
       if (first.length === MIN_INDEXED_BACKUPS) yield object
       else if (first.push(object) === MIN_INDEXED_BACKUPS) {
         await this.#planJump()
@@ -131,10 +130,13 @@ class HourSealer {
         yield* first
       }
     }
-    if (first.length < MIN_INDEXED_BACKUPS) yield* first
-    if (this.#jump === undefined) return
+    if (this.#jump !== undefined) yield* this.#listBesideHours(first, this.#jump.last)
+    else if (first.length < MIN_INDEXED_BACKUPS) yield* first
+  }
 
-    const { last } = this.#jump
+  /** Yields the objects before the sealed hours, such as full backups, and those behind the `last` one. */
+  async *#listBesideHours(first: readonly StoredObject[], last: string): AsyncGenerator<StoredObject> {
+    const [store, signal] = [this.#store, this.#signal]
     const isBeforeHours = ({ name }: StoredObject) => findHourOfName(name) === undefined && name < last
     yield* first.filter(isBeforeHours)
     if (first.every(isBeforeHours))
@@ -163,7 +165,6 @@ class HourSealer {
     const others: StoredObject[] = []
     const open: { readonly hour: string; readonly objects: StoredObject[] }[] = []
     const sealing: Promise<void>[] = []
-    let following = 0
     for await (const object of this.#listObjects()) {
       const hour = findHourOfName(object.name)
       if (hour === undefined) {
@@ -172,13 +173,11 @@ class HourSealer {
       }
       if (hour !== open.at(-1)?.hour) open.push({ hour, objects: [] })
       open.at(-1)?.objects.push(object)
-      const [oldest, next] = open
-      if (oldest === undefined || next === undefined) continue
-      following += 1
+      const [oldest, ...later] = open
+      const following = sumBy(later, ({ objects }) => objects.length)
       // After a wrong clock, later names may follow the hour in which backups are still made.
-      if (following < OPEN_OBJECTS || oldest.hour >= present) continue
+      if (oldest === undefined || following < OPEN_OBJECTS || oldest.hour >= present) continue
       open.shift()
-      following -= next.objects.length
       sealing.push(suppressUnhandledRejection(this.#seal(oldest.hour, oldest.objects)))
       if (sealing.length >= PARALLEL_HOURS) await sealing.shift()
     }

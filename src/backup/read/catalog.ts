@@ -239,7 +239,7 @@ export const scanChain = async (
  * Like `scanChain`, but returns null if kdr may not list the store, or if that has neither merged archives nor folds.
  * Each backup then names the one before it, and the caller needs no listing.
  */
-export const scanIfMerged = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
+const scanIfMerged = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
   const cache = getCatalogCache(store)
   const shown = await listShownObjects(store, signal, cache).catch(onCode(null, 'store-denied'))
   const isNeeded =

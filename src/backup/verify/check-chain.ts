@@ -13,12 +13,13 @@
 
 import { compact, sumBy } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { type ArchiveProblem, CorruptArchiveError } from '../format/errors.ts'
 import { formatBackupGap, listBackupGaps } from '../format/gaps.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { type ChainRoute, findChainRoute, indexUndamaged, openBackupChain } from '../read/chain.ts'
+import { type ChainRoute, findChainRoute, indexUndamaged, openBackupChain, PARALLEL_ARCHIVES } from '../read/chain.ts'
 import { isMendedBy } from '../read/links.ts'
 import { type BackupArchive, loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { assignShardsBySize } from '../shards/balance.ts'
@@ -73,9 +74,13 @@ export const readChainLinks = async (
   signal: AbortSignal,
 ): Promise<readonly ChainLinkStatus[]> => {
   const links = new Map<string, ChainLinkStatus>()
-  const { last, findParent } = await findChainRoute(store, name, signal)
+  const { last, known, findParent } = await findChainRoute(store, name, signal)
+  const statuses = await mapConcurrently(known, PARALLEL_ARCHIVES, (one) =>
+    readChainLink(store, one, one === last, signal),
+  )
+  const byName = new Map(statuses.map((status) => [status.name, status]))
   for (let next: string | undefined = last; next !== undefined && !links.has(next); ) {
-    const link: ChainLinkStatus = await readChainLink(store, next, next === last, signal)
+    const link: ChainLinkStatus = byName.get(next) ?? (await readChainLink(store, next, next === last, signal))
     links.set(next, link)
     next = link.backupManifest === null ? undefined : findParent(link.backupManifest)
   }

@@ -5,6 +5,7 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import type { RunbookPart, Step, StepResolution } from '../../../src/engine/step.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { openSimulation } from '../harness.ts'
+import { setVersions } from '../journal-versions.ts'
 import { backUpSimulation, composeRestore, dumpAllPartitions, openSourceCluster } from '../restore-setup.ts'
 
 const asBefore = (part: RunbookPart): RunbookPart => {
@@ -41,6 +42,7 @@ it('resumes a restore that an older kdr version began', async () => {
     scenario: older,
     write: { ...deps.write, restore: { ...deps.write.restore, produceRaw } },
   }).catch(() => {})
+  setVersions(second, null)
   const third = second.reboot()
   const [run = ''] = third.store.list()
   const again = composeRestore(third, store, { name })

@@ -1,7 +1,6 @@
 // A run goes on with the steps of another kdr than the one that began it: by their ids, and never by what cannot be
 // read.
 import { describe, expect, it } from 'vitest'
-import { hashJournalLine } from '../../../src/engine/journal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { choose, type Decision, decide, phase, type RunbookPart, type Step } from '../../../src/engine/step.ts'
 import { buildLossFinding } from '../../../src/model/loss.ts'
@@ -15,7 +14,7 @@ import {
   switchOn,
   verifyLight,
 } from '../../helpers/lamps.ts'
-import type { Simulation } from '../../simulated/simulation.ts'
+import { setVersions } from '../../simulated/journal-versions.ts'
 
 interface Plan {
   readonly lamp: string
@@ -49,17 +48,6 @@ const switchAs = (room: LampRoom, read: () => string, lamp = 'hall'): Step => {
     return step.resolve(world)
   }
   return { ...step, resolve } as unknown as Step
-}
-
-/** Rewrites the journal as if kdr of these versions had begun and resumed the run. null: it wrote no version. */
-const setVersions = ({ runs }: Simulation, ...versions: (string | null)[]): void => {
-  const { lines } = [...runs.values()][0]!
-  for (const [index, text] of lines.entries()) {
-    const line = JSON.parse(text)
-    if ('kdrVersion' in line) line.kdrVersion = versions.shift() ?? undefined
-    if (index > 0) line.prev = hashJournalLine(lines[index - 1]!)
-    lines[index] = JSON.stringify(line)
-  }
 }
 
 /** A life of kdr `version` with `first`, killed after `line` lines and a sample, and the next with `second`. */

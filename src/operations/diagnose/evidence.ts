@@ -6,7 +6,7 @@ import type { StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { isKnownAs, known } from '../../model/known.ts'
 import { DIAGNOSIS_ASPECTS, type Survey } from '../../model/survey.ts'
-import { type Millis, seconds } from '../../units.ts'
+import { type Millis, type Millis, seconds } from '../../units.ts'
 import type { DiagnosisPorts } from '../ports.ts'
 import { takeSteadySurvey } from '../steady-survey.ts'
 import type { World } from '../world.ts'
@@ -46,8 +46,8 @@ export const compareWithStore = async (
   world: World,
   survey: Survey,
   signal: AbortSignal,
-  timeout = world.timeout ?? world.surveyTimeout,
+  fixedTimeout?: Millis,
 ): Promise<StoreEvidence | null> =>
   hasBackupStore(ports)
-    ? (await import('./store-evidence.ts')).readStoreEvidence(ports, world, survey, timeout, signal)
+    ? (await import('./store-evidence.ts')).readStoreEvidence(ports, world, survey, fixedTimeout, signal)
     : null

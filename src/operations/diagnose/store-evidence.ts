@@ -51,14 +51,15 @@ export const readStoreEvidence = async (
   ports: DiagnosisPorts,
   world: World,
   survey: Survey,
-  timeout: Millis,
+  fixedTimeout: Millis | undefined,
   signal: AbortSignal,
 ): Promise<StoreEvidence> => {
+  const timeout = fixedTimeout ?? world.timeout ?? world.surveyTimeout
   const { clock, kafka } = world.ports
-  // A large store without an index takes long to list. The time runs only from the last hour that it has listed.
-  const began = clock.monotonic()
+  // A large store without an index takes long to list. The usual timeout begins again with each hour.
+  const extendsUntil = clock.monotonic() + (fixedTimeout === undefined ? MAX_STORE_LISTING_MS : 0)
   const { signal: deadline, restart } = startExtendableTimeout(clock, timeout, signal, { extend: () => 0 })
-  const onProgress = () => clock.monotonic() - began < MAX_STORE_LISTING_MS && restart(timeout)
+  const onProgress = () => clock.monotonic() < extendsUntil && restart(timeout)
   const toUnknown = (error: unknown): Known<never> => {
     signal.throwIfAborted()
     return unknownAfter(error, SOURCE)

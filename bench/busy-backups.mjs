@@ -23,7 +23,7 @@ import { buildPartEnd } from '../src/backup/verify/check-manifest.ts'
 import { toVerificationFileName } from '../src/backup/verify/results.ts'
 import { BATCH_FIELD_OFFSET, crc32, crc32c } from '../src/model/batches/batch.ts'
 
-export const CHAIN_BACKUPS = 60_480
+const CHAIN_BACKUPS = 60_480
 const EVERY_MS = 10_000
 /** JSON may end with blanks. So texts are padded to a size that is known without building them. */
 const [MANIFEST_FILE_BYTES, PROVISIONAL_BYTES] = [1024, 2048]

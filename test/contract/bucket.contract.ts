@@ -29,7 +29,7 @@ interface BucketService {
 
 const signal = new AbortController().signal
 const isWrite = (line: string) => /^(PUT|POST)/.test(line)
-export const isDeletion = (line: string) => /^DELETE|[?&]delete\b/.test(line)
+const isDeletion = (line: string) => /^DELETE|[?&]delete\b/.test(line)
 
 export const describeBucketContract = (name: string, service: BucketService): void => {
   const opened: BackupStore[] = []

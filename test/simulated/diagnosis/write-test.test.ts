@@ -56,7 +56,7 @@ it.each([
   expect(await listTopics()).toEqual(before)
 })
 
-it('ends as degraded, and names the broker, if one takes seconds to answer', async () => {
+it('needs approval to relieve a broker that takes seconds to answer, and then ends as degraded', async () => {
   const { cluster, run } = stage()
   const { kafka, clock } = cluster.ports
   const { ping } = kafka
@@ -65,6 +65,8 @@ it('ends as degraded, and names the broker, if one takes seconds to answer', asy
     if (pings[0]?.id === 2) await clock.sleep(4000, signal)
     return pings
   }
+  expect(await run(4, 'recover')).toMatch(/broker 2 is slow.*APPROVAL MISSING.*--allow change --broker 2/)
+  await run(0, 'recover partitions --non-interactive --allow change --broker 2')
   const text = await run(5, 'recover')
   expect(text).toContain('DEGRADED: broker 2 answers far more slowly than the others.')
   expect(text).not.toContain('NOT RECOVERED')

@@ -338,7 +338,7 @@ const checkUnelected = (survey: Survey): RuleResult => {
 }
 
 /** Finds partitions that have lagging replicas or no leader. */
-const checkUnderReplicated = (survey: Survey): RuleResult => {
+export const checkUnderReplicated = (survey: Survey): RuleResult => {
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
   const table = survey.partitions.value
   const behind = Array.from(table.rows()).filter(

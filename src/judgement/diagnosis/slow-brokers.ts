@@ -2,7 +2,7 @@
 // healthy, or shows only the consequences: replicas that lag, and requests that time out.
 
 import { compact } from '../../collections.ts'
-import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
+import { advise, joinAdvice, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { LASTING_SLOWNESS_MS, type SlowBroker } from '../../model/client-view.ts'
 import { hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
@@ -13,7 +13,8 @@ import { formatDuration, plural } from '../../units.ts'
 import { isBrokerUp } from '../brokers/status.ts'
 import { evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import type { LeaderChange } from '../plans/replica-repairs.ts'
-import { findStopRefusal } from './at-risk.ts'
+import { explainLaggingReplicas, type ReplicaStall } from '../plans/stalled-replicas.ts'
+import { checkUnderReplicated, findStopRefusal } from './at-risk.ts'
 import { KEEP_OTHER_BROKERS } from './warnings.ts'
 
 const CHECK_THE_MACHINE = 'CPU, garbage collection, disk and network'
@@ -89,6 +90,22 @@ const chooseAdvice = (
   return { ...NO_RECOVERY, instead: second === undefined ? adviseOnSlowBroker(now, broker) : ofSeveral }
 }
 
+/** A slow broker explains the lag of its replicas and of its followers. So the lag stays, without a guessed cause. */
+const dropGuessedLagCause = (
+  diagnosis: Diagnosis,
+  now: SurveyWith<'partitions'>,
+  slow: readonly number[],
+): Diagnosis => {
+  const isExplained = ({ cause, broker, row }: ReplicaStall) =>
+    (cause === 'unexplained' || cause === 'fetch-error') && (slow.includes(broker) || slow.includes(row.leader))
+  if (!hasFacts(now, 'lagging') || !explainLaggingReplicas(now).every(isExplained)) return diagnosis
+  const lag = checkUnderReplicated(now)
+  const [fact, ...guesses] = lag.evidence
+  if (fact === undefined || spellCommands(lag.because) !== spellCommands(diagnosis.because)) return diagnosis
+  const evidence = diagnosis.evidence.filter((clue) => !guesses.some((guess) => guess.what === clue.what))
+  return { ...diagnosis, because: fact.what, evidence }
+}
+
 /** Makes the verdict `at-risk` if a broker has stayed slow. The earlier reason, or doubt, stays in the diagnosis. */
 export const addSlowBrokers = (diagnosis: Diagnosis, now: Survey, found: readonly SlowBroker[]): Diagnosis => {
   const lasting = found.filter(({ isLasting }) => isLasting)
@@ -102,7 +119,8 @@ export const addSlowBrokers = (diagnosis: Diagnosis, now: Survey, found: readonl
     `${nameBrokers(brokers, 'is', 'are')} slow: after ${formatDuration(LASTING_SLOWNESS_MS)}, requests of kdr still ` +
     `take over ${formatDuration(first.time)} there, and ${formatDuration(first.othersTime)} on the others`
   const { verdict, incidents } = diagnosis
-  const because = joinAdvice(compact([slowness, verdict === 'at-risk' && diagnosis.because]), '; also, ')
+  const earlier = dropGuessedLagCause(diagnosis, now, brokers)
+  const because = joinAdvice(compact([slowness, verdict === 'at-risk' && earlier.because]), '; also, ')
   const problem = { verdict: 'at-risk', brokers, because, ...chooseAdvice(diagnosis, now, brokers) } as const
   const all = [
     ...incidents.filter(({ layer }) => layer === 'quorum'),
@@ -113,7 +131,7 @@ export const addSlowBrokers = (diagnosis: Diagnosis, now: Survey, found: readonl
     ...diagnosis,
     ...problem,
     isSlowVerdict: true,
-    evidence: [evidenceFor('at-risk', slowness, 'Metadata'), ...diagnosis.evidence],
+    evidence: [evidenceFor('at-risk', slowness, 'Metadata'), ...earlier.evidence],
     compound: all.map((each) => each.verdict),
     incidents: all,
     mainLayer: 'brokers',

@@ -6,6 +6,7 @@ import { createRedactor } from '../../../src/engine/redact.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { classifyFailure } from '../../../src/judgement/brokers/classify-failure.ts'
 import { noticeRepeatedLines } from '../../../src/judgement/diagnosis/notices.ts'
+import { addSlowBrokers } from '../../../src/judgement/diagnosis/slow-brokers.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { listAllPartitions } from '../../../src/model/facts.ts'
 import { DIAGNOSIS_ASPECTS, findBrokerNode, type Survey } from '../../../src/model/survey.ts'
@@ -117,6 +118,20 @@ describe('a follower that logs the same error repeatedly', () => {
     logTwice(simulation, 2, lines, ago)
     const { because } = diagnoseCluster(await survey(simulation))
     expect(because).toMatch(/from broker 1\. If they make no progress, the likely cause is the network$/)
+  })
+
+  it.each([
+    [2, false],
+    [1, false],
+    [3, true],
+  ])('keeps its likely cause beside slow broker %i only if that is not on its link', async (broker, isKept) => {
+    const simulation = await openStalledCluster()
+    keepLogging(simulation, 2, formatFetchError('com.example.QuotaException: no tokens left'))
+    const now = await survey(simulation)
+    const slow = { broker, time: 1000, othersTime: 4, timedOut: true, unanswered: 9, since: 0, isLasting: true }
+    const { because, evidence } = addSlowBrokers(diagnoseCluster(now), now, [slow])
+    expect(because).toMatch(new RegExp(`^broker ${broker} is slow.*1 partition is under-replicated`))
+    expect(JSON.stringify([because, evidence]).includes('likely cause')).toBe(isKept)
   })
 
   it('has its error quoted without secrets and control characters', async () => {

@@ -163,6 +163,9 @@ export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promi
   const aboutNodes = aboutRestore ?? (await adviseOnFailedStarts(context, end))
   if (aboutNodes !== null) return aboutNodes
 
+  if (end.verdict.cause === 'slow-writes')
+    return (surveyMemory.last && deps.scenario.adviseOnSlowWrites?.(surveyMemory.last, deps.options)) ?? kdr('diagnose')
+
   // A second failure is one that this run is not about, such as another broker that dies during the recovery.
   const isSecondFailure = failure?.isSecondFailure === true
   if (end.outcome === 'refused' && !isSecondFailure) {

@@ -218,6 +218,12 @@ export const judgeCompletedRun = (context: RunContext): JudgedRun => {
     const detail = `skipped ${[...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')}`
     return unverified(detail, `the recovery is not verified: ${detail}`)
   }
+  // A resume could move nothing more, so this run is final.
+  if (collectFindings(context).followUps?.some(({ kind }) => kind === 'repair-slow-broker')) {
+    const verdict = { cause: 'slow-writes', detail: null } as const
+    const halt = new RunHalt('some writes are still slow', 'unverified', 'backupIncomplete', null, verdict)
+    return { ...judgeHaltedRun(context, halt), rtoSeconds: null }
+  }
   if (recoveredAt === null) return unverified('no step proved the recovery')
   return examined === null
     ? unverified('the verification found nothing to examine')

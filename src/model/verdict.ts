@@ -76,7 +76,7 @@ export interface FollowUp<Command = string> extends Partial<OpenedNames> {
   /** Says what to do. The topics and groups that it applies to are in their own fields. */
   readonly text: string
   readonly command: Command | null
-  /** Set for the items of the list of what the clients need after a restore, or after a loss. */
+  /** Set for the items of the list of what the clients need after a restore, a loss or a slow broker. */
   readonly kind?:
     | 'stop-connect'
     | 'stop-clients'
@@ -89,6 +89,7 @@ export interface FollowUp<Command = string> extends Partial<OpenedNames> {
     | 'set-groups-back'
     | 'reset-offsets'
     | 'check-groups'
+    | 'repair-slow-broker'
   /** Set if it mends something that the closing comparison has found missing: its kind, such as `acl`. */
   readonly missing?: string
   /** Set for `reset-offsets`. */
@@ -142,9 +143,17 @@ export interface RunVerdict {
   /**
    * Says more exactly than the outcome why the run ended as it did. With `incomplete` and `loss-unknown`, the run has
    * reached its end, and the cluster was seen to work. With `other-recovery`, the diagnosis of an assumed failure has
-   * advised another recovery than the rehearsed one.
+   * advised another recovery than the rehearsed one. With `slow-writes`, the run has reached its end, but writes still
+   * wait for a slow broker.
    */
-  readonly cause: 'incomplete' | 'loss-unknown' | 'nothing-to-recover' | 'other-recovery' | SignalName | null
+  readonly cause:
+    | 'incomplete'
+    | 'loss-unknown'
+    | 'slow-writes'
+    | 'nothing-to-recover'
+    | 'other-recovery'
+    | SignalName
+    | null
   /** The part of the reason that the outcome, the cause and the other fields do not already give. */
   readonly detail: string | null
   readonly shortfalls: readonly ReportedShortfall[]

@@ -142,6 +142,7 @@ export const formatRunObjectives = (started: RunEventOfType<'run.started'>, verb
 const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: RunKind): string => {
   const { cause, missedTargets } = finished.verdict
   if (cause === 'incomplete') return 'RECOVERED, but the restore is INCOMPLETE'
+  if (cause === 'slow-writes') return 'NOT RECOVERED: some writes are still slow'
   const successLabel = hasRunSucceeded(finished) ? SUCCESS_LABELS[kind] : undefined
   if (successLabel !== undefined) return successLabel
   if (dryRun && kind === 'abandon' && finished.outcome !== 'unknown')

@@ -1,4 +1,5 @@
 // Defines what the functions of a step return: its target, the refusals of its guards, its preview and its progress.
+import { pick } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import type { GuardId } from '../../model/guards.ts'
 import type { LogEnds } from '../../model/loss.ts'
@@ -14,11 +15,13 @@ import type { Effect } from './effects.ts'
  * - `followed-up`: the run. It repairs the problem or checks it again, and its ending reports what is left.
  * - `notice`: no one has to act.
  */
-export type StepWarning = { readonly toDo: string } | 'followed-up' | 'notice'
+export type StepWarning = ({ readonly toDo: string } & Pick<FollowUp, 'kind'>) | 'followed-up' | 'notice'
 
 /** Returns the work that a result with this warning leaves for a person. */
 export const listWarningFollowUps = (warning: StepWarning | false | undefined, result: string): readonly FollowUp[] =>
-  typeof warning === 'object' ? [{ text: `${warning.toDo} (${result})`, command: null }] : []
+  typeof warning === 'object'
+    ? [{ text: `${warning.toDo} (${result})`, command: null, ...pick(warning, ['kind']) }]
+    : []
 
 /** The answer of a step's `resolve`: its target, or the reason why it has none. */
 export type StepResolution<T> =

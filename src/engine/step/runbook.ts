@@ -171,6 +171,8 @@ export interface Runbook<Options> {
   readonly adviseOnFailedNodes?: (now: Survey, names: readonly string[]) => Message | null
   /** What is left to do after a recovery, if the run knows better than the diagnosis. Otherwise null. */
   readonly adviseAfterRecovery?: (now: Survey, diagnosis: Diagnosis, options: Options) => Message | null
+  /** Returns what a person can do if writes are still slow at the end of the run. */
+  readonly adviseOnSlowWrites?: (now: Survey, options: Options) => Message | null
   /**
    * True if the run recovers the cluster. Its reported loss then includes that of earlier runs for the same failure.
    */

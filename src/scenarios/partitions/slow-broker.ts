@@ -15,7 +15,6 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { isUnresponsive, LASTING_SLOWNESS_MS } from '../../model/client-view.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions } from '../../model/facts.ts'
-import { nameCommand } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { explainUnlistedBrokers, findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
@@ -109,19 +108,16 @@ const verifyWriteTimes = (broker: number, limit: Millis): Step =>
       const { moves, staying } = planSlowLeaderMoves(now, broker)
       if (!now.canary.known) return { state: 'unknown', detail: now.canary.why }
       const kept = [...staying, ...moves.map(formatPartition)]
-      const leads = kept.length > 0 ? `; broker ${broker} keeps ${joinTruncated(kept, 3)}` : ''
-      const time = formatDuration(now.canary.value.p99)
-      const warning = leads !== '' && 'notice'
-      if (now.canary.value.p99 < limit) return { state: 'done', detail: `test writes take ${time}${leads}`, warning }
+      const isSlow = now.canary.value.p99 >= limit
       const waiting = countFollowedPartitions(now, broker)
-      if (waiting === 0) return { state: 'done', detail: `no other leader waits for broker ${broker}${leads}`, warning }
-      return {
-        state: 'done',
-        detail: `broker ${broker} is still in the ISR of ${plural(waiting, 'partition')}, and test writes that wait for it take ${time}${leads}`,
-        warning: {
-          toDo: `writes stay slow until broker ${broker} is repaired or stopped. ${nameCommand('diagnose')} offers its stop`,
-        },
-      }
+      const detail = compact([
+        `test writes take ${formatDuration(now.canary.value.p99)}`,
+        isSlow && waiting > 0 && `broker ${broker} is still in the ISR of ${plural(waiting, 'partition')}`,
+        kept.length > 0 && `broker ${broker} keeps ${joinTruncated(kept, 3)}`,
+      ]).join('; ')
+      // Writes to the partitions that the broker keeps are slow, although no test write goes there.
+      if (!isSlow && kept.length === 0) return { state: 'done', detail }
+      return { state: 'done', detail, warning: { toDo: `repair broker ${broker}`, kind: 'repair-slow-broker' } }
     }),
   })
 

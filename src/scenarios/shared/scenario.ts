@@ -8,11 +8,13 @@ import { refuseSupersededRun } from '../../backup/restore/past-restores.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { type Outline, type Runbook, type RunbookPart, UndecidedError } from '../../engine/step.ts'
 import { adviseOnGivenUpNodes } from '../../judgement/brokers/gone-brokers.ts'
+import { adviseOnSlowBroker } from '../../judgement/diagnosis/slow-brokers.ts'
 import type { ScenarioDiagnosis } from '../../judgement/diagnosis/table.ts'
 import type { HealthThresholds } from '../../judgement/findings.ts'
 import { adviseOnFailedNodes } from '../../judgement/starts/cures.ts'
 import type { StoreComparer } from '../../judgement/store-evidence.ts'
 import type { StopEvidence } from '../../model/broker-stop.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { unknown } from '../../model/known.ts'
 import type { LabService } from '../../model/lab.ts'
 import type { PlatformLocation } from '../../model/location.ts'
@@ -228,6 +230,9 @@ export interface Scenario {
   readonly steps: (sources: ScenarioSources) => Promise<(options: RecoveryOptions) => readonly RunbookPart[]>
 }
 
+const adviseOnSlowWrites = (now: Survey, { broker }: RecoveryOptions) =>
+  broker !== null && hasFacts(now, 'partitions') ? adviseOnSlowBroker(now, broker) : null
+
 const adviseAfterRecovery = (now: Survey, diagnosis: Diagnosis, { gone }: RecoveryOptions) =>
   adviseOnGivenUpNodes(now, diagnosis, (brokers) => brokers.every((id) => gone.includes(id)))
 
@@ -262,7 +267,7 @@ export const loadRunbook = async (
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? listNamedTopics(data) : []) }),
     // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
-    ...(!subject && !rebuilds && { adviseOnFailedNodes, adviseAfterRecovery }),
+    ...(!subject && !rebuilds && { adviseOnFailedNodes, adviseAfterRecovery, adviseOnSlowWrites }),
     ...(!subject && { isOwnRecovery: isRecoveryOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
     ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
     ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage }, asksOnce: true }),

@@ -143,7 +143,7 @@ describe('kdr recover with a slow broker', () => {
 
   it('leaves the partitions that need the broker for their min ISR, and does not offer its stop', async () => {
     const { simulation, repair, diagnose } = openSlowCluster({ topics: [ORDERS, STRICT] })
-    await executeRun(repair())
+    expect(await executeRun(repair())).toMatchObject({ exit: 'backupIncomplete', verdict: { cause: 'slow-writes' } })
     expect(await listOfBroker2(simulation)).toEqual([expect.stringMatching(/^strict-/)])
     const { next, instead } = await diagnose()
     expect(next).toEqual([])
@@ -154,10 +154,30 @@ describe('kdr recover with a slow broker', () => {
     const { slow, repair, diagnose } = openSlowCluster()
     slow.bursts = true
     const { lines } = await transcribeRun(repair({ ifNeeded: true }))
-    expect(lines.join(' ').replace(/ +/g, ' ')).toContain('writes stay slow until broker 2 is repaired or stopped')
+    const screen = lines.join(' ').replace(/ +/g, ' ')
+    expect(screen).toMatch(/NOT RECOVERED: some writes are still slow.*Next: .*kdr recover single-broker --broker 2/)
+    expect(screen).not.toMatch(/and verified|met the target/)
     expect((await diagnose()).instead).toMatch(
       /still in the ISR of 6 partitions.*kdr recover single-broker --broker 2$/,
     )
+  })
+
+  it('stops the broker with the offered command, and leaves it stopped after a No to its start', async () => {
+    const { simulation, slow, repair, compose } = openSlowCluster()
+    slow.bursts = true
+    expect((await executeRun(repair())).exit).toBe('backupIncomplete')
+
+    const approver: Approver = {
+      ask: async ({ effect }) =>
+        effect === 'stop'
+          ? { approved: true, by: 'operator', answer: 'kafka2' }
+          : { approved: false, by: 'operator', answer: 'n' },
+    }
+    const stop = await executeRun(compose({ broker: 2, approver }))
+    expect(stop).toMatchObject({ exit: 'stopped', hint: `kdr runs resume ${stop.run}` })
+    await simulation.clock.sleep(seconds(60))
+    expect((await readRows(simulation)).map(({ isr }) => isr.toSorted())).toEqual(Array(6).fill([1, 3]))
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('prints the commands that give many leaderships back, but keeps them off the short screen of a diagnosis', async () => {

@@ -7,6 +7,7 @@
 //
 // A "position" is the committed offset of one group in one partition. kdr watches a position from one sample to the
 // next if it ought to move, because it is behind or outside its log (src/model/group-progress.ts).
+import { unique } from '../collections.ts'
 import {
   type ClientView,
   COORDINATOR_TOPICS,
@@ -191,7 +192,7 @@ const readSlowBrokers = async (
     ...listSuspects(survey, rounds),
   ]
   if (suspects.length === 0) return listSlowBrokers(rounds)
-  onWait?.(suspects.map(({ broker }) => broker))
+  onWait?.(unique(suspects.map(({ broker }) => broker)))
   return confirmSlowBrokers(scope, survey, suspects)
 }
 

@@ -119,6 +119,15 @@ export const listSuspects = ({ brokers }: SurveyWith<'brokers'>, rounds: readonl
     return late[0] !== undefined && hasAnswered && mayTimeOut ? [{ broker: id, since: late[0].at }] : []
   })
 
+const listBrokerEndpoints = ({ brokers }: SurveyWith<'brokers'>): readonly BrokerEndpoint[] =>
+  brokers.value.flatMap(({ id, endpoint, registered }) =>
+    endpoint && !isKnownFalse(registered) ? { id, endpoint } : [],
+  )
+
+/** Pings all brokers once, and returns whether one is late. */
+export const isAnyPingLate = async (scope: LatencyScope, survey: SurveyWith<'brokers'>): Promise<boolean> =>
+  listLatePings(await pingAll(scope, listBrokerEndpoints(survey))).length > 0
+
 /**
  * Pings the brokers until a suspect is still slow 30 s after its `since`, or until none keeps timing out. Returns the
  * brokers that are slow at that time.
@@ -129,9 +138,7 @@ export const confirmSlowBrokers = async (
   suspects: readonly Suspect[],
 ): Promise<readonly SlowBroker[]> => {
   const { clock, surveySignal } = scope
-  const brokers = survey.brokers.value.flatMap(({ id, endpoint, registered }) =>
-    endpoint && !isKnownFalse(registered) ? { id, endpoint } : [],
-  )
+  const brokers = listBrokerEndpoints(survey)
   const began = clock.now()
   const due = Math.max(began, Math.min(...suspects.map(({ since }) => since)) + LASTING_SLOWNESS_MS)
   const findSuspect = (id: number) => suspects.find(({ broker }) => broker === id)

@@ -17,6 +17,7 @@ import type { SurveyedBroker } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { isAnyPingLate } from '../../survey/broker-latency.ts'
 import { isProjected, projectPreferredLeaders } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
 import { timeBrokers } from '../polling.ts'
@@ -137,8 +138,12 @@ const SUSPECT_CANARY_MS = seconds(1)
 
 /** Returns those of these brokers that keep answering slowly. Their leaderships would slow the clients down again. */
 const findSlowCandidates = async (world: ReadWorld, now: SurveyWith<'brokers'>, candidates: readonly number[]) => {
-  const isSuspect = now.canary.known && now.canary.value.p99 >= SUSPECT_CANARY_MS
-  const slow = isSuspect && candidates.length > 0 ? await timeBrokers(world, now, candidates, world.clock.now()) : []
+  if (candidates.length === 0 || isProjected(now)) return []
+  // An election before the verification has no canary yet.
+  const isSuspect = now.canary.known
+    ? now.canary.value.p99 >= SUSPECT_CANARY_MS
+    : await isAnyPingLate({ ...world, surveySignal: world.interruptSignal }, now)
+  const slow = isSuspect ? await timeBrokers(world, now, candidates, world.clock.now()) : []
   return slow.flatMap(({ broker, isLasting }) => (isLasting && candidates.includes(broker) ? [broker] : []))
 }
 

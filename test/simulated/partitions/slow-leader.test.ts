@@ -11,6 +11,7 @@ import { partitionsScenario } from '../../../src/scenarios/partitions/index.ts'
 import { loadRunbook } from '../../../src/scenarios/shared/scenario.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { changeRows } from '../../helpers/survey.ts'
 import { formatScreen } from '../diagnose-screen.ts'
 import { composeRealRun, listViolations, makeGrantApprover, openSimulation } from '../harness.ts'
@@ -220,5 +221,24 @@ describe('the leaderships of a slow broker', () => {
     Object.assign(slow, { brokers, writes: true })
     expect((await executeRun(compose({ broker: 2 }))).exit).toBe('ok')
     expect((await readRows(simulation)).filter(({ leader }) => leader === 2)).toHaveLength(led)
+  })
+
+  it.each([
+    ['stay away while it is still slow', [2], 1],
+    ['come back once it is fast', [], 2],
+  ])('%s, if a run elects early because a partition is lost', async (_, brokers, leader) => {
+    const topics = [
+      { name: 'single', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } },
+      { name: 'orders', partitions: 1, assignments: [[2, 1, 3]] },
+    ]
+    const { simulation, slow, compose } = openSlowCluster({ brokers: 4, topics })
+    await simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
+    await simulation.faults.inject('kill-broker', { broker: 4 }, NO_ABORT)
+    await simulation.clock.sleep(seconds(30))
+    slow.brokers = brokers
+    const { approver } = recordQuestions()
+    const { why } = await executeRun(compose({ scenario: multiBrokerRunbook, gone: [4], approver }))
+    expect(why).toContain('kdr sees data on the disk of broker 4')
+    expect((await readRows(simulation)).find(({ topic }) => topic === 'orders')?.leader).toBe(leader)
   })
 })

@@ -125,13 +125,17 @@ const together = {
     onResolve({ filter: /^\.\.?\/.*\.ts$/ }, ({ kind, path: file, resolveDir }) =>
       kind === 'dynamic-import' ? { path: path.join(resolveDir, file), namespace: 'later' } : null,
     )
+    // inquirer shares a package with kdr's first file, which would otherwise become a file of its own.
+    onResolve({ filter: /^inquirer$/ }, ({ kind, path: name }) =>
+      kind === 'dynamic-import' ? { path: name, namespace: 'later' } : null,
+    )
     onLoad({ filter: /./, namespace: 'later' }, ({ path: file }) => {
       const before = NEEDS_NO_CLUSTER.test(file) ? MAIN : [...MAIN, ...CLUSTER]
       const lines = [
         ...before.map((each) => `import ${JSON.stringify(path.resolve(each))}`),
         `export * from ${JSON.stringify(file)}`,
       ]
-      return { contents: lines.join('\n'), resolveDir: path.dirname(file) }
+      return { contents: lines.join('\n'), resolveDir: path.resolve(path.dirname(file)) }
     })
   },
 }
@@ -199,7 +203,7 @@ const onDemand = ({ inputs, outputs }) => {
     edges.filter(({ kind }) => kind === 'dynamic-import').map(({ path: target, original }) => [target, original]),
   )
   const nameOf = (target) =>
-    target.startsWith('later:') ? path.relative('src', target.slice('later:'.length)) : names.get(target)
+    /^later:.*\.ts$/.test(target) ? path.relative('src', target.slice('later:'.length)) : names.get(target)
   const parts = Object.entries(outputs).filter(([, { entryPoint }]) => names.has(entryPoint))
   return Object.fromEntries(parts.map(([file, { entryPoint }]) => [path.basename(file), nameOf(entryPoint)]))
 }

@@ -225,6 +225,9 @@ export const SCHEDULE = [
     fileTurns: [['long/failover-kill'], ['long/failover-ledger'], ['long/single-broker-kill', 'real/random-faults']],
   },
 
+  // Only real brokers show whether writes are fast again beside a slow one. It is skipped without root.
+  { when: 'release', files: ['long/starved-broker'] },
+
   // Labs and recipes, which other tests use all the time.
   {
     when: 'release',

@@ -90,12 +90,22 @@ const measureRestore = async ({ home }, lab, bucket) => {
   const data = path.join(home, 'kdr', 'labs', NAME, 'kafka1', 'data')
   const sizeOf = (folder) => statSync(path.join(data, folder, `${'0'.repeat(20)}.log`), { throwIfNoEntry: false })?.size
   const command = ['backup', 'restore', bucket.chainEnds[0], 'all', '--topic-prefix', RESTORED]
+  const pidFile = path.join(mkdtempSync(path.join(home, 'busy-')), 'pid')
+  const readPid = () => Number(readFileSync(pidFile, 'utf8'))
   let hasEnded = false
   const start = performance.now()
-  const running = bucket.kdr([...command, '--non-interactive', '--allow', 'change']).finally(() => (hasEnded = true))
-  const hasRecord = () => hasEnded || readdirSync(data).some((one) => one.startsWith(RESTORED) && sizeOf(one) > 0)
-  const watching = waitFor('the first record', hasRecord).then(() => (performance.now() - start) / 60_000)
-  const [first, used] = await Promise.all([watching, running]).finally(() => lab.remove(RESTORED))
+  const running = bucket
+    .kdr([...command, '--non-interactive', '--allow', 'change'], `"$@" & echo $! > '${pidFile}'; wait; true`)
+    .finally(() => (hasEnded = true))
+  const hasRecord = () => readdirSync(data).some((one) => one.startsWith(RESTORED) && sizeOf(one) > 0)
+  // The whole load would take a request for each partition of each backup.
+  const watch = async () => {
+    await waitFor('the first record', () => hasEnded || hasRecord())
+    if (!hasRecord()) throw new Error('the restore has ended without a record')
+    if (!hasEnded) process.kill(readPid(), 'SIGTERM')
+    return (performance.now() - start) / 60_000
+  }
+  const [first, used] = await Promise.all([watch(), running]).finally(() => lab.remove(RESTORED))
   return { ...used, first }
 }
 
@@ -159,7 +169,7 @@ export const busyStore = ({ backups }) => {
     row('`kdr protect` until its first backup', 'protect', 'first', 's', 30),
     row('the same in the store of an earlier release', 'upgrade', 'first', 's', undefined),
     row('`kdr backup restore` of a chain until its first record', 'restore', 'first', 'min', 5),
-    row('peak memory of that whole restore', 'restore', 'rss', 'MiB', 512),
-    row('requests of that whole restore', 'restore', 'requests', 'requests', undefined),
+    row('its peak memory until then', 'restore', 'rss', 'MiB', 512),
+    row('its requests until then', 'restore', 'requests', 'requests', undefined),
   ]
 }

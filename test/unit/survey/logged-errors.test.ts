@@ -61,7 +61,10 @@ describe('repeated errors in a broker log', () => {
 
   it.each([
     ['ERROR Error sending data synchronously', 'java.io.IOException: Broken pipe'],
-    ['WARN Unexpected exception', 'EndOfStreamException: Unable to read additional data from client, it probably closed'],
+    [
+      'WARN Unexpected exception',
+      'EndOfStreamException: Unable to read additional data from client, it probably closed',
+    ],
   ])('do not include what ZooKeeper logs when a health check hangs up: %s', (entry, exception) => {
     expect(findRepeatedErrors(repeat(2, () => [`${TIME} ${entry}`, exception]))).toEqual([])
   })

@@ -98,7 +98,7 @@ export const spec = defineCommand({
   },
   examples: [
     'kdr readiness install | kubectl apply -f -',
-    'kdr readiness install --image registry.example/kdr:0.10.0 --lab staging',
+    'kdr readiness install --image registry.example/kdr:0.11.0 --lab staging',
     'kdr readiness install protect | kubectl apply -f -',
     'kdr readiness install protect --for systemd | sudo sh',
     'kdr readiness install protect --for systemd --drill-backup | sudo sh',

@@ -7,7 +7,6 @@ import { createTempFolder, removeFolder } from '../helpers/temp-folder.ts'
 /**
  * The folder inside each archive, by the name of the archive. Most folders are named after the commit that wrote them.
  * An archive is named after its version, except for 7d68559: that commit lies between 0.1.0 and 0.2.0.
- * `archive-3` has the first backups in that format.
  */
 const SAMPLE_FOLDERS = {
   '0.1.0': '246e94d',
@@ -31,7 +30,7 @@ const SAMPLE_FOLDERS = {
   '0.10.0': 'b60cd66',
   '0.10.0-new-formats': '0.10.0',
   '0.10.0-open-topics': '0.10.0',
-  'archive-3': 'archive-3',
+  '0.11.0-new-formats': '0.11.0',
 } as const
 
 /** The releases whose samples include a configuration file and an unfinished run on a real cluster. */

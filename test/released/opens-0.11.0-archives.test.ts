@@ -1,7 +1,7 @@
 // Backups in the format kdr-archive/3, of a real broker. Never regenerate them. The key and the passphrase protect only
 // these samples. The topic has three partitions, and got the records 1 to 12, three before each backup.
 //
-// - mixed: 0.10.0 made the full backup and the first incremental one, and its successor two more. All have the key.
+// - mixed: 0.10.0 made the full backup and the first incremental one, and 0.11.0 two more. All have the key.
 // - passphrase: a full backup of all 12 records.
 // - plain: a full backup with a second topic, and an incremental one after the first was recreated with 1 to 3.
 import { readFileSync } from 'node:fs'
@@ -21,7 +21,7 @@ import { ProtectedStore } from '../helpers/protected-store.ts'
 import { unpackReleasedSamples } from './release-samples.ts'
 import { fillStore } from './samples.suite.ts'
 
-const { folder, remove } = unpackReleasedSamples('archive-3')
+const { folder, remove } = unpackReleasedSamples('0.11.0-new-formats')
 afterAll(remove)
 
 const identities = parseAgeIdentities(readFileSync(join(folder, 'identity.txt'), 'utf8'))

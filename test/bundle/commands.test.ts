@@ -121,6 +121,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`recover schema-registry ${CONFIG} --backup latest --dry-run`, 2, 'no backup of this cluster'],
   [`verify ${CONFIG}`, 1, 'kafka1 is stopped'],
   [`assess ${CONFIG}`, 7, 'no broker answered'],
+  [`recover partitions --broker 2 ${CONFIG} --dry-run`, 5, 'Stuck partitions'],
   [`recover offsets --group billing ${CONFIG} --dry-run`, 7, 'consumer groups could not be read'],
   ['drill topic --simulated', 0, 'DRILL PASSED'],
   ['drill complete-loss --simulated', 0, 'DRILL PASSED'],

@@ -169,7 +169,7 @@ export const busyStore = ({ backups }) => {
     row('`kdr protect` until its first backup', 'protect', 'first', 's', 30),
     row('the same in the store of an earlier release', 'upgrade', 'first', 's', undefined),
     row('`kdr backup restore` of a chain until its first record', 'restore', 'first', 'min', 5),
-    row('its peak memory until then', 'restore', 'rss', 'MiB', 512),
+    { ...row('its peak memory until then', 'restore', 'rss', 'MiB', 512), limit: { most: 700 } },
     row('its requests until then', 'restore', 'requests', 'requests', undefined),
   ]
 }

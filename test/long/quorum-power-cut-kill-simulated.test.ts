@@ -1,4 +1,5 @@
 // kill -9 of kdr around every effect of a recovery that holds brokers, copies replicas and elects them, simulated.
+import { createDrillApprover } from '../../src/engine/approval.ts'
 import { seconds } from '../../src/units.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from '../simulated/disasters.ts'
@@ -10,7 +11,8 @@ const RECORDS = ['a', 'b', 'c'].map((value) => ({ key: null, value: Buffer.from(
 
 const toKillCase = (options: Partial<SimulationOptions>): KillCase => ({
   name: `a power cut, ${JSON.stringify(options)}`,
-  given: { scenario: quorumRunbook },
+  // After a power cut, nothing proves that the longest log has every record. `invariants` checks that it has.
+  given: { scenario: quorumRunbook, approver: createDrillApprover(true) },
   outcome: 'unverified',
   broken: async () => {
     const simulation = openSimulation({ ...options, topics: [{ name: 'orders', partitions: 8 }] })

@@ -27,10 +27,10 @@ const REPACK_THREAD = 'src/backup/restore/repack-thread-main.ts'
 const LAB_PROGRAMS = ['deploy/lab-programs/registry/main.ts', 'deploy/lab-programs/application/main.ts']
 
 /**
- * Packages load these for features that kdr does not use: docker-modem's own ssh, BuildKit, and URLs and RSA keys for
- * old versions of Node.
+ * Packages load these for features that kdr does not use: docker-modem's own ssh, BuildKit, the Kubernetes client's own
+ * HTTP, and RSA keys for old versions of Node.
  */
-const UNUSED = /^(ssh2|@grpc\/.*|protobufjs|whatwg-url|node-rsa)$/
+const UNUSED = /^(ssh2|@grpc\/.*|protobufjs|undici|node-rsa)$/
 
 /**
  * `import … from 'node:x'`, which also loads what Node keeps for later: `fetch` with node:http. `getBuiltinModule` does
@@ -82,22 +82,6 @@ const bundleRequires = (source, file) => {
  */
 const FIRST_LINE = `\n//# sourceMappingURL=data:application/json;base64,${btoa('{"version":3,"sources":[""],"mappings":"AAAA"}')}`
 
-/**
- * Node looks for a file on every first `import()` of a line, even if another line has loaded it. So each line is also a
- * function in a list. On Node 20, src/cli/wiring/preload.ts calls them all, and then a run needs no file any more.
- */
-const LATER = /(?<!typeof )\bimport\('[^']+'\)/g
-/** A run needs at most one of these, and adds it to the list itself. */
-const BUCKET_ADAPTER = /adapters\/(s3|gcs|azure)\//
-/** This file only loads commands. A run has its own command already, and needs no other. */
-const COMMAND_TREE = path.resolve('src/cli/tree.ts')
-const listed = (source, file) => {
-  const imports = (source.match(LATER) ?? []).filter((each) => !BUCKET_ADAPTER.test(each))
-  return imports.length === 0 || file === COMMAND_TREE
-    ? source
-    : `${source}\n;(globalThis.kdrParts ??= []).push(${imports.map((each) => `() => ${each}`).join(', ')})`
-}
-
 /** Google's HTTP client expects the named exports of this CommonJS package. */
 const PROXY_AGENT_IMPORT = /await import\((?='https-proxy-agent')/g
 
@@ -107,7 +91,7 @@ const files = {
     onLoad({ filter: /\.(ts|[cm]?js)$/, namespace: 'file' }, ({ path: file }) => {
       const source = readFileSync(file, 'utf8').replace(BUILTIN, fromNode).replace(REQUIRED, required(file))
       return file.endsWith('.ts')
-        ? { contents: listed(bundleRequires(source, file), file), loader: 'ts' }
+        ? { contents: bundleRequires(source, file), loader: 'ts' }
         : { contents: source.replace(PROXY_AGENT_IMPORT, 'require(') + FIRST_LINE, loader: 'js' }
     })
     onResolve({ filter: UNUSED }, ({ path: name }) => ({ path: name, namespace: 'unused' }))
@@ -225,7 +209,7 @@ const digestSource = () => {
 }
 
 const options = {
-  ...{ bundle: true, format: 'esm', platform: 'node', target: 'node20.19', external: Object.keys(dependencies) },
+  ...{ bundle: true, format: 'esm', platform: 'node', target: 'node26', external: Object.keys(dependencies) },
   ...{
     outbase: 'src',
     outdir: 'dist',

@@ -3,18 +3,16 @@ import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
 // Every tier is a new process, and would compile the whole source again.
-const experimental = { fsModuleCache: true, fsModuleCachePath: '.cache/vitest' }
+const moduleCache = { fsModuleCache: true, fsModuleCachePath: '.cache/vitest' }
 
 // Simulated runs make many short-lived objects: a larger young generation saves a quarter of their time.
 const YOUNG_GENERATION_FLAGS = ['--min-semi-space-size=64', '--max-semi-space-size=64']
 
 // Each backup and each command allocates buffers of some MiB. By default, V8 collects the whole heap after every 64 MiB
-// of them, which doubles the time of these tests. Node refuses a flag that its V8 lacks, so only the Node of
-// the slow tiers gets these.
+// of them, which doubles the time of these tests.
 const BUFFER_FLAGS = ['--external-memory-accounted-in-global-limit', '--initial-old-space-size=1024']
 
-const NODE_MAJOR = Number.parseInt(process.versions.node, 10)
-const execArgv = [...YOUNG_GENERATION_FLAGS, ...(NODE_MAJOR === 24 ? BUFFER_FLAGS : [])]
+const execArgv = [...YOUNG_GENERATION_FLAGS, ...BUFFER_FLAGS]
 
 // In the background, a test gets a twentieth of a core while the machine is busy. All pairs are twenty times the work.
 const simulationTimeout = process.env['KDR_TEST_BACKGROUND'] || process.env['KDR_PAIRS'] === 'all' ? 1_800_000 : 120_000
@@ -22,12 +20,12 @@ const simulationTimeout = process.env['KDR_TEST_BACKGROUND'] || process.env['KDR
 const MATCHERS = 'test/helpers/advice-matchers.ts'
 
 const tier = (name: string, include: string[], test: Record<string, unknown> = {}) => ({
-  test: { name, include, experimental, setupFiles: [MATCHERS], ...test },
+  test: { name, include, ...moduleCache, setupFiles: [MATCHERS], ...test },
 })
 
-// From version 24 on, Node loads TypeScript itself. Vite's loader turns every use of an import into a call, which costs
-// a simulation about a quarter of its time.
-const loader = NODE_MAJOR >= 24 ? { viteModuleRunner: false, nodeLoader: false } : {}
+// Node loads the TypeScript itself. Vite's loader turns every use of an import into a call, which costs a simulation
+// about a quarter of its time.
+const loader = { viteModuleRunner: false, nodeLoader: false }
 
 /** These files replace modules or their exports. Only Vite's loader supports that. */
 const RELOADING_FILES = [
@@ -37,7 +35,7 @@ const RELOADING_FILES = [
 
 // Tests without real servers share the modules of their worker: loading the source for each file took longer than the
 // tests.
-const inProcess = { isolate: false, exclude: RELOADING_FILES, experimental: { ...experimental, ...loader } }
+const inProcess = { isolate: false, exclude: RELOADING_FILES, experimental: loader }
 const simulation = { testTimeout: simulationTimeout, hookTimeout: simulationTimeout, execArgv }
 
 /** They resume released runs on the simulation, and so need its settings. */
@@ -58,7 +56,7 @@ class LongestFirstSequencer extends BaseSequencer {
 
 export default defineConfig({
   test: {
-    experimental,
+    ...moduleCache,
     sequence: { sequencer: LongestFirstSequencer },
     projects: [
       tier(

@@ -118,8 +118,6 @@ const metadataOf = (topics, placed) => {
 }
 
 const writeBackup = async (folder, count, each, log) => {
-  if (!process.features.typescript)
-    throw new Error(`Node ${process.versions.node} cannot run TypeScript: 22.18 and newer can`)
   const { openDirectoryStore } = await import('../src/adapters/directory/open-directory.ts')
   const { buildMetadataEntries, buildSegmentPath } = await import('../src/backup/format/layout.ts')
   const { PartitionBackupRows } = await import('../src/backup/format/packed-rows.ts')

@@ -5,7 +5,7 @@ import path from 'node:path'
 
 /** `use` gets the environment of kdr for each of these delays, in milliseconds. */
 export const withStore = async ({ home }, delays, use) => {
-  const args = ['--import', './test/helpers/typescript.mjs', 'bench/store.mjs', ...delays.map(String)]
+  const args = ['bench/store.mjs', ...delays.map(String)]
   const store = spawn(process.execPath, args, {
     cwd: path.join(import.meta.dirname, '..'),
     env: { ...process.env, TMPDIR: home },

@@ -1,7 +1,7 @@
 // An imitated S3 bucket, s3://busy, with the backups of bench/busy-backups.mjs. It holds every answer back, counts the
 // requests, and keeps what kdr writes in memory. It prints the environment for kdr and the last backup of each chain.
 // `GET /requests` returns the counts since the last such request.
-// node --import ./test/helpers/typescript.mjs bench/busy-bucket.mjs SEED [--backups 259200] [--delay 20] [--port 0]
+// node bench/busy-bucket.mjs SEED [--backups 259200] [--delay 20] [--port 0]
 //   [--ballast 80000000] [--log]
 import { once } from 'node:events'
 import { createServer } from 'node:http'

@@ -1,5 +1,4 @@
-// Starts one deployment of the corpus, and times `kdr diagnose` of two builds on it in turn. It is a program of its own,
-// because the corpus is TypeScript and needs Node 24.
+// Starts one deployment of the corpus, and times `kdr diagnose` of two builds on it in turn.
 //   node bench/corpus.mjs NAME OUR-KDR THEIR-KDR
 import { measure, measureInTurn } from './measure.mjs'
 

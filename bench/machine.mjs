@@ -1,10 +1,6 @@
-// What every measurement runs with: a Node, a folder on a disk, and an environment in which kdr finds none of the
-// user's clusters.
-import { execFileSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, rmSync, statfsSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import path from 'node:path'
-import { otherNode } from '../test/other-node.mjs'
 import { measure } from './measure.mjs'
 
 const KDR = path.join(import.meta.dirname, '..', 'bin', 'kdr.js')
@@ -36,20 +32,12 @@ const closing = (home) => () => {
     )
 }
 
-const findNode = (major) => {
-  const node = process.versions.node.startsWith(`${major}.`) ? process.execPath : otherNode(major)
-  if (node === null) throw new Error(`npm cannot install node@${major}`)
-  return node
-}
-
 /**
- * `words`: what a reader has to know about this machine's figures. `baseline` and `onNode` are the same machine with
- * another version of kdr or of Node.
+ * `words`: what a reader has to know about this machine's figures. `baseline` is the same machine with another version
+ * of kdr.
  */
 export const openMachine = (baseline) => {
-  const newest = otherNode(24)
-  const node = newest ?? process.execPath
-  const version = execFileSync(node, ['--version'], { encoding: 'utf8' }).trim()
+  const node = process.execPath
   const home = mkdtempSync(path.join(path.resolve(process.env.KDR_BENCH_HOME ?? tmpdir()), 'kdr-bench-'))
   const env = environment(home)
   const program = [node, KDR]
@@ -76,12 +64,11 @@ export const openMachine = (baseline) => {
     kdr: createKdr('kdr', program),
     peaks,
     onDisk: statfsSync(home).type !== TMPFS,
-    words: `Node ${version}, ${newest === null ? 'because npm cannot install node@24' : 'with its compile cache'}`,
+    words: `Node ${process.version}, with its compile cache`,
     close: closing(home),
   }
   return {
     ...machine,
     baseline: baseline && { ...machine, kdr: createKdr('baseline', [node, baseline]) },
-    onNode: (major) => ({ ...machine, kdr: createKdr(`Node ${major}: kdr`, [findNode(major), KDR]) }),
   }
 }

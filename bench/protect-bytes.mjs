@@ -1,6 +1,6 @@
 // Counts the bytes that kdr protect writes to a bucket, with a key, for a cluster in memory that gets 8 MB/s in 24
 // partitions. The clock is moved: after the backups, the chain grows old enough for every tier of merges.
-// node --import ./test/helpers/typescript.mjs bench/protect-bytes.mjs, with the environment from bench/store.mjs
+// node bench/protect-bytes.mjs, with the environment from bench/store.mjs
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { generateIdentity, identityToRecipient } from 'age-encryption'

@@ -1,7 +1,7 @@
 // Counts the requests of a busy kdr protect at a proxy before the S3 server of the tests. All its tasks run with their
 // default times, in real time. The cluster is in memory, and gets 10 kB/s in 24 partitions. The count begins when merges
 // and deletions have begun, and covers whole passes of them.
-// node --import ./test/helpers/typescript.mjs bench/requests.mjs MINUTES
+// node bench/requests.mjs MINUTES
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'

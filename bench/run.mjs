@@ -34,7 +34,7 @@ import { recoverTopics } from './parts/recover-topics.mjs'
 import { restore } from './parts/restore.mjs'
 import { compressible, restoreMemory } from './parts/restore-memory.mjs'
 import { round } from './parts/round.mjs'
-import { SHAPE_NAMES, shapes, shapesScale, zstdNodes } from './parts/shapes.mjs'
+import { SHAPE_NAMES, shapes, shapesScale } from './parts/shapes.mjs'
 import { start } from './parts/start.mjs'
 import { traffic } from './parts/traffic.mjs'
 import { week } from './parts/week.mjs'
@@ -63,7 +63,6 @@ const PARTS = {
   delay,
   'restore-memory': () => restoreMemory,
   compressible,
-  'zstd-nodes': zstdNodes,
   shapes,
   'shapes-scale': shapesScale,
   workers,

@@ -1,6 +1,6 @@
 // The S3 server of the tests behind one proxy for each given delay, which holds every answer back for so many
 // milliseconds. It prints the environment for each, then that without a proxy, and runs until its input ends.
-// node --import ./test/helpers/typescript.mjs bench/store.mjs 0 30
+// node bench/store.mjs 0 30
 import { once } from 'node:events'
 import { createServer, request } from 'node:http'
 import { pipeline } from 'node:stream'

@@ -1,8 +1,7 @@
 #!/usr/bin/env node
 // Starts kdr, or says in words an old Node understands which Node it needs: nothing here may use newer syntax,
 // and nothing heavy may be loaded before `kdr --help` has answered.
-var found = process.versions.node.split('.').map(Number)
-var supported = found[0] >= 24 || (found[0] === 22 && found[1] >= 13) || (found[0] === 20 && found[1] >= 19)
+var supported = parseInt(process.versions.node, 10) >= 26
 
 function fail(words) {
   process.stderr.write('kdr: ' + words + '\n')
@@ -18,24 +17,16 @@ function made(folder) {
   return true
 }
 
-// From Node 22 on, compiled code is kept for the next start. Node's own place for it is the temporary folder, where
-// another user could put code for kdr to run. One folder after the other: Node never ends where it makes several and
-// there can be none.
+// Compiled code is kept for the next start. Node's own place for it is the temporary folder, where another user could
+// put code for kdr to run. One folder after the other: Node never ends where it makes several and there can be none.
 function keepCompiled() {
-  var modules = process.getBuiltinModule('module')
   var cache = process.env.XDG_CACHE_HOME || (process.env.HOME && process.env.HOME + '/.cache')
-  if (modules.enableCompileCache && cache && made(cache) && made(cache + '/kdr-compiled'))
-    modules.enableCompileCache(cache + '/kdr-compiled')
+  if (cache && made(cache) && made(cache + '/kdr-compiled'))
+    process.getBuiltinModule('module').enableCompileCache(cache + '/kdr-compiled')
 }
 
 if (!supported) {
-  fail(
-    'needs Node 20.19 or newer of 20, 22.13 or newer of 22, or 24 and above; this is Node ' +
-      process.versions.node +
-      ' (' +
-      process.execPath +
-      ')',
-  )
+  fail('needs Node 26 or later; this is Node ' + process.versions.node + ' (' + process.execPath + ')')
 } else {
   keepCompiled()
   // They are for whoever develops a package, and Node only leaves them out for files below node_modules. The packages

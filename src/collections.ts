@@ -1,4 +1,4 @@
-// Small functions on lists and objects that Node 20 lacks.
+// Small functions on lists and objects that JavaScript lacks.
 
 /**
  * Parses JSON. Returns null if `bytes` is null, or if the value is neither an object nor an array. Throws SyntaxError.
@@ -41,18 +41,8 @@ export const omitUndefined = <const T extends object>(fields: T): WithoutUndefin
 export const pick = <T extends object, Key extends keyof T>(source: T, keys: readonly Key[]): Pick<T, Key> =>
   Object.fromEntries(keys.flatMap((key) => (source[key] === undefined ? [] : [[key, source[key]]]))) as Pick<T, Key>
 
-export const pushToGroup = <T, Key>(groups: Map<Key, T[]>, key: Key, item: T): void => {
-  const group = groups.get(key)
-  if (group === undefined) groups.set(key, [item])
-  else group.push(item)
-}
-
-/** The items by their key. Keys and items keep their order. */
-export const groupBy = <T, Key>(items: Iterable<T>, getKey: (item: T) => Key): Map<Key, T[]> => {
-  const groups = new Map<Key, T[]>()
-  for (const item of items) pushToGroup(groups, getKey(item), item)
-  return groups
-}
+export const pushToGroup = <T, Key>(groups: Map<Key, T[]>, key: Key, item: T): void =>
+  void groups.getOrInsertComputed(key, () => []).push(item)
 
 export const sumBy = <T>(items: Iterable<T>, getNumber: (item: T) => number): number => {
   let sum = 0

@@ -2,10 +2,8 @@
 // own runner for vitest starts a worker for each mutant, which takes a hundred times as long as most of these tests.
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
-// biome-ignore lint/correctness/noUndeclaredDependencies: it must be the very copy that vitest has installed
-import { startTests } from '@vitest/runner'
+import { startTests } from 'vitest/internal/browser'
 import { listTests } from './mutation.config.mjs'
-import './helpers/typescript.mjs'
 
 const CONFIG = {
   root: process.cwd(),

@@ -56,22 +56,16 @@ const USUAL = defineTiers({
 /** The drill runs beside the simulated tests, whose virtual time a busy machine does not change. */
 const USUAL_STAGE = [[USUAL.simulated, USUAL.unit], [USUAL.drill]]
 
-/**
- * The Node of kdr's image, on which the tests run faster than on Node 20. A tier without `nodeVersion` runs on the
- * Node that started the tests.
- */
-const FAST_NODE = '24'
-
 const CI = defineTiers({
-  slow: { minutes: 10, workers: 2, nodeVersion: FAST_NODE },
+  slow: { minutes: 10, workers: 2 },
   bundle: { minutes: 4, workers: 1 },
   // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
-  real: { minutes: 4, workers: 2, raisesPriority: true, nodeVersion: FAST_NODE, ...NEEDS_KAFKA },
+  real: { minutes: 4, workers: 2, raisesPriority: true, ...NEEDS_KAFKA },
   hosts: { minutes: 3, workers: 1, ...HOSTS },
   pages: { minutes: 1, workers: 1, ...NEEDS_CHROMIUM },
   docker: { minutes: 2, workers: 1, ...DOCKER },
   contract: { minutes: 3, workers: 1, ...NEEDS_KAFKA },
-  kubernetes: { minutes: 6, workers: 1, nodeVersion: FAST_NODE, ...KUBERNETES },
+  kubernetes: { minutes: 6, workers: 1, ...KUBERNETES },
 })
 
 /** Stages run one after the other, and the lanes of a stage side by side. Two cores carry three labs at most. */
@@ -86,10 +80,9 @@ const BACKGROUND = defineTier('simulations', {
   startsBeside: 'kubernetes',
   minutes: 8,
   workers: 2,
-  nodeVersion: FAST_NODE,
 })
 
-const SWEEPS = defineTier('sweeps', { minutes: 6, workers: 2, nodeVersion: FAST_NODE })
+const SWEEPS = defineTier('sweeps', { minutes: 6, workers: 2 })
 
 /** These variables replace the samples of CI by all cases. */
 const EXHAUSTIVE_ENV = {
@@ -151,12 +144,10 @@ const planLongJobs = (jobs) => {
   const tiers = LONG_TIERS.map((tier) => {
     const own = jobs.filter(({ file }) => LONG_TIERS.find(({ paths }) => paths.test(file)) === tier)
     const minutes = Math.ceil(own.reduce((sum, { seconds }) => sum + seconds, 0) / 60)
-    return { ...tier, nodeVersion: FAST_NODE, minutes, jobs: own, files: own.map(({ name }) => name) }
+    return { ...tier, minutes, jobs: own, files: own.map(({ name }) => name) }
   })
   return { isLong: true, stages: [toLongLanes(tiers.filter(({ files }) => files.length > 0))] }
 }
-
-const NODE_VERSIONS = ['20', '22', '24']
 
 const WHOLE_JOBS = LONG_ROWS.map(toWholeJob)
 
@@ -168,19 +159,13 @@ const TIERS = [
   ...new Set(planLongJobs(WHOLE_JOBS).stages.flat(2)),
 ]
 
-/**
- * The long tests whose path contains one of the subjects, or all. Only a run of all repeats the contracts on other Node
- * versions.
- */
+/** The long tests whose path contains one of the subjects, or all. */
 const planLongTests = (subjects) => {
-  if (subjects.length === 0) return { ...planLongJobs(WHOLE_JOBS), skipsPassed: true, nodeVersions: NODE_VERSIONS }
+  if (subjects.length === 0) return { ...planLongJobs(WHOLE_JOBS), skipsPassed: true }
   const files = WHOLE_JOBS.map(({ file }) => file)
-  const unknown = subjects.filter((subject) => subject !== 'node' && !files.some((file) => file.includes(subject)))
+  const unknown = subjects.filter((subject) => !files.some((file) => file.includes(subject)))
   if (unknown.length > 0) throw new Error(`no long test has ${unknown.join(', ')} in its path:\n${files.join('\n')}`)
-  return {
-    ...planLongJobs(WHOLE_JOBS.filter(({ file }) => subjects.some((subject) => file.includes(subject)))),
-    nodeVersions: subjects.includes('node') ? NODE_VERSIONS : [],
-  }
+  return planLongJobs(WHOLE_JOBS.filter(({ file }) => subjects.some((subject) => file.includes(subject))))
 }
 
 /** The turn of a release is its minor version, so neither a commit nor the clock changes it. */
@@ -199,7 +184,7 @@ export const planRelease = (args, turn = readTurn()) => {
     `${LONG_ROWS.length - rows.length} files that run only on request (npm run test:long)`,
     'sweeps (npm run test:exhaustive)',
   ]
-  return { ...planLongJobs(jobs), skipsPassed: true, since, startsLabs: true, nodeVersions: NODE_VERSIONS, leftOut }
+  return { ...planLongJobs(jobs), skipsPassed: true, since, startsLabs: true, leftOut }
 }
 
 /** The files of `npm test` that take 2 s or more. A file that the list does not know yet counts as quick. */

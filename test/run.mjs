@@ -6,7 +6,6 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { constants, setPriority, tmpdir } from 'node:os'
 import path from 'node:path'
 import { openLongResults } from './long-results.mjs'
-import { otherNode } from './other-node.mjs'
 import { announcePlan, LONG_NAMES, planTests, saveNotQuickFiles } from './plan.mjs'
 import { addProblem, addTierReport, listFileTimes, printSummary } from './summary.mjs'
 
@@ -60,10 +59,10 @@ const raiseSessionPriority = () => {
   return restore
 }
 
-const spawnVitest = (node, args, env, { buffered, background }) =>
+const spawnVitest = (args, env, { buffered, background }) =>
   new Promise((resolve) => {
     if (isStopped) return
-    const child = spawn(node, [vitest, 'run', ...args], {
+    const child = spawn(process.execPath, [vitest, 'run', ...args], {
       stdio: buffered ? ['ignore', 'pipe', 'pipe'] : 'inherit',
       cwd: root,
       env: {
@@ -89,20 +88,12 @@ const spawnVitest = (node, args, env, { buffered, background }) =>
   })
 
 /** `buffered`: the tier runs beside another, so its output is printed when it has ended. */
-const runFiles = async (
-  { name, files, workers, flags = [] },
-  { node = process.execPath, env = {}, buffered = false, background = false },
-) => {
-  console.log(`\n== ${name} (Node ${spawnSync(node, ['--version'], { encoding: 'utf8' }).stdout.trim()})`)
+const runFiles = async ({ name, files, workers, flags = [] }, { env = {}, buffered = false, background = false }) => {
+  console.log(`\n== ${name}`)
   const start = performance.now()
   const report = path.join(folder, `${name.replaceAll(/[ /]/g, '-')}.json`)
   const args = [...files, ...flags, `--maxWorkers=${workers}`, '--reporter=default', '--reporter=./test/report.mjs']
-  const { status, output } = await spawnVitest(
-    node,
-    args,
-    { ...env, KDR_TEST_REPORT: report },
-    { buffered, background },
-  )
+  const { status, output } = await spawnVitest(args, { ...env, KDR_TEST_REPORT: report }, { buffered, background })
   if (buffered) console.log(`\n== ${name}, its output\n${output}`)
   const seconds = (performance.now() - start) / 1000
   return { ...addTierReport(name, report, status, seconds), seconds }
@@ -146,24 +137,12 @@ const runTier = async (tier, options) => {
   try {
     const obstacle = (await tier.findObstacle?.(env)) ?? null
     if (obstacle !== null) return reportNotRun(tier.name, obstacle)
-    // Where npm cannot install that Node, the tier is only slower. Its heading names the version.
-    const node = (tier.nodeVersion && otherNode(tier.nodeVersion)) ?? process.execPath
-    await (tier.jobs ? runLongFiles : runFiles)(tier, { node, env, ...options })
+    await (tier.jobs ? runLongFiles : runFiles)(tier, { env, ...options })
   } finally {
     restorePriority?.()
     await lab?.down()
     runningPlatforms.delete(lab)
   }
-}
-
-const runContractsOnNode = async (major) => {
-  const name = `contract on Node ${major}`
-  const node = otherNode(major)
-  if (node === null) return reportNotRun(name, `the npm package node@${major} could not be installed`)
-  await runFiles(
-    { name, workers: 2, files: ['test/contract/simulated.test.ts', 'test/contract/real-system.test.ts'] },
-    { node },
-  )
 }
 
 /** Brokers that stayed would take the processors from the next run. */
@@ -173,7 +152,7 @@ const stopRun = async (signal) => {
   isStopped = true
   console.log('\nstopped: taking the labs down')
   await Promise.all([...runningVitests].map((child) => child.kill() && once(child, 'exit')))
-  const script = ['--import', './test/helpers/typescript.mjs', 'test/lab/remove-leftovers.ts', labList]
+  const script = ['test/lab/remove-leftovers.ts', labList]
   if (existsSync(labList)) spawnSync(process.execPath, script, { cwd: root, stdio: 'inherit' })
   await Promise.all([...runningPlatforms].map((lab) => lab.down()))
   rmSync(folder, { recursive: true, force: true })
@@ -204,7 +183,6 @@ for (const lanes of plan.stages) {
 if (plan.background && !background)
   addProblem(`${plan.background.name} did not start: see startsBeside in test/plan.mjs`)
 await background
-for (const major of plan.nodeVersions ?? []) await runContractsOnNode(major)
 if (!isStopped) {
   if (process.env.KDR_SAVE_TIMES && args.length === 0) saveNotQuickFiles(listFileTimes())
   rmSync(folder, { recursive: true, force: true })

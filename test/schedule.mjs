@@ -39,7 +39,7 @@ export const SCHEDULE = [
     ],
   },
 
-  // They depend most on the version of Node, so they stay on the one that started the tests.
+  // They test the built kdr, and its threads.
   {
     when: 'ci',
     tier: 'bundle',

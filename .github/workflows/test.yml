@@ -1,4 +1,4 @@
-# The checks, `npm test` on each supported Node, and each further tier that needs no lab, all as parallel jobs.
+# The checks, `npm test`, and each further tier that needs no lab, all as parallel jobs.
 # `.ci/run` also has the tiers on Docker, Kubernetes and hosts.
 name: test
 
@@ -33,17 +33,11 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        node: [20, 22, 24]
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: ./.github/actions/set-up
-        with:
-          node: ${{ matrix.node }}
       - run: npm test
 
   plan:

@@ -31,7 +31,7 @@ const createSeed = async ({ home, kdr }, lab, backups) => {
 }
 
 const openBucket = async ({ home, node, program, run }, lab, seed, backups) => {
-  const args = ['--import', './test/helpers/typescript.mjs', 'bench/busy-bucket.mjs', seed, '--backups', `${backups}`]
+  const args = ['bench/busy-bucket.mjs', seed, '--backups', `${backups}`]
   const cwd = path.join(import.meta.dirname, '..', '..')
   const server = spawn(node, args, { cwd, stdio: ['ignore', 'pipe', 'inherit'] })
   const [line] = await Promise.race([once(server.stdout, 'data'), once(server, 'exit').then(() => [])])

@@ -98,10 +98,8 @@ export const requests = ({ minutes }) => [
     unit: 'requests',
     target: () => 80_000,
     run: async ({ node, run }) => {
-      const [loader, script] = ['../../test/helpers/typescript.mjs', '../requests.mjs'].map((file) =>
-        path.join(import.meta.dirname, file),
-      )
-      return { ours: JSON.parse((await run([node, '--import', loader, script, String(minutes)])).out).all }
+      const script = path.join(import.meta.dirname, '../requests.mjs')
+      return { ours: JSON.parse((await run([node, script, String(minutes)])).out).all }
     },
   },
 ]

@@ -38,9 +38,8 @@ const COMPRESSIBLE = [
   { ratio: 10, size: 20_000, noise: 1800, records: RECORDS / 500 },
   { ratio: 200, size: 160_000, noise: 100, records: RECORDS / 1250 },
 ]
-const NODES = [20, 24]
 
-/** Returns the peak memory on each Node. */
+/** Returns the peak memory. */
 const restoreCompressible = async (machine, lab, { ratio, size, noise, records }) => {
   const prefix = `shrinks-${ratio}-`
   const [store, file] = ['store', 'rows'].map((name) => path.join(machine.home, `${prefix}${name}`))
@@ -57,10 +56,7 @@ const restoreCompressible = async (machine, lab, { ratio, size, noise, records }
       await machine.run(['kcat', '-b', lab.bootstrap, '-P', '-t', topic, ...batches, '-l', file])
     }
     await machine.kdr(['backup', 'create', '--cluster', NAME, '--store', store, '--topic', `${prefix}*`])
-    const peaks = {}
-    for (const node of NODES)
-      peaks[node] = (await restoreLatest(machine.onNode(node), store, `${prefix}on-${node}-`)).rss
-    return peaks
+    return (await restoreLatest(machine, store, `${prefix}restored-`)).rss
   } finally {
     for (const each of [store, file]) rmSync(each, { recursive: true, force: true })
     await lab.remove(prefix)
@@ -68,16 +64,10 @@ const restoreCompressible = async (machine, lab, { ratio, size, noise, records }
 }
 
 export const compressible = () =>
-  COMPRESSIBLE.flatMap((shape) => {
-    let peaks = null
-    return NODES.map((node) => ({
-      what: `Peak memory of a restore whose records shrink ${shape.ratio} times, Node ${node}`,
-      lab: 'once',
-      unit: 'MiB',
-      target: () => 450,
-      run: async (machine, lab) => {
-        peaks ??= restoreCompressible(machine, lab, shape)
-        return { ours: (await peaks)[node] }
-      },
-    }))
-  })
+  COMPRESSIBLE.map((shape) => ({
+    what: `Peak memory of a restore whose records shrink ${shape.ratio} times`,
+    lab: 'once',
+    unit: 'MiB',
+    target: () => 450,
+    run: async (machine, lab) => ({ ours: await restoreCompressible(machine, lab, shape) }),
+  }))

@@ -229,51 +229,6 @@ export const shapes = (options) => {
   })
 }
 
-/** Restores a topic on both Nodes in turn, and returns their processor times. */
-const measureOnNodes = async (machine, topic, rounds) => {
-  const store = path.join(machine.home, topic)
-  const restoreOn = async (node, round) =>
-    (await restoreLatest(machine.onNode(node), store, `${topic}-on-${node}-${round}-`)).cpu
-  try {
-    await machine.kdr(['backup', 'create', '--cluster', NAME, '--store', store, '--topic', topic])
-    const pairs = []
-    for (let round = 0; round < rounds; round += 1)
-      pairs.push({ ours: await restoreOn(20, round), theirs: await restoreOn(24, round) })
-    return selectMedianPair(pairs)
-  } finally {
-    rmSync(store, { recursive: true, force: true })
-  }
-}
-
-const measureZstd = async (machine, lab, rounds) => {
-  const topic = 'small-zstd'
-  try {
-    await writeShape(lab, topic, small('zstd'), SHAPE_RECORDS)
-    await readRows(machine, lab, topic)
-    await kcat(machine, lab, `-P -t ${topic}-copy -z zstd -X batch.num.messages=3 -l "$2"`)
-    return {
-      Java: await measureOnNodes(machine, topic, rounds),
-      librdkafka: await measureOnNodes(machine, `${topic}-copy`, rounds),
-    }
-  } finally {
-    await lab.remove(topic)
-  }
-}
-
-/** The two clients write different frames. The times include the start of kdr. */
-export const zstdNodes = ({ rounds }) => {
-  let series = null
-  return ['Java', 'librdkafka'].map((client) => ({
-    what: `CPU of a restore of small zstd batches from ${client}: Node 20 ÷ Node 24`,
-    lab: 'once',
-    target: () => 1.5,
-    run: async (machine, lab) => {
-      series ??= measureZstd(machine, lab, rounds)
-      return (await series)[client]
-    },
-  }))
-}
-
 /** A producer would need hours for so many small batches. So the backup repeats those of one real log. */
 const restoreRepeatedLog = async (machine, lab, times) => {
   const topic = `repeated-${times}x`

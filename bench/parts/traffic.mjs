@@ -34,10 +34,8 @@ const measureRestore = async (machine, lab, topic, bucket) => {
 }
 
 const measureProtect = async ({ node, run }, env) => {
-  const [loader, script] = ['../../test/helpers/typescript.mjs', '../protect-bytes.mjs'].map((file) =>
-    path.join(import.meta.dirname, file),
-  )
-  const { written, produced } = JSON.parse((await run([node, '--import', loader, script], { env })).out)
+  const script = path.join(import.meta.dirname, '../protect-bytes.mjs')
+  const { written, produced } = JSON.parse((await run([node, script], { env })).out)
   return { ours: (100 * written) / produced }
 }
 

@@ -1,6 +1,6 @@
 # kdr as an image, for CronJobs and for machines without Node. In a built clone, or in the folder of an installed kdr:
 #   docker build -f deploy/image/Dockerfile -t kdr .
-ARG BASE=node:24-bookworm-slim
+ARG BASE=node:26-bookworm-slim
 
 # Only the packages with binaries are installed here, in their locked versions; dist has all others.
 FROM ${BASE} AS packages

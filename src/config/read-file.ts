@@ -28,7 +28,7 @@ export const readConfigFile = (path: string): Buffer => {
   const file = openSync(path, 'r')
   try {
     const buffer = Buffer.allocUnsafe(MAX_CONFIG_FILE_BYTES + 1)
-    for (let size = 0; size < buffer.length; ) {
+    for (let size = 0; size < buffer.length;) {
       const count = readSync(file, buffer, size, buffer.length - size, null)
       if (count === 0) return Buffer.from(buffer.subarray(0, size))
       size += count

@@ -2,7 +2,6 @@
 // ids in the background while it breaks and recovers the cluster, and remembers which were acknowledged. Afterwards it
 // reads the topic back, and every acknowledged record must be there.
 import { partitionByMurmur2 } from '../backup/recover/route-records.ts'
-import { groupBy } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { unknown } from '../model/known.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -66,7 +65,7 @@ export const readTopicRecords = async (
 
   const readPartition = async (partition: number, position: LedgerReadPosition, end: bigint): Promise<void> => {
     position.end = end
-    for (let stalled = 0; !isFullyRead(position); ) {
+    for (let stalled = 0; !isFullyRead(position);) {
       const page = await kafka.fetch({ topic, partition }, position.next, { maxBytes: 4 * MIB, maxWait: 500 }, signal)
       for (const record of page.records) onRecord(record)
       stalled = page.next > position.next ? 0 : stalled + 1
@@ -137,7 +136,7 @@ const scoreLedger = (
   // An id begins with the number of its partition (see `createId`).
   const toPartitionName = (id: string) => `${topic}-${id.split('-')[0]}`
   const lost = [...acknowledged].filter((id) => !copies.has(id) && !(toPartitionName(id) in unread))
-  const lostIn = Object.fromEntries([...groupBy(lost, toPartitionName)].map(([name, ids]) => [name, ids.length]))
+  const lostIn = Object.fromEntries([...Map.groupBy(lost, toPartitionName)].map(([name, ids]) => [name, ids.length]))
   const duplicated = [...copies.values()].filter((count) => count > 1).length
   const lostSaved = saved === null ? {} : { lostSaved: lost.filter((id) => saved.has(id)).length }
   const lostSeconds = times === null ? {} : { lostSeconds: measureLostSeconds(times, new Set(lost)) }

@@ -1,7 +1,7 @@
 // Builds and stores the report of a drill. A drill writes records to a test topic (the ledger). It passes if the
 // diagnosis and the outcome are the expected ones, and no acknowledged record is lost unless that loss was accepted.
 import { putSmallObject, removeIfPermitted } from '../backup/small-objects.ts'
-import { compact, groupBy, joinTruncated } from '../collections.ts'
+import { compact, joinTruncated } from '../collections.ts'
 import { ALL_PARTITIONS, listGateLosses } from '../engine/accepted-loss.ts'
 import type { Gate } from '../engine/events.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
@@ -116,7 +116,7 @@ const listLossProblems = (
   const exceeded = partitionsWithLoss.filter(
     (name) => (lostIn[name] ?? 0) > (accepted.get(name) ?? Number.POSITIVE_INFINITY),
   )
-  const unreadable = [...groupBy(Object.keys(unread), (name) => unread[name])].map(
+  const unreadable = [...Map.groupBy(Object.keys(unread), (name) => unread[name])].map(
     ([why, names]) => `${joinTruncated(names, 2)} (${why})`,
   )
   const unacceptedNote =

@@ -1,6 +1,6 @@
 // Converts between the names of partitions and the values of `--accept-loss`, the flag with which an operator accepts a
 // loss of records. A value names partitions, or is `all` if the loss affects every partition of a backup.
-import { groupBy, unique } from '../collections.ts'
+import { unique } from '../collections.ts'
 import type { Gate } from './events.ts'
 import { type Effect, isHarmlessEffect } from './step/effects.ts'
 
@@ -48,7 +48,7 @@ export const parsePartitionRanges = (text: string): readonly string[] | null => 
 
 /** The reverse of `parsePartitionRanges`, with one text for each topic, so that thousands of partitions stay short. */
 export const formatPartitionRanges = (partitions: readonly string[]): readonly string[] =>
-  [...groupBy(partitions, (name) => name.slice(0, name.lastIndexOf('-')))].map(([topic, names]) => {
+  [...Map.groupBy(partitions, (name) => name.slice(0, name.lastIndexOf('-')))].map(([topic, names]) => {
     const ids = unique(names.map((name) => Number(name.slice(name.lastIndexOf('-') + 1))))
     return `${topic}:${formatIdRanges(ids.sort((a, b) => a - b)).join(',')}`
   })

@@ -81,8 +81,7 @@ export interface FailurePrompt {
  * that the operator has done a team's own step by hand.
  */
 export type FailureChoice =
-  | { readonly choice: 'retry' | 'look' | 'done' | 'stop' }
-  | { readonly choice: 'skip'; readonly reason: string }
+  { readonly choice: 'retry' | 'look' | 'done' | 'stop' } | { readonly choice: 'skip'; readonly reason: string }
 
 /** Decides what to do after a failed step. Without an operator, the policy is to stop. */
 export interface FailureHandler {

@@ -1,7 +1,7 @@
 // Finds damaged files on a node, and decides whether kdr may move them aside. Both follow the table `FILE_DAMAGES`, in
 // which each kind of damage has a condition, such as "another broker has the partition in sync". `lastCopyGuard` checks
 // these conditions, so that kdr never moves the last copy of anything.
-import { compact, groupBy, unique } from '../collections.ts'
+import { compact, unique } from '../collections.ts'
 import type { Guard, GuardRefusal } from '../engine/step.ts'
 import { joinAdvice, type Message, uniqueMessages } from '../model/advice.ts'
 import {
@@ -112,7 +112,7 @@ export const movesWholeDir = (finding: DamageFinding): boolean => getDamage(find
  */
 export const listEntriesToMove = (findings: readonly DamageFinding[], ownFolders = false): readonly LogDirEntries[] =>
   Array.from(
-    groupBy(findings, ({ dir }) => dir),
+    Map.groupBy(findings, ({ dir }) => dir),
     ([dir, inDir]): LogDirEntries => {
       if (inDir.some(movesWholeDir))
         return { dir, names: ['.kafka_cleanshutdown'], keptIn: buildOwnKeptDir(dir, OLD_DISK_PREFIX), everything: true }
@@ -140,7 +140,7 @@ export const describeDamagedFiles = (
   findings: readonly DamageFinding[],
   describeSuffix: (damage: FileDamage) => string = () => '',
 ): readonly string[] =>
-  Array.from(groupBy(findings, getDamage), ([damage, ofDamage]) => {
+  Array.from(Map.groupBy(findings, getDamage), ([damage, ofDamage]) => {
     const files = joinTruncatedBy(ofDamage, ({ damaged }) => damaged, 3)
     return `${damage.cause}${damage.cause.startsWith(files) ? '' : ` (${files})`}${describeSuffix(damage)}`
   })
@@ -284,7 +284,7 @@ export const listUnmovableFindings = (
 
 /** Builds the refusal for these findings. It names the files, and what a person can do. */
 export const refuseUnmovableFindings = (member: string, blocked: readonly UnmovableFinding[]): GuardRefusal => {
-  const reasons = Array.from(groupBy(blocked, ({ because }) => because)).flatMap(([because, withReason]) =>
+  const reasons = Array.from(Map.groupBy(blocked, ({ because }) => because)).flatMap(([because, withReason]) =>
     describeDamagedFiles(
       withReason.map(({ finding }) => finding),
       () => `, and ${because}`,

@@ -1,6 +1,6 @@
 // Builds advice for Kubernetes: the Role that grants kdr's missing permissions, and warnings about operators that
 // manage topics.
-import { compact, groupBy, unique } from '../collections.ts'
+import { compact, unique } from '../collections.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
 import { isKnownTrue } from '../model/known.ts'
 import { formatKubectlAt } from '../model/location.ts'
@@ -26,7 +26,7 @@ type KubeGrant = Pick<PlatformPermission, 'verb' | 'resource' | 'name'>
 
 /** Builds the rules of a Role: one for each resource, and another for its objects that are granted by name. */
 export const buildRoleRules = (permissions: readonly KubeGrant[]) =>
-  [...groupBy(permissions, ({ resource, name }) => `${resource} ${name === undefined}`).values()].map((needed) => {
+  [...Map.groupBy(permissions, ({ resource, name }) => `${resource} ${name === undefined}`).values()].map((needed) => {
     const { group, resource } = parseRbacResource(needed[0]?.resource ?? '')
     const resourceNames = unique(needed.flatMap(({ name }) => name ?? []))
     return {
@@ -59,8 +59,8 @@ export const renderRole = (name: string, namespace: string | null, permissions: 
  * text is empty if none is missing.
  */
 export const renderMissingRoles = (permissions: readonly PlatformPermission[]): string => {
-  const byNamespace = [...groupBy(listMissingPermissions(permissions), ({ namespace }) => namespace)].sort(([a], [b]) =>
-    (b ?? '').localeCompare(a ?? ''),
+  const byNamespace = [...Map.groupBy(listMissingPermissions(permissions), ({ namespace }) => namespace)].sort(
+    ([a], [b]) => (b ?? '').localeCompare(a ?? ''),
   )
   const documents = byNamespace.map(([namespace, missing]) => renderRole('kdr-missing', namespace, missing))
   return documents.length === 0 ? '' : `${documents.join('\n---\n')}\n`

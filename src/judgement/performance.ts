@@ -1,7 +1,7 @@
 // The performance checks of `kdr verify`. They judge the lag of consumer groups from several samples of their offsets,
 // compare a load test with one that was saved earlier (its "baseline"), and compare the metrics in Prometheus with
 // those of last week.
-import { groupBy, sumBy, unique } from '../collections.ts'
+import { sumBy, unique } from '../collections.ts'
 import { advise, kdr, type Message } from '../model/advice.ts'
 import { type GroupProgress, isGroupRunning } from '../model/contents.ts'
 import { toEvidence } from '../model/evidence.ts'
@@ -178,7 +178,7 @@ const checkLagTrend = (samples: readonly LagSample[], watched: WatchedGroups): G
   const stalled = positions.filter(
     (each) => isStalled(each) && each.since === samples[0]?.at && !growing.some(({ group }) => group === each.group),
   )
-  const stalls = [...groupBy(stalled, ({ group }) => group).values()].flatMap((ofGroup) => {
+  const stalls = [...Map.groupBy(stalled, ({ group }) => group).values()].flatMap((ofGroup) => {
     const isStuck = ofGroup.some((each) => provesStuckGroup(samples, each))
     return ofGroup.slice(0, 1).map((first) => ({ isStuck, text: describeStall(first, ofGroup) }))
   })

@@ -1,6 +1,6 @@
 // Judges the schema ids in the records of topics: which schema a consumer gets for an id, and which ids have two
 // meanings. That happens when a registry loses schemas and gives their ids to new ones.
-import { groupBy, unique } from '../collections.ts'
+import { unique } from '../collections.ts'
 import {
   getSubjectContext,
   type SchemaKey,
@@ -33,7 +33,7 @@ const isInDefaultContext = ({ subject }: SchemaKey): boolean => getSubjectContex
  * default context, and then one whose subject names no topic.
  */
 export const createSchemaFinder = <T extends SchemaKey>(versions: readonly T[]) => {
-  const byId = groupBy(versions, ({ id }) => id)
+  const byId = Map.groupBy(versions, ({ id }) => id)
   return (use: SchemaUse): T | undefined => {
     const candidates = byId.get(use.id) ?? []
     const named = candidates.filter((each) => isNamedAfter(each, use))
@@ -83,8 +83,8 @@ export const listClashingIds = (
   versions: readonly SchemaKey[],
 ): readonly AmbiguousId[] => {
   const findSchema = createSchemaFinder(versions)
-  const usesById = groupBy(uses, (use) => toIdKey(findSchema(use) ?? { subject: '', id: use.id }))
-  return [...groupBy(clashes, ({ live }) => toIdKey(live))].map(([idKey, clashesOfId]) => {
+  const usesById = Map.groupBy(uses, (use) => toIdKey(findSchema(use) ?? { subject: '', id: use.id }))
+  return [...Map.groupBy(clashes, ({ live }) => toIdKey(live))].map(([idKey, clashesOfId]) => {
     const [saved, live] = [clashesOfId.map((clash) => clash.saved), clashesOfId.map((clash) => clash.live)]
     const topicsOfSubjects = [...saved, ...live]
       .flatMap((each) => getSubjectTopic(each) ?? [])

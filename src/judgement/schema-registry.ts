@@ -4,7 +4,7 @@
 //
 // `stored` are the schemas in the registry's topic, and `held` are those in an instance's memory. A "manifest" is an
 // exported list of schemas.
-import { compact, groupBy, unique } from '../collections.ts'
+import { compact, unique } from '../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../model/advice.ts'
 import { isSameAddress, urlToHostPort } from '../model/connection.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../model/contents.ts'
@@ -419,7 +419,7 @@ export const listLeaderFirst = (now: Survey): readonly RegistryInstance[] => {
 
 /** Keys of `expected` that `actual` lacks, or has with another text. */
 export const subtractSchemas = (expected: readonly SchemaKey[], actual: readonly SchemaKey[]): readonly SchemaKey[] => {
-  const present = groupBy(actual, toSchemaIdentity)
+  const present = Map.groupBy(actual, toSchemaIdentity)
   const isSameText = (a: SchemaKey, b: SchemaKey) => !('digest' in a && 'digest' in b) || a.digest === b.digest
   return expected.filter((key) => present.get(toSchemaIdentity(key))?.some((other) => isSameText(key, other)) !== true)
 }

@@ -117,7 +117,7 @@ const chooseFillerFile = (folder: string): string => {
 const fillFileSystem = (folder: string): void => {
   const file = openSync(chooseFillerFile(folder), 'a')
   try {
-    for (let size = MIB; size >= 1; ) {
+    for (let size = MIB; size >= 1;) {
       try {
         writeSync(file, Buffer.alloc(size))
       } catch (error) {

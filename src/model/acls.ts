@@ -1,5 +1,5 @@
 // Looks up which ACLs apply to a topic or group, and which principals they allow or deny an operation.
-import { groupBy, unique } from '../collections.ts'
+import { unique } from '../collections.ts'
 import type { AclBinding } from './contents.ts'
 
 export const ANY_USER = 'User:*'
@@ -12,7 +12,7 @@ export const listPrefixes = (name: string): readonly string[] =>
 
 /** Returns a lookup of the ACLs that match a resource. Its time does not grow with the number of ACLs. */
 export const indexAcls = (acls: readonly AclBinding[]): AclLookup => {
-  const byPattern = groupBy(acls, (acl) => `${acl.resourceType} ${acl.patternType} ${acl.resourceName}`)
+  const byPattern = Map.groupBy(acls, (acl) => `${acl.resourceType} ${acl.patternType} ${acl.resourceName}`)
   return (type, name) =>
     ['LITERAL *', `LITERAL ${name}`, ...listPrefixes(name).map((prefix) => `PREFIXED ${prefix}`)].flatMap(
       (pattern) => byPattern.get(`${type} ${pattern}`) ?? [],

@@ -1,5 +1,5 @@
 // Sums up by topic what fills the disks of a broker.
-import { groupBy, sumBy } from '../collections.ts'
+import { sumBy } from '../collections.ts'
 
 export interface TopicSize {
   readonly topic: string
@@ -17,7 +17,7 @@ export interface FullDiskUsage {
 
 /** Adds up the sizes of each topic, and returns the largest topic first. */
 export const sumTopicSizes = (sizes: readonly TopicSize[]): readonly TopicSize[] =>
-  [...groupBy(sizes, ({ topic }) => topic)]
+  [...Map.groupBy(sizes, ({ topic }) => topic)]
     .map(([topic, all]) => ({ topic, bytes: sumBy(all, ({ bytes }) => bytes) }))
     .sort((one, other) => other.bytes - one.bytes)
 

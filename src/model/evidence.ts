@@ -16,15 +16,7 @@ export interface Evidence {
 
 /** The words with which kdr reports that something is fine. */
 type GoodWord =
-  | 'PASS'
-  | 'healthy'
-  | 'complete'
-  | 'intact'
-  | 'no impact'
-  | 'nothing lost'
-  | 'finished'
-  | 'recovered'
-  | 'delivered'
+  'PASS' | 'healthy' | 'complete' | 'intact' | 'no impact' | 'nothing lost' | 'finished' | 'recovered' | 'delivered'
 
 /** A reassuring word that rests on evidence. At run time and in JSON it is the plain word. */
 export type GoodNews<Word extends GoodWord> = Word & { readonly [MEASURED]: true }

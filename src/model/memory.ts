@@ -1,7 +1,7 @@
 // Keeps kdr's memory low while it handles large input, such as a backup. This file has functions that free buffers
 // early, pools of reusable buffers, and limits for the growth of V8's heap.
 import v8 from 'node:v8'
-import { MessageChannel } from 'node:worker_threads'
+import { isMarkedAsUntransferable } from 'node:worker_threads'
 import { KIB, MIB } from '../units.ts'
 
 /** A buffer that is borrowed from a `SlabPool`. */
@@ -11,30 +11,24 @@ export interface Slab {
   release(): void
 }
 
-const { port1: closedPort, port2: closedPortPeer } = new MessageChannel()
-closedPortPeer.close()
-closedPort.unref()
+/** Freeing a buffer up to this size would gain nothing. */
+const SMALL_BUFFER_BYTES = 64 * KIB
 
-/** Node cuts small Buffers from a pool, which cannot be moved. In Node 24 this pool has 64 KiB. */
-const NODE_POOL_BYTES = Math.max(64 * KIB, Buffer.poolSize)
-
-/** Node 20 has no `transfer`. There, moving the memory to a closed port frees it. */
-const detach = (buffer: ArrayBuffer & { transfer?(bytes: number): unknown }): void => {
-  if (buffer.transfer === undefined) closedPort.postMessage(null, [buffer])
-  else buffer.transfer(0)
-}
+/** Shared memory cannot be freed, nor can the pool from which Node cuts small Buffers. */
+const canFree = (buffer: ArrayBufferLike): buffer is ArrayBuffer =>
+  buffer instanceof ArrayBuffer && !isMarkedAsUntransferable(buffer)
 
 /**
  * Frees the memory of a buffer at once, because the garbage collector would let 64 MiB of such buffers pile up. Every
  * view of that memory is empty afterwards. Small buffers and shared memory are left alone.
  */
 export const freeBuffer = ({ buffer }: Buffer): void => {
-  if (buffer instanceof ArrayBuffer && buffer.byteLength > NODE_POOL_BYTES) detach(buffer)
+  if (buffer.byteLength > SMALL_BUFFER_BYTES && canFree(buffer)) buffer.transfer(0)
 }
 
 /** Frees a chunk of any size at once, unless it is only a part of a larger buffer. */
 export const freeChunk = ({ buffer, length }: Buffer): void => {
-  if (buffer instanceof ArrayBuffer && length > 0 && buffer.byteLength === length) detach(buffer)
+  if (length > 0 && buffer.byteLength === length && canFree(buffer)) buffer.transfer(0)
 }
 
 /** A Buffer arrives in another thread as a Uint8Array. */
@@ -187,7 +181,7 @@ export class AlignedBufferPool {
 }
 
 // The following code keeps V8 from collecting garbage too late. While kdr reads large input, V8's young generation
-// grows to 128 MiB on Node 24, and the old generation to four times what is in use. That is more than kdr needs for a
+// grows to 128 MiB, and the old generation to four times what is in use. That is more than kdr needs for a
 // cluster of 50,000 partitions.
 
 /**

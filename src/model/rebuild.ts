@@ -1,7 +1,7 @@
 // Describes what kdr needs to know to rebuild a cluster after a complete loss: the applications that use Kafka, the
 // deployment (the files from which the platform creates the cluster), and unused volumes that may still have data. An
 // operator in this file is a Kubernetes operator, such as Strimzi.
-import { groupBy, unique } from '../collections.ts'
+import { unique } from '../collections.ts'
 import type { Message } from './advice.ts'
 import type { Known } from './known.ts'
 import type { ManagingTool } from './node.ts'
@@ -197,7 +197,7 @@ export interface DeploymentSummary extends Pick<SavedDeployment, 'lacks'> {
 export const summarizeDeployment = ({ objects, lacks }: SavedDeployment): DeploymentSummary => ({
   objects: Object.fromEntries(
     Array.from(
-      groupBy(objects, ({ kind }) => kind),
+      Map.groupBy(objects, ({ kind }) => kind),
       ([kind, all]) => [kind, all.length],
     ),
   ),

@@ -53,7 +53,7 @@ const SOURCE_FLAGS = listScenarioWords(({ choosesSource }) => choosesSource)
 /** Splits the words after `kdr` into the arguments, which begin with the command's name, and the flags. */
 export const splitCommand = (words: readonly string[]) => {
   const [args, flags] = [[] as string[], [] as { name: string; value: string | undefined; words: string[] }[]]
-  for (const rest = [...words]; rest.length > 0; ) {
+  for (const rest = [...words]; rest.length > 0;) {
     const [word = '', next = '-'] = rest
     const [name = '', inline] = word.replace(/^-[qv]*n[qv]*$/, '--dry-run').split(/=(.*)/s)
     // The value of --watch is optional. Of the short flags, only -o has a value.

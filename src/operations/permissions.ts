@@ -1,6 +1,6 @@
 // Checks kdr's permissions on the platform, such as Kubernetes, before a recovery begins. Otherwise a missing
 // permission could stop the recovery half-way.
-import { compact, groupBy } from '../collections.ts'
+import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../judgement/kubernetes.ts'
 import { advise, asNext, kdr, kdrNext, type Message } from '../model/advice.ts'
@@ -12,7 +12,7 @@ import type { World } from './world.ts'
 
 /** Lists permissions as in `delete pods, patch statefulsets.apps/scale`, with all verbs of a resource together. */
 const formatPermissions = (permissions: readonly PlatformPermission[]): string => {
-  const byResource = groupBy(permissions, ({ resource, namespace, isForApplications }) =>
+  const byResource = Map.groupBy(permissions, ({ resource, namespace, isForApplications }) =>
     isForApplications ? `${resource} in namespace ${namespace}` : resource,
   )
   return Array.from(byResource, ([resource, all]) => `${all.map(({ verb }) => verb).join('+')} ${resource}`).join(', ')

@@ -11,16 +11,7 @@ import type { NodeRole, NodeState, PlatformKind } from '../model/node.ts'
  * empties its disk, `damage` corrupts its files, and `fill` fills its disk. The last four are for containers only.
  */
 export type NodeFaultAction =
-  | 'kill'
-  | 'stop'
-  | 'freeze'
-  | 'wipe'
-  | 'damage'
-  | 'fill'
-  | 'pause'
-  | 'disconnect'
-  | 'remove'
-  | 'oom'
+  'kill' | 'stop' | 'freeze' | 'wipe' | 'damage' | 'fill' | 'pause' | 'disconnect' | 'remove' | 'oom'
 
 /** Which nodes a fault hits, and how. */
 export type FaultRecipe =

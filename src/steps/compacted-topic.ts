@@ -2,7 +2,7 @@
 // or the one in which kdr records the state of a failover between two clusters.
 
 import { partitionByMurmur2 } from '../backup/recover/route-records.ts'
-import { groupBy, inChunksBySize } from '../collections.ts'
+import { inChunksBySize } from '../collections.ts'
 import { SIZE_LIMIT_KEY } from '../judgement/pair.ts'
 import { PAIR_RECORD_TOPIC } from '../model/pair/pair.ts'
 import type { RecordInput } from '../ports/kafka.ts'
@@ -35,7 +35,7 @@ export const appendToCompactedTopic = async (
   const toSize = ({ key, value }: RecordInput) => (key?.length ?? 0) + (value?.length ?? 0) + 64
 
   // Retrying is safe: if a record arrives twice, compaction keeps only the last one of its key.
-  for (const [partition, ofPartition] of groupBy(records, ({ key }) =>
+  for (const [partition, ofPartition] of Map.groupBy(records, ({ key }) =>
     partitionByMurmur2(key ?? Buffer.alloc(0), partitionCount),
   ))
     for (const chunk of inChunksBySize(ofPartition, toSize, MIB / 2))

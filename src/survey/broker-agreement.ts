@@ -2,7 +2,7 @@
 // that has applied most of the metadata log, and checks that all follow that log. quorum-consistency.ts finds a quorum
 // that has lost most of its metadata; this file finds single items.
 
-import { compact, groupBy, parseJsonObject, pick, sumBy, unique } from '../collections.ts'
+import { compact, parseJsonObject, pick, sumBy, unique } from '../collections.ts'
 import { isKnownAs, isKnownTrue } from '../model/known.ts'
 import { formatPartition, isProbeTopic } from '../model/partitions.ts'
 import { isFollowingLeader, type KraftView } from '../model/quorum.ts'
@@ -212,7 +212,7 @@ export const readDisagreements = async (
   const omitted = uncomparedPartitions === 0 ? {} : { uncomparedPartitions }
   if (found.value.length === 0) return omitted
 
-  const alike = [...groupBy(found.value, ({ item, theirs }) => `${item} ${theirs}`).values()]
+  const alike = [...Map.groupBy(found.value, ({ item, theirs }) => `${item} ${theirs}`).values()]
   return {
     ...omitted,
     disagreements: alike.map((same) => ({

@@ -8,7 +8,7 @@
 //    pings clear the suspect.
 // 4. A suspect counts as slow once its late pings add up to some seconds.
 // 5. A pause looks the same so far. So `confirmSlowBrokers` goes on, to see whether it is still slow after 30 s.
-import { groupBy, sumBy } from '../collections.ts'
+import { sumBy } from '../collections.ts'
 import { unlessAborted } from '../errors.ts'
 import { isUnresponsive, LASTING_SLOWNESS_MS, type SlowBroker } from '../model/client-view.ts'
 import type { SurveyWith } from '../model/facts.ts'
@@ -66,7 +66,7 @@ const sumLateness = (late: readonly LatePing[], id: number, from: Instant = 0): 
 
 /** Describes the brokers whose late pings add up to `SLOW_TOTAL_MS`, each by its longest ping. */
 export const listSlowBrokers = (rounds: readonly PingRound[]): readonly SlowBroker[] =>
-  [...groupBy(rounds.flatMap(listLatePings), ({ broker }) => broker)]
+  [...Map.groupBy(rounds.flatMap(listLatePings), ({ broker }) => broker)]
     .filter(([broker, pings]) => sumLateness(pings, broker) >= SLOW_TOTAL_MS)
     .map(([, pings]) => ({
       ...pings.reduce((longest, each) => (each.time > longest.time ? each : longest)),

@@ -1,6 +1,6 @@
 // Reads the settings and quotas that can refuse clients. That takes one small request to each broker, and one for the
 // quotas. Only for an unusual value does it also read where that was set.
-import { groupBy, unique } from '../collections.ts'
+import { unique } from '../collections.ts'
 import {
   BROKER_KEY_BY_TOPIC_KEY,
   type BrokerSetting,
@@ -83,7 +83,7 @@ const listLoggedRefusals = ({ members }: Survey) => valueForDisplay(members, [])
 /** Lists the topics whose records a broker refuses, each with the end of the second in which that began. */
 const listRefusalTimes = (survey: Survey): ReadonlyMap<string, Instant> => {
   const refusals = listLoggedRefusals(survey).flatMap((refusal) => (refusal.kind === 'connection' ? [] : [refusal]))
-  const topics = [...groupBy(refusals, ({ topic }) => topic)].slice(0, MAX_REFUSED_TOPICS)
+  const topics = [...Map.groupBy(refusals, ({ topic }) => topic)].slice(0, MAX_REFUSED_TOPICS)
   return new Map(topics.map(([topic, same]) => [topic, Math.min(...same.map(({ since }) => since)) + seconds(1)]))
 }
 

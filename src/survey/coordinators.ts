@@ -3,7 +3,7 @@
 //
 // A coordinator refuses or loads for a moment after every election. So kdr watches one that does not serve, and reports
 // it only if that lasts while its leadership stays the same. It does not wait for that while a broker is down.
-import { groupBy, unique } from '../collections.ts'
+import { unique } from '../collections.ts'
 import { onCode } from '../errors.ts'
 import {
   buildProbeIds,
@@ -78,7 +78,7 @@ const askCoordinators = async (
   }
   const requests = brokers.flatMap(({ id, endpoint }) => {
     const own = questions.filter(({ broker }) => broker === id)
-    return [...groupBy(own, ({ kind }) => kind)].map(([kind, some]) => ask(endpoint, kind, some))
+    return [...Map.groupBy(own, ({ kind }) => kind)].map(([kind, some]) => ask(endpoint, kind, some))
   })
   return (await Promise.all(requests)).flat()
 }

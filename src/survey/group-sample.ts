@@ -1,6 +1,6 @@
 // Reads one sample of the consumer groups and their offsets for a diagnosis, within limits of time and memory. Groups
 // with members come first. The sample counts the groups that it leaves out, with the reason.
-import { groupBy, inChunks } from '../collections.ts'
+import { inChunks } from '../collections.ts'
 import type { GroupSample } from '../model/client-view.ts'
 import { isGroupRunning } from '../model/contents.ts'
 import { type Known, known } from '../model/known.ts'
@@ -73,7 +73,7 @@ const fetchCommits = async (scope: GroupSampleScope, groups: readonly LocatedGro
     }
   }
   const fetchFromAll = (some: readonly LocatedGroup[]) =>
-    Promise.all([...groupBy(some, ({ endpoint }) => endpoint)].map((entry) => fetchFromCoordinator(...entry)))
+    Promise.all([...Map.groupBy(some, ({ endpoint }) => endpoint)].map((entry) => fetchFromCoordinator(...entry)))
 
   // Sorted, so that each diagnosis reads the same groups.
   const sorted = groups.toSorted((a, b) => (a.id < b.id ? -1 : 1))
@@ -108,7 +108,7 @@ export const readGroupSample = async (scope: GroupSampleScope, timeout: Millis):
   if (!groups.known) return groups
 
   const names = new Set(listed.value.groups.map(({ id }) => id))
-  const unreadByReason = groupBy(
+  const unreadByReason = Map.groupBy(
     [...names].filter((name) => !commits.has(name)),
     (name) => reasons.get(name) ?? OFFSET_LIMIT_REASON,
   )

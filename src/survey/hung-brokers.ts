@@ -6,7 +6,7 @@
 // 3. While kdr watches, it rejoins no ISR, and no record passes through it.
 // 4. It is not catching up. The other brokers cannot see that, so the disks of its replicas must stand still. If kdr
 //    cannot measure them, a single missing ISR proves nothing while the broker is in others.
-import { groupBy, unique } from '../collections.ts'
+import { unique } from '../collections.ts'
 import { isKnownAs, isKnownTrue, isUnknownBecause, known } from '../model/known.ts'
 import type { ClusterNode } from '../model/node.ts'
 import { formatPartition, type PartitionRow } from '../model/partitions.ts'
@@ -79,7 +79,7 @@ const readWorkOffsets = async (
       offset: answer.offset,
     }))
   const followed = listFollowedRows(rows, suspect)
-  const ledByFollower = groupBy(
+  const ledByFollower = Map.groupBy(
     rows.filter(({ leader }) => leader === id),
     ({ isr }) => isr.find((each) => witnesses.has(each)),
   )

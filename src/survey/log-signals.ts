@@ -3,7 +3,7 @@
 // The caller names the parts of the survey that it needs (`wants`). `signals` reads the logs of the nodes that do not
 // serve, `all-signals` also those of serving brokers and of the quorum, and `stalls` those of brokers whose replicas do
 // not catch up. The other nodes keep their signals from the previous survey (`base`).
-import { compact, groupBy, omitUndefined } from '../collections.ts'
+import { compact, omitUndefined } from '../collections.ts'
 import { hasDamageSignature } from '../model/damaged-files/table.ts'
 import { FAILURE_CAUSES, findFailureCause, OPEN_FILES_PATTERN } from '../model/failure-causes.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
@@ -505,7 +505,7 @@ export const readLogSignals = async (
   }
 
   const toQueue = (node: ClusterNode) => `${isQuorumOnly(node)} ${findServing(node) === undefined}`
-  const queues = [...groupBy(nodes.value, toQueue).values()]
+  const queues = [...Map.groupBy(nodes.value, toQueue).values()]
   const readQueues = await Promise.all(queues.map((queue) => mapConcurrently(queue, 8, readNode)))
   const byName = new Map(readQueues.flat().map((node) => [node.name, node]))
   return mapKnown(nodes, (all) => all.map((node) => byName.get(node.name) ?? node))

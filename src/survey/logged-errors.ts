@@ -1,7 +1,7 @@
 // Finds errors in a log for which kdr has no specific pattern, so that it can at least quote them. These are the errors
 // that a running server repeats, the first ones of a failed start, and the one at the end of a dead node's log. Secrets
 // have already been removed from the lines.
-import { compact, groupBy, omitUndefined, unique } from '../collections.ts'
+import { compact, omitUndefined, unique } from '../collections.ts'
 import { isStackFrame, maskNumberedWords, shortenLogLine } from '../model/formats/log-lines.ts'
 import type { ClusterNode, LoggedError, PartitionFileError, RepeatedLine } from '../model/node.ts'
 import { KDR_CLIENT_ID } from '../model/quotas.ts'
@@ -169,7 +169,7 @@ const isCurrent = (same: readonly ErrorEntry[], { readAt, startedAt, parseTime }
  */
 export const findRepeatedLines = (lines: readonly string[], timing: LogTiming): readonly RepeatedLine[] => {
   const rank = ({ message }: ErrorEntry): number => Number(CLUSTER_COMPONENT_PATTERN.test(message))
-  return [...groupBy(listErrorEntries(omitRefusalsOfKdr(lines)), toErrorKey).values()]
+  return [...Map.groupBy(listErrorEntries(omitRefusalsOfKdr(lines)), toErrorKey).values()]
     .filter((same) => same.length >= MIN_REPEATS && isCurrent(same, timing))
     .flatMap((same) => same.slice(-1).map((latest) => ({ latest, count: same.length })))
     .sort((a, b) => rank(b.latest) - rank(a.latest) || b.count - a.count)
@@ -279,7 +279,7 @@ export const findFirstErrors = (all: readonly string[], isLast: (line: string) =
     if (!entry?.isSevere || ROUTINE_ERROR_PATTERN.test(line)) return []
     return CONSEQUENCE_PATTERN.test(findRoot(lines, index) ?? line) ? [] : [{ ...entry, index }]
   })
-  const repeated = [...groupBy(errors, toErrorKey).values()].find(({ length }) => length >= MIN_REPEATS)
+  const repeated = [...Map.groupBy(errors, toErrorKey).values()].find(({ length }) => length >= MIN_REPEATS)
   return unique(compact([errors[0], repeated?.[0]])).map(({ message, index }) => ({
     line: stripLogger(message),
     ...omitUndefined({ root: findRootOfError(lines, index) }),

@@ -1,6 +1,5 @@
 // Finds the records and connections that a serving broker keeps refusing because of a setting. Kafka logs no refusal of
 // a large batch, a join or a transaction, so those are judged by the settings alone (src/model/client-limits.ts).
-import { groupBy } from '../collections.ts'
 import type { LoggedRefusal, WRITE_REFUSALS } from '../model/client-limits.ts'
 import { shortenLogLine } from '../model/formats/log-lines.ts'
 import type { Instant } from '../units.ts'
@@ -36,7 +35,9 @@ export const findLoggedRefusals = (
     const time = parseTime(line)
     return (time !== null && parseRefusal(shortenLogLine(line), shortenLogLine(lines[at + 1] ?? '', 2000), time)) || []
   })
-  return [...groupBy(all, (each) => `${each.kind} ${each.kind === 'connection' ? each.address : each.topic}`).values()]
+  return [
+    ...Map.groupBy(all, (each) => `${each.kind} ${each.kind === 'connection' ? each.address : each.topic}`).values(),
+  ]
     .flatMap((same) => (same.length < MIN_REFUSALS ? [] : same.slice(0, 1)))
     .slice(0, MAX_REFUSALS)
 }

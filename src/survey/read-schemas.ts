@@ -124,7 +124,7 @@ export const readPartitionRecords = async (
 ) => {
   const pages: KafkaRecord[][] = []
   for (const { at, start, end } of await readPartitionExtents(kafka, [{ topic, partition }], signal))
-    for (let next = start; next < end; ) {
+    for (let next = start; next < end;) {
       const page = await kafka.fetch(at, next, FETCH_LIMITS, signal)
       if (page.next <= next) throw new Error(`${formatPartition(at)} ends at ${next}, before its high watermark ${end}`)
       pages.push(page.records.filter(({ offset }) => offset < end))

@@ -1,7 +1,6 @@
 // Finds which schema ids are in use, by sampling the oldest and newest keys and values of every topic. Confluent's wire
 // format is a zero byte, the schema id in four bytes, then the data. From Confluent 8 on, a header may name the schema
 // instead. Then the data has no prefix, and its first bytes mean nothing.
-import { groupBy } from '../collections.ts'
 import { errorMessage, unlessAborted } from '../errors.ts'
 import { isMirrorStateTopic } from '../model/pair/mirror.ts'
 import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
@@ -76,7 +75,7 @@ const findUses = (records: readonly KafkaRecord[], of: SchemaUse['of'], hasSubje
   const looksLikeNumbers =
     plausible.every(({ bytes }) => bytes.length === 8) && plausible.some(({ bytes }) => looksLikeLong(bytes))
   const looksLikeLengthPrefixes = plausible.every(({ bytes }) => bytes.readInt32BE(0) === bytes.length - 4)
-  const byId = groupBy(plausible, ({ id }) => id)
+  const byId = Map.groupBy(plausible, ({ id }) => id)
   const looksLikeCounter = byId.size >= 10 && byId.size === plausible.length
   if (
     !hasSubject &&

@@ -139,7 +139,7 @@ export const startClients = async (
   const running = [
     ...plain.flatMap(listPartitions).map((at) => repeat(formatPartition(at), (signal) => produce(at, signal))),
     ...compacted.flatMap(listPartitions).map((at) => repeat(formatPartition(at), createKeyWriter(at))),
-    producer && repeat('the transactional producer', () => transact(producer)).finally(producer.close),
+    producer && repeat('the transactional producer', () => transact(producer)).finally(() => producer.close()),
     repeat('the group', (signal) =>
       write.restore.commitOffsets(prefix, [{ ...first, offset: 0n, leaderEpoch: -1, metadata: null }], signal),
     ),

@@ -1,6 +1,6 @@
 // One episode: clients write, the faults of a plan strike, an operator types `kdr recover`, and the judge decides.
 import { createSeededRandom } from '../../src/adapters/simulated/clock.ts'
-import { compact, groupBy, unique } from '../../src/collections.ts'
+import { compact, unique } from '../../src/collections.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { errorMessage } from '../../src/errors.ts'
 import { formatPartition, UNCLEAN_ELECTION_KEY } from '../../src/model/partitions.ts'
@@ -210,7 +210,7 @@ export const playEpisode = async (
     await clock.sleep(WARM_UP_MS)
     for (const step of steps) if (step.delay === null) await play(step)
     ledger.handOver()
-    for (const [name, copies] of groupBy(cluster.readDisks(), ({ partition }) => partition))
+    for (const [name, copies] of Map.groupBy(cluster.readDisks(), ({ partition }) => partition))
       if (name.startsWith(prefix) || name.startsWith('__transaction_state'))
         log(
           `${name} end/checkpoint: ${copies.map((each) => `b${each.broker} ${each.end}/${each.highWatermark}`).join(', ')}`,

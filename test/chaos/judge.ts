@@ -1,6 +1,6 @@
 // The judge of every test with random faults, on real brokers and in the simulation. It compares what kdr did and said
 // with what really happened. Each function returns the broken rules, so an empty list is a pass.
-import { compact, groupBy, unique } from '../../src/collections.ts'
+import { compact, unique } from '../../src/collections.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { Loss } from '../../src/model/loss.ts'
 
@@ -35,7 +35,7 @@ export const listRunEndings = (events: readonly RunEvent[]): readonly RunEnding[
   events.filter((event) => event.type === 'run.finished')
 
 const countByPartition = (records: LedgerBalance['uncertain']): ReadonlyMap<string, number> =>
-  new Map([...groupBy(records, ({ partition }) => partition)].map(([name, { length }]) => [name, length]))
+  new Map([...Map.groupBy(records, ({ partition }) => partition)].map(([name, { length }]) => [name, length]))
 
 const formatCounts = (counts: Iterable<readonly [string, number]>): string =>
   [...counts].map(([name, count]) => `${count} of ${name}`).join(', ')

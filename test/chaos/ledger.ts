@@ -1,6 +1,5 @@
 // What really happened to the records of an incident: which were acknowledged, which disks had them and when, and
 // whether their loss left a trace. It uses none of kdr's own readers of disks.
-import { groupBy } from '../../src/collections.ts'
 import type { RecordInput } from '../../src/ports/kafka.ts'
 import type { LedgerBalance, RecordHarms } from './judge.ts'
 
@@ -108,7 +107,7 @@ export class IncidentLedger {
     const replicas = this.recordDisks()
     const stored = new Set(replicas.flatMap(({ records }) => records))
     const safe = this.damaged.size > 0 ? new Set(listDecided(replicas)) : stored
-    const byPartition = groupBy(replicas, ({ partition }) => partition)
+    const byPartition = Map.groupBy(replicas, ({ partition }) => partition)
     for (const copies of byPartition.values()) for (const id of this.#listStranded(copies)) safe.delete(id)
 
     // A commit may still be acknowledged for a record that is already destroyed.

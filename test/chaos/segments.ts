@@ -57,7 +57,7 @@ const readRecordIds = (batch: Buffer): readonly string[] => {
 const readBatches = (file: string) => {
   const data = readUnlessDeleted(() => readFileSync(file), Buffer.alloc(0))
   const batches = []
-  for (let position = 0; position + HEADER.end <= data.length; ) {
+  for (let position = 0; position + HEADER.end <= data.length;) {
     const size = HEADER.epoch + data.readInt32BE(position + HEADER.length)
     if (size < HEADER.end || position + size > data.length) break
     const bytes = data.subarray(position, position + size)

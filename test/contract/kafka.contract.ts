@@ -28,7 +28,7 @@ export const makeKeyedRecord = (text: string) => ({ key: Buffer.from(`key of ${t
 /** Every value from offset 0 on. */
 export const readAllValues = async (subject: ClusterSubject, at: TopicPartition): Promise<readonly string[]> => {
   const values: string[] = []
-  for (let offset = 0n; ; ) {
+  for (let offset = 0n; ;) {
     const { records, next } = await subject.ports.kafka.fetch(
       at,
       offset,

@@ -1,5 +1,5 @@
 // Arbitrary records, and batches changed the way brokers and transactions change them.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { BATCH_FIELD_OFFSET, crc32c } from '../../src/model/batches/batch.ts'
 import { type DecodedRecord, encodeBatches } from '../../src/model/batches/records.ts'
 import { type RepackOptions, repackBatches } from '../../src/model/batches/repack.ts'

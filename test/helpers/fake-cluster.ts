@@ -206,7 +206,7 @@ export class FakeCluster {
         (batch) => getEndOffset(batch) > offset && batch.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset) < end,
       )
       const sent: Buffer[] = []
-      for (let bytes = 0; sent.length < found.length; ) {
+      for (let bytes = 0; sent.length < found.length;) {
         const next = found[sent.length] as Buffer
         if (sent.length > 0 && bytes + next.length > maxBytes) break
         bytes += next.length

@@ -1,16 +1,13 @@
-// Runs kdr's source in a separate Node process: start `node` with `FROM_SOURCE_FLAGS`, and import the URL from
-// `getSourceUrl`.
+// Runs kdr's source in a separate Node process, which imports the URL from `getSourceUrl`.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-
-export const FROM_SOURCE_FLAGS: readonly string[] = ['--import', new URL('./typescript.mjs', import.meta.url).href]
 
 /** `file` is relative to src. */
 export const getSourceUrl = (file: string): string => new URL(`../../src/${file}`, import.meta.url).href
 
 /** Runs `code` until `die`. Resolves when it has printed something, and rejects if it ends before. */
 export const spawnFromSource = async (code: string): Promise<{ die(): Promise<void> }> => {
-  const child = spawn(process.execPath, [...FROM_SOURCE_FLAGS, '--input-type=module', '--eval', code], {
+  const child = spawn(process.execPath, ['--input-type=module', '--eval', code], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })
   const gone = once(child, 'exit')

@@ -1,6 +1,6 @@
 // Fuzzing for kdr's own parsers. For mutated input, each must quickly return a value or throw an error that its callers
 // expect. KDR_DAMAGED=100000 sets the number of inputs for each parser, and KDR_SEED chooses other inputs.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect } from 'vitest'
 import { startCpuStopwatch } from './cpu-time.ts'
 
@@ -92,7 +92,7 @@ export const fuzzParser = async (
       ? noiseArbitrary
       : fc.oneof({ weight: 9, arbitrary: mutatedArbitrary(good) }, { weight: 1, arbitrary: noiseArbitrary })
   await fc.assert(
-    fc.asyncProperty(input, async (bytes) => {
+    fc.property(input, async (bytes) => {
       const readCpuTime = startCpuStopwatch()
       const before = process.memoryUsage().arrayBuffers
       try {

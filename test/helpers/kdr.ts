@@ -32,7 +32,7 @@ export const createKdrRunner = (home = createTempFolder('cli')): KdrRunner => {
           HOME: home,
           XDG_STATE_HOME: join(home, 'state'),
           XDG_CONFIG_HOME: join(home, 'config'),
-          // From Node 22 on, kdr would compile its code again for every home folder.
+          // Otherwise kdr would compile its code again for every home folder.
           XDG_CACHE_HOME: SHARED_CACHE,
           // Otherwise kdr would query this machine's Docker engine.
           DOCKER_HOST: `unix://${join(home, 'no-docker.sock')}`,

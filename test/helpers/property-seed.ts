@@ -1,5 +1,5 @@
 // Gives every property test the same input in each run. Otherwise fast-check takes its seed from the clock.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { FUZZ_SEED } from './fuzz.ts'
 
 fc.configureGlobal({ seed: FUZZ_SEED })

@@ -43,7 +43,7 @@ export const startRefusingBroker = async (
   const server = createServer((socket) => {
     let pending = Buffer.alloc(0)
     socket.on('error', () => {})
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       pending = Buffer.concat([pending, chunk])
       while (pending.length >= 4 && pending.length >= 4 + pending.readInt32BE(0)) {
         const request = pending.subarray(4, 4 + pending.readInt32BE(0))

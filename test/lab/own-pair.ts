@@ -170,7 +170,7 @@ export const openLedger = ({ java, logins }: OwnPair) => {
   const lines = createInterface({ input: stdout })[Symbol.asyncIterator]()
   const ask = async (what: string, side: Alias | null): Promise<LedgerAudit> => {
     stdin.write(`${what} ${side === null ? '-' : logins[side].join()}\n`)
-    return JSON.parse((await lines.next()).value)
+    return JSON.parse(String((await lines.next()).value))
   }
   const point = (side: Alias | null, ...clients: readonly string[]) =>
     Promise.all(clients.map((each) => ask(each, side)))

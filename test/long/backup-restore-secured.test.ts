@@ -267,7 +267,7 @@ describe('a backup that reads from a chosen rack', () => {
       requestTimeout: 5000,
     })
     const bytesOf = (id: number) => read.get(Number(lab.clients.endpoints[id - 1]?.split(':')[1]))?.() ?? 0
-    for (let offset = 0n; offset < 3000n; ) {
+    for (let offset = 0n; offset < 3000n;) {
       const options = { maxBytes: 1 << 20, rack: `rack-${nearby}` }
       const { batches, release } = await kafka.fetchRaw({ topic: 'orders', partition: 0 }, offset, options, soon())
       offset = ([...walkBatches(batches)].at(-1)?.lastOffset ?? offset - 1n) + 1n

@@ -29,7 +29,7 @@ describe.each(['3.5', '4'])("a replica that kdr has copied from another broker's
   const readDeletedKeys = async () => {
     await append(USERS, ['other'], 'value')
     const found = []
-    for (let offset = 0n; ; ) {
+    for (let offset = 0n; ;) {
       const { records, next } = await lab.clients.kafka.fetch(
         USERS,
         offset,

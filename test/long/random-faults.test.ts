@@ -1,6 +1,5 @@
 // Random faults on real brokers, with `kdr recover` alone. KDR_SEED=7,12 plays other seeds: odd ones with KRaft, even
 // ones with ZooKeeper. KDR_PLAN replaces their faults.
-import { groupBy } from '../../src/collections.ts'
 import { chooseEpisodes } from '../chaos/plan.ts'
 import { describeRealEpisodes } from '../chaos/real-episodes.suite.ts'
 
@@ -17,5 +16,5 @@ const EPISODES = chooseEpisodes([
   [770011, 'transact compact kill:q2,q3 wait:1 kill:b2 wait:11 @diagnosed:restart:b2'],
 ])
 
-for (const [kafka, episodes] of groupBy(EPISODES, ([seed]) => (seed % 2 === 1 ? '4' : '3.5')))
+for (const [kafka, episodes] of Map.groupBy(EPISODES, ([seed]) => (seed % 2 === 1 ? '4' : '3.5')))
   describeRealEpisodes(kafka, episodes)

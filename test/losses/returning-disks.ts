@@ -1,6 +1,6 @@
 // The episode in which a topic loses the disks of all its partitions. The disks then return one at a time, or never.
 import type { SimPartition } from '../../src/adapters/simulated/state.ts'
-import { groupBy, sumBy } from '../../src/collections.ts'
+import { sumBy } from '../../src/collections.ts'
 import type { EpisodeStage } from './cluster.ts'
 
 /** Empties a log, which keeps its topic id. Returns the function that brings its records back. */
@@ -28,7 +28,7 @@ export const loseAndReturnDisks = async (stage: EpisodeStage, topic: string): Pr
   const ordered = cluster.isDrawn(0.5) ? partitions.toSorted((a, b) => countRecords(b) - countRecords(a)) : partitions
   const logsPerDisk = cluster.random.between(3, partitions.length - 1)
   ledger.lose(cluster.readAll(topic))
-  const disks = Array.from(groupBy(ordered.entries(), ([at]) => Math.floor(at / logsPerDisk)).values(), (logs) =>
+  const disks = Array.from(Map.groupBy(ordered.entries(), ([at]) => Math.floor(at / logsPerDisk)).values(), (logs) =>
     logs.map(([, partition]) => takeLog(stage, partition)),
   )
   stage.tell('lost disks', cluster.describeLogs())

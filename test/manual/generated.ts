@@ -4,7 +4,6 @@ import { type Command, Help, type Option } from 'commander'
 import { findVariant, loadCommandTree } from '../../src/cli/command-loader.ts'
 import { GLOSSARY } from '../../src/cli/commands/help.ts'
 import { buildCommandTree } from '../../src/cli/tree.ts'
-import { groupBy } from '../../src/collections.ts'
 import { buildConfigJsonSchema, type SchemaNode } from '../../src/config/json-schema.ts'
 import { EXIT_CODES } from '../../src/errors.ts'
 import { GUARDS } from '../../src/model/guards.ts'
@@ -84,7 +83,7 @@ const formatCommands = async (): Promise<string> => {
   const program = await loadCommandTree(buildCommandTree('0', async () => {}))
   // A group such as `kdr backup` only has subcommands.
   const commands = listBelow(program).filter((command) => command.commands.length === 0 || command.options.length > 0)
-  const shared = [...groupBy(commands.flatMap(listFlags), toFlagKey).values()]
+  const shared = [...Map.groupBy(commands.flatMap(listFlags), toFlagKey).values()]
     .filter((uses) => uses.length >= SHARED_FROM_COMMANDS)
     .flatMap((uses) => uses.slice(0, 1))
   const sharedKeys = new Set(shared.map(toFlagKey))
@@ -114,7 +113,7 @@ const listChildKeys = (node: SchemaNode): readonly (readonly [string, SchemaNode
   ])
   // The page explains secret references once.
   if (keys.every(([key]) => /(?:^|\.)(?:env|file)$/.test(key))) return []
-  return [...groupBy(keys, ([key]) => key)].map(([key, forms]) => [
+  return [...Map.groupBy(keys, ([key]) => key)].map(([key, forms]) => [
     key,
     { ...forms[0]?.[1], anyOf: forms.map(([, form]) => form) },
   ])

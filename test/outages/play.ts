@@ -1,7 +1,7 @@
 // Plays one change, and judges kdr. The operator reads only what kdr prints, and the judge only what clients get.
 import { existsSync } from 'node:fs'
 import path from 'node:path'
-import { compact, groupBy } from '../../src/collections.ts'
+import { compact } from '../../src/collections.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { IncidentLedger } from '../chaos/ledger.ts'
 import { readLogDir } from '../chaos/segments.ts'
@@ -110,7 +110,7 @@ const tryPrintedCommand = async (command: PrintedCommand, play: Play, judge: Jud
   const failure = await judge.findNewFailure()
   const kept = new Set((await readKept()).readable)
   const gone = before.readable.filter((id) => !kept.has(id))
-  const unnamed = [...groupBy(gone, (id) => toPartition(id).replace(/-\d+$/, ''))].filter(
+  const unnamed = [...Map.groupBy(gone, (id) => toPartition(id).replace(/-\d+$/, ''))].filter(
     ([topic]) => !namesLoss(command, topic),
   )
   return compact([
@@ -144,7 +144,7 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
     }
   }
 
-  for (let args: readonly string[] | null = ['diagnose']; args !== null && tried.size < MAX_COMMANDS; ) {
+  for (let args: readonly string[] | null = ['diagnose']; args !== null && tried.size < MAX_COMMANDS;) {
     const { text, ending } = await runKdr(play, args)
     const verdict = /^Verdict: +([\w-]+)/m.exec(text)?.[1]
     story.push(compact([`${args.filter((word) => !word.includes('/')).join(' ')}: ${ending}`, verdict]).join(', '))

@@ -24,7 +24,7 @@ import { verifyArchiveFiles } from '../../src/backup/verify/verify-file.ts'
 import { withDeletionLock } from '../../src/backup/write/store-lock.ts'
 import type { BackupStore } from '../../src/ports/backup-store.ts'
 import { listObjectNames, makeRecycledSource, readObject, toSource } from '../contract/backup-store.contract.ts'
-import { FROM_SOURCE_FLAGS, getSourceUrl } from '../helpers/from-source.ts'
+import { getSourceUrl } from '../helpers/from-source.ts'
 import { writeSampleArchive } from '../helpers/sample-archive.ts'
 import { type FaultProxy, startFaultProxy } from '../lab/fault-proxy.ts'
 import { S3_ENVIRONMENT, type S3Server, startS3Server } from '../lab/s3.ts'
@@ -81,13 +81,9 @@ describe('a backup store in a directory', () => {
     const file = path.join(scratch, 'limited.mjs')
     writeFileSync(file, script)
     const limited = `trap '' XFSZ; ulimit -f 8192; exec "$@"`
-    const { stdout } = spawnSync(
-      'bash',
-      ['-c', limited, 'bash', process.execPath, ...FROM_SOURCE_FLAGS, file, folder],
-      {
-        encoding: 'utf8',
-      },
-    )
+    const { stdout } = spawnSync('bash', ['-c', limited, 'bash', process.execPath, file, folder], {
+      encoding: 'utf8',
+    })
     expect(stdout).toMatch(/^store-full files cannot become that large/)
     expect(readdirSync(folder)).toEqual([])
   })

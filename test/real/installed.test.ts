@@ -9,8 +9,6 @@ import { installKdr, packKdr } from '../helpers/npm-install.ts'
 import { createTempFolder } from '../helpers/temp-folder.ts'
 import { listRunnableBlocks } from '../manual/pages.ts'
 import { createOfflineShell, createUserShell } from '../manual/shell.ts'
-// @ts-expect-error The runner's own files are plain JavaScript.
-import { otherNode } from '../other-node.mjs'
 import { createSandbox } from './harness.ts'
 
 const sandbox = createSandbox()
@@ -73,9 +71,9 @@ it('takes less than 60 MB when installed, with all its packages', () => {
   expect(bytes).toBeLessThan(60e6)
 })
 
-it('caches compiled code on Node 24 in a folder that only its user may open', () => {
+it('caches compiled code in a folder that only its user may open', () => {
   const cache = path.join(folder, 'cache')
-  execFileSync(otherNode(24) ?? 'node-24-could-not-be-installed', [bin, '--help'], { env: { XDG_CACHE_HOME: cache } })
+  execFileSync(process.execPath, [bin, '--help'], { env: { XDG_CACHE_HOME: cache } })
   const compiled = path.join(cache, 'kdr-compiled')
   expect(bytesIn(compiled)).toBeGreaterThan(0)
   expect(lstatSync(compiled).mode & 0o777).toBe(0o700)

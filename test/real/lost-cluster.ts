@@ -59,7 +59,7 @@ const readKeys = async ({ clients }: ProcessLab, partition: number): Promise<rea
   const at = { topic: ORDERS_TOPIC, partition }
   const [end] = await clients.kafka.offsets({ kind: 'high-watermark' }, [at], newDeadline())
   const keys: string[] = []
-  for (let next = 0n; end?.offset.known === true && next < end.offset.value; ) {
+  for (let next = 0n; end?.offset.known === true && next < end.offset.value;) {
     const page = await clients.kafka.fetch(at, next, { maxBytes: 4_194_304, maxWait: 500 }, newDeadline())
     keys.push(...page.records.map(({ key }) => key?.toString() ?? ''))
     next = page.next

@@ -36,7 +36,7 @@ const COMPACT_CONFIGS = { 'cleanup.policy': 'compact', 'min.insync.replicas': '2
 /** Every record of `_schemas` that is left, in order. */
 export const readSchemasTopic = async ({ kafka }: LabClients): Promise<readonly KafkaRecord[]> => {
   const records: KafkaRecord[] = []
-  for (let offset = 0n; ; ) {
+  for (let offset = 0n; ;) {
     const { records: some, next } = await kafka.fetch(
       SCHEMAS_PARTITION,
       offset,

@@ -36,7 +36,7 @@ export const openTestProducer = async (
   const read = async (topic: string): Promise<readonly DecodedRecord[]> => {
     const found: DecodedRecord[] = []
     const [start] = await kafka.offsets({ kind: 'log-start' }, [{ topic, partition: 0 }], newDeadline())
-    for (let offset = start?.offset.known === true ? start.offset.value : 0n; ; ) {
+    for (let offset = start?.offset.known === true ? start.offset.value : 0n; ;) {
       const { batches, error, lastStable, release } = await kafka.fetchRaw(
         { topic, partition: 0 },
         offset,

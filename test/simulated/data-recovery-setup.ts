@@ -2,7 +2,6 @@
 import { compareByPartition } from '../../src/backup/offsets.ts'
 import { partitionByMurmur2 } from '../../src/backup/recover/route-records.ts'
 import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
-import { groupBy } from '../../src/collections.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
@@ -51,7 +50,7 @@ export class Shop {
   async send(keys: readonly string[], partitioner = partitionByMurmur2): Promise<void> {
     await this.simulation.clock.sleep(1000)
     const count = await this.countPartitions()
-    for (const [partition, own] of groupBy(
+    for (const [partition, own] of Map.groupBy(
       keys.map((key) => Buffer.from(key)),
       (key) => partitioner(key, count),
     ))

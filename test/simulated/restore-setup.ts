@@ -167,7 +167,7 @@ export const dumpPartition = async (
   const [end] = await simulation.ports.kafka.offsets({ kind: 'high-watermark' }, [at], NO_ABORT)
   if (start?.offset.known !== true || end?.offset.known !== true) throw new Error('not seen')
   const lines: string[] = [`${start.offset.value} to ${end.offset.value}`]
-  for (let next = start.offset.value; next < end.offset.value; ) {
+  for (let next = start.offset.value; next < end.offset.value;) {
     const fetched = await simulation.ports.backup.fetchRaw(at, next, { maxBytes: 1 << 20, rack: null }, NO_ABORT)
     for (const batch of walkBatches(Buffer.from(fetched.batches))) {
       for (const { offset, timestamp, key, value, headers } of decodeRecords(batch))

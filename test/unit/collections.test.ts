@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { compact, compareNames, groupBy, omitUndefined, pick, sumBy } from '../../src/collections.ts'
+import { compact, compareNames, omitUndefined, pick, sumBy } from '../../src/collections.ts'
 
 it('keeps the empty string and 0 in compact()', () => {
   expect(compact(['', 0, null, undefined, false, 'a'])).toEqual(['', 0, 'a'])
@@ -11,8 +11,8 @@ it('drops undefined but keeps null in omitUndefined() and pick()', () => {
   expect(pick(fields, ['a', 'b'])).toStrictEqual({ a: null })
 })
 
-it('keeps the order of keys and items in groupBy()', () => {
-  expect([...groupBy(['bb', 'a', 'aa'], (word) => word.length)]).toEqual([
+it('keeps the order of keys and items in Map.groupBy()', () => {
+  expect([...Map.groupBy(['bb', 'a', 'aa'], (word) => word.length)]).toEqual([
     [2, ['bb', 'aa']],
     [1, ['a']],
   ])

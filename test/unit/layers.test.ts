@@ -102,7 +102,7 @@ describe('the source', () => {
     )
   })
 
-  it('never uses AbortSignal.timeout, whose timeout Node 20 can lose in a garbage collection', () => {
+  it('never uses AbortSignal.timeout, whose time runs on while a request waits for a quota', () => {
     const users = files.filter((file) => readFileSync(path.join(SRC, file), 'utf8').includes('AbortSignal.timeout('))
     expect(users).toEqual([])
   })

@@ -17,7 +17,6 @@ interface Tier {
   readonly name: string
   readonly files: readonly string[]
   readonly jobs: readonly Job[]
-  readonly nodeVersion?: string
 }
 interface Plan {
   readonly stages: readonly Tier[][][]
@@ -65,8 +64,7 @@ describe('the schedule', () => {
   })
 })
 
-it("`npm test` runs on the user's Node, and has a drill on real brokers", () => {
-  expect(listTiers(planTests([])).filter(({ nodeVersion }) => nodeVersion !== undefined)).toEqual([])
+it('`npm test` has a drill on real brokers', () => {
   expect(listFiles('usual')).toContain('test/real/drill.test.ts')
 })
 

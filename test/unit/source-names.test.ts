@@ -3,7 +3,6 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it } from 'vitest'
-import { groupBy } from '../../src/collections.ts'
 
 const SRC = path.join(import.meta.dirname, '..', '..', 'src')
 
@@ -44,7 +43,7 @@ it('gives no two functions, limits or exports of the source the same name', () =
       .filter((name) => !isCommandExport(file, name))
       .map((name) => ({ name, file })),
   )
-  const shared = [...groupBy(declared, ({ name }) => name)].filter(([, places]) => places.length > 1)
+  const shared = [...Map.groupBy(declared, ({ name }) => name)].filter(([, places]) => places.length > 1)
   expect(declared.length).toBeGreaterThan(files.length)
   expect(shared.map(([name, places]) => `${name}: ${places.map(({ file }) => file).join(', ')}`)).toEqual([])
 })

@@ -1,22 +1,17 @@
 name: Set up
 description: Installs Node, Java, the programs that the tests use, and the packages.
 
-inputs:
-  node:
-    description: The version of Node. The default is the oldest one that kdr supports.
-    default: "20"
-
 runs:
   using: composite
   steps:
     - uses: actions/setup-node@v5
       with:
-        node-version: ${{ inputs.node }}
+        node-version: 26
         cache: npm
     - uses: actions/setup-java@v5
       with:
         distribution: temurin
-        java-version: 17
+        java-version: 25
     # The runner's image has Chromium, pip and a compiler.
     - shell: bash
       run: |

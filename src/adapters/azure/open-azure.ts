@@ -57,7 +57,7 @@ async function* listBlobs(
   abortSignal: AbortSignal,
 ): AsyncGenerator<BlobItem> {
   const query = { prefix: `${root}${prefix}`, ...include, abortSignal }
-  for (let nextPage = {}; ; ) {
+  for (let nextPage = {}; ;) {
     const readPage = async (): Promise<ContainerListBlobHierarchySegmentResponse> =>
       (
         await container()

@@ -89,7 +89,7 @@ export const readFileExactly = async (
   into: Buffer,
   start: number,
 ): Promise<Buffer> => {
-  for (let at = 0; at < into.length; ) {
+  for (let at = 0; at < into.length;) {
     const { bytesRead } = await handle.read(into, at, into.length - at, start + at).catch(onFileError(path, 'read'))
     if (bytesRead === 0) throw truncatedFileError(path, start + into.length)
     at += bytesRead
@@ -129,7 +129,7 @@ export const readRangeDirect = async (
   const direct = await openDirectIo(path, constants.O_RDONLY | constants.O_NONBLOCK)
   if (direct === null) return null
   try {
-    for (let position = pagesStart; position < end; ) {
+    for (let position = pagesStart; position < end;) {
       const { bytesRead } = await direct.read(into, position - pagesStart, pagesEnd - position, position)
       position += bytesRead
       // A short read is only expected at the end of the range. Otherwise give up, and let the normal read report the
@@ -189,7 +189,7 @@ export async function* streamFileRange(
 const SYNC_INTERVAL_BYTES = 32 * MIB
 
 const writeFully = async (handle: FileHandle, chunk: Uint8Array, position: number): Promise<void> => {
-  for (let at = 0; at < chunk.length; ) {
+  for (let at = 0; at < chunk.length;) {
     const { bytesWritten } = await handle.write(chunk, at, chunk.length - at, position + at)
     if (bytesWritten === 0) throw new Error('the file system accepts no more bytes and gives no reason')
     at += bytesWritten

@@ -2,7 +2,7 @@
 // containers of a held application are not removed, and a marker volume (see rebuild-markers.ts) records how many of
 // them were running.
 
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { known } from '../../model/known.ts'
 import { CLEAN_EXIT_CODES } from '../../model/node.ts'
@@ -54,7 +54,7 @@ interface ClientService extends ProjectService {
 }
 
 const groupByService = (project: string, all: readonly DockerContainer[]): readonly ProjectService[] =>
-  [...groupBy(all, ({ service }) => service)].flatMap(([service, containers]) => {
+  [...Map.groupBy(all, ({ service }) => service)].flatMap(([service, containers]) => {
     const [first] = containers
     if (first === undefined) return []
     const { Path: path, Args: args, Config: config } = first.inspected

@@ -232,7 +232,7 @@ export const createFrameReader = (onContent: (stream: 'stdout' | 'stderr', conte
   const header = Buffer.alloc(FRAME_HEADER_BYTES)
   let [headerBytes, contentLeft] = [0, 0]
   return (chunk: Buffer): void => {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (contentLeft === 0) {
         const copied = chunk.copy(header, headerBytes, at)
         at += copied

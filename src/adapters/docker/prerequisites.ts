@@ -1,7 +1,6 @@
 // Provides what a Compose service needs before it starts: its external volumes and networks, and the services in its
 // `depends_on`. kdr starts these dependencies itself, because Compose would also start brokers, and applications that
 // must stay stopped.
-import { groupBy } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import { keepsClusterData } from '../system/platforms.ts'
 import type { ComposeClient, ComposeDependency, ComposeExternal, ComposeService } from './compose.ts'
@@ -50,7 +49,7 @@ export const describeExternal = ({ kind, name }: ComposeExternal): string =>
  */
 export const listExternals = (services: readonly ComposeService[]): readonly ComposeExternal[] => {
   const all = services.flatMap(({ externals }) => externals)
-  return [...groupBy(all, describeExternal).values()].flatMap(
+  return [...Map.groupBy(all, describeExternal).values()].flatMap(
     (same) => same.find(({ needsSubnet }) => needsSubnet) ?? same.slice(0, 1),
   )
 }

@@ -47,7 +47,7 @@ async function* listItems(
   signal: AbortSignal,
 ): AsyncGenerator<storage_v1.Schema$Object> {
   const fields = 'nextPageToken,items(name,size,generation,timeCreated,timeDeleted,softDeleteTime,hardDeleteTime)'
-  for (let nextPage = {}; ; ) {
+  for (let nextPage = {}; ;) {
     const query = { bucket, prefix: `${root}${prefix}`, delimiter: '/', fields, ...extraQuery, ...nextPage }
     const { data } = await send('list', signal, (settings) => objects.list(query, settings))
     yield* data.items ?? []
@@ -107,7 +107,7 @@ const beginResumableUpload = async (
       validateStatus: (status: number) => status === PART_STORED_STATUS,
     } as const
     // `end` is the position in the object at which this part ends. An earlier attempt may have stored some of it.
-    for (const end = storedBytes - (storedBytes % UPLOAD_PART_BYTES) + body.length; storedBytes < end; ) {
+    for (const end = storedBytes - (storedBytes % UPLOAD_PART_BYTES) + body.length; storedBytes < end;) {
       const range = { 'content-range': `bytes ${storedBytes}-${end - 1}/*` }
       // The index is negative, and so selects the last bytes of the part: those that are still missing.
       const answer = await put(body.subarray(storedBytes - end), range, signal, unfinished)

@@ -1,6 +1,11 @@
 // Connects to one Kubernetes API server. All its errors are translated here into messages that say what kdr asked for,
 // what went wrong, and what to do next.
 import { setMaxListeners } from 'node:events'
+import { type IncomingMessage, request as requestPlain } from 'node:http'
+import { request as requestSecure } from 'node:https'
+import { buffer } from 'node:stream/consumers'
+import { promisify } from 'node:util'
+import { gunzip } from 'node:zlib'
 import {
   ApiException,
   AppsV1Api,
@@ -17,7 +22,10 @@ import {
   type ObservableMiddleware,
   PolicyV1Api,
   type RequestContext,
+  ResponseContext,
+  SelfDecodingBody,
   ServerConfiguration,
+  wrapHttpLibrary,
 } from '@kubernetes/client-node'
 import { omitUndefined, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
@@ -156,15 +164,28 @@ const toKubeError = (error: unknown, action: string, api: ApiServerChoice): KdrE
   return new KdrError(`cannot ${action}: ${text}`, { code, ...omitUndefined({ hint }), cause: error })
 }
 
-/** Makes the client library send its requests through kdr's transport. */
-const toAuthMethod = (transport: KubeTransport) => ({
-  getName: () => 'kubeconfig',
-  applySecurityAuthentication: async (context: RequestContext): Promise<void> => {
-    const { agent, headers } = await transport.prepare('request')
-    for (const [name, value] of Object.entries(headers)) context.setHeaderParam(name, value)
-    context.setAgent(agent)
-  },
-})
+/**
+ * Sends a request of the client library through kdr's transport. The library's own `fetch` takes no agent, and so could
+ * use neither the proxies nor the impersonation that the websockets have.
+ */
+const sendThroughTransport = async (transport: KubeTransport, context: RequestContext): Promise<ResponseContext> => {
+  const { agent, headers: login } = await transport.prepare('request')
+  const [url, body] = [new URL(context.getUrl()), String(context.getBody() ?? '')]
+  const headers = {
+    'Accept-Encoding': 'gzip',
+    ...context.getHeaders(),
+    ...login,
+    ...(body !== '' && { 'Content-Length': Buffer.byteLength(body) }),
+  }
+  const options = { agent, headers, method: context.getHttpMethod(), signal: context.getSignal() }
+  const response = await new Promise<IncomingMessage>((resolve, reject) =>
+    (url.protocol === 'https:' ? requestSecure : requestPlain)(url, options, resolve).on('error', reject).end(body),
+  )
+  const received = await buffer(response)
+  const bytes = response.headers['content-encoding'] === 'gzip' ? await promisify(gunzip)(received) : received
+  const responseHeaders = response.headers as Record<string, string>
+  return new ResponseContext(response.statusCode ?? 0, responseHeaders, new SelfDecodingBody(Promise.resolve(bytes)))
+}
 
 const createRequestMiddleware = (change: (context: RequestContext) => void): ObservableMiddleware => ({
   pre: (context) => {
@@ -191,7 +212,6 @@ const sendJsonRequest = async (
   }
 
   context.setSignal(signal)
-  await configuration.authMethods.default?.applySecurityAuthentication(context)
   const { httpStatusCode, headers, body } = await configuration.httpApi.send(context).toPromise()
   const text = await body.text()
   if (httpStatusCode < 200 || httpStatusCode > 299)
@@ -210,7 +230,7 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
   const withLogin: KubeClient['withLogin'] = (signal, work) => raceAbort(login.withRenewal(work), signal)
   const configuration: Configuration = createConfiguration({
     baseServer: new ServerConfiguration(server, {}),
-    authMethods: { default: toAuthMethod(transport) },
+    httpApi: wrapHttpLibrary({ send: (request) => sendThroughTransport(transport, request) }),
     middleware: [createRequestMiddleware((context) => context.setHeaderParam('User-Agent', userAgent))],
   })
 

@@ -63,7 +63,7 @@ export const readAllPages = async <T>(
   readPage: (page: PageParams) => Promise<KubeListPage<T>>,
 ): Promise<readonly T[]> => {
   let all: T[] = []
-  for (let continueToken: string | undefined; ; ) {
+  for (let continueToken: string | undefined; ;) {
     const request = readPage({ limit: OBJECTS_PER_PAGE, ...omitUndefined({ _continue: continueToken }) })
     // A list that has become too old to continue (410) starts again.
     const page: KubeListPage<T> | null = await (continueToken === undefined

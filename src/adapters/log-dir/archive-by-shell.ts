@@ -47,7 +47,7 @@ const listEntriesByShell = async (run: DiskShell, root: string) => {
 }
 
 async function* streamTar(run: DiskShell, root: string): AsyncGenerator<Buffer> {
-  const { Header, Pax } = await import('tar')
+  const { Header, Pax } = await import('tar/core')
   const { bytes: chunkBytes, files } = EXEC_LIMITS
   // A folder or an empty file gets one empty range, for its header.
   const ranges = (await listEntriesByShell(run, root)).flatMap((entry) =>
@@ -65,7 +65,7 @@ async function* streamTar(run: DiskShell, root: string): AsyncGenerator<Buffer> 
       if (from === 0) {
         const header = Buffer.alloc(TAR_BLOCK_BYTES)
         const needsPax = new Header(entry).encode(header)
-        if (needsPax) yield new Pax(entry).encode()
+        if (needsPax) yield Buffer.from(new Pax(entry).encode())
         yield header
       }
       // Zeros fill the last block of a file.

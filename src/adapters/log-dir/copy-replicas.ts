@@ -9,7 +9,7 @@
 // `copied-state.ts` says which files are copied, and what else changes in the log directory.
 import { createHash, randomUUID } from 'node:crypto'
 import { posix } from 'node:path'
-import { groupBy, inChunks, inChunksBySize, sumBy } from '../../collections.ts'
+import { inChunks, inChunksBySize, sumBy } from '../../collections.ts'
 import { buildOwnKeptDir, KEPT_FILES_DIR, type LogDirEntries } from '../../model/damaged-files/formats.ts'
 import { isDiskFull, type ReplicaCopyFailure, type ReplicaFolder } from '../../model/disks.ts'
 import type { ReplicaCopyRequest, ReplicaCopyResult } from '../../ports/platform.ts'
@@ -130,7 +130,7 @@ const listFolderFiles = async (run: DiskShell, dir: string, folders: readonly Re
         if (name !== undefined && isCopiedFile(name)) files.push({ folder, name, bytes: Number(bytes) })
       }
   }
-  return groupBy(files, ({ folder }) => folder)
+  return Map.groupBy(files, ({ folder }) => folder)
 }
 
 /**
@@ -200,7 +200,7 @@ interface SourceFolder extends ReplicaFolder {
 const listSourceFolders = async (source: BrokerDisks, folders: readonly ReplicaFolder[]) => {
   const dirs = await listLogDirFolders(source)
   const sourceFolders: SourceFolder[] = []
-  for (const [dir, inDir] of groupBy(folders, ({ name }) => chooseLogDir(dirs, name).path)) {
+  for (const [dir, inDir] of Map.groupBy(folders, ({ name }) => chooseLogDir(dirs, name).path)) {
     const byFolder = await listFolderFiles(source.run, dir, inDir)
     const checkpoints = await readCheckpointFiles(source.run, dir, SOURCE_CHECKPOINTS)
     for (const folder of inDir) {
@@ -356,7 +356,7 @@ const TOUCH_SCRIPT = 'while [ "$#" -gt 1 ]; do TZ=UTC0 touch -c -t "$2" "./$1"; 
  */
 const keepSegmentTimes = async (source: DiskShell, to: CopyDestination, folders: readonly SourceFolder[]) => {
   const times = new Map<string, number>()
-  for (const [dir, inDir] of groupBy(folders, (folder) => folder.dir)) {
+  for (const [dir, inDir] of Map.groupBy(folders, (folder) => folder.dir)) {
     const segments = inDir.flatMap(({ files }) => files).filter(({ name }) => SEGMENT_FILE_PATTERN.test(name))
     for (const some of inChunks(segments, EXEC_LIMITS.files)) {
       const text = await runIn(
@@ -474,7 +474,7 @@ export const copyReplicasByShell = async (
   }
 
   const result = { kept: [] as string[], failures: [] as ReplicaCopyFailure[] }
-  for (const [dir, inDir] of groupBy(sourceFolders, ({ name }) => chooseLogDir(dirs, name))) {
+  for (const [dir, inDir] of Map.groupBy(sourceFolders, ({ name }) => chooseLogDir(dirs, name))) {
     const [keptIn, size] = [chooseKeptDir(dirs, dir), sumBy(inDir, ({ bytes }) => bytes)]
     const to = { ...(await openDestination(target, dir, keptIn, size)), dirs }
     try {

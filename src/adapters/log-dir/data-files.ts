@@ -2,7 +2,7 @@
 // use only basic tools, so they run in any image and on the operator's machine. The callers decide whether a
 // file is damaged.
 import { posix } from 'node:path'
-import { groupBy, inChunks, inChunksBySize, sumBy } from '../../collections.ts'
+import { inChunks, inChunksBySize, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import {
   type DataFile,
@@ -138,7 +138,7 @@ const readListedDir = async (run: DiskShell, root: string, path: string, listing
     return file === undefined ? [] : [{ path: file, name: posix.basename(file), bytes: Number(bytes) }]
   })
   const contents = await readContents(run, root, selectFilesToRead(listed))
-  const byFolder = groupBy(listed, (file) => posix.dirname(file.path))
+  const byFolder = Map.groupBy(listed, (file) => posix.dirname(file.path))
   const listFiles = (folder: string): readonly DataFile[] =>
     (byFolder.get(folder) ?? []).map(({ path: file, ...rest }) => ({ ...rest, content: contents.get(file) ?? null }))
   const folders = lines.flatMap((line) => (line.startsWith('/') ? [line.slice(1)] : []))

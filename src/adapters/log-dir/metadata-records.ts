@@ -141,7 +141,7 @@ const replaySnapshot = (replay: MetadataReplay, { name, content }: NodeFile): vo
 
 /** Returns a segment's length without trailing zeros or a half-written last batch. Kafka cuts such a tail off too. */
 const measureBeforeTornTail = (content: Buffer): number => {
-  for (let position = 0; ; ) {
+  for (let position = 0; ;) {
     const rest = content.subarray(position)
     if (rest.length < BATCH_FIELD_OFFSET.records) return position
     // A batch's length field counts the bytes from the leader epoch on.

@@ -77,7 +77,7 @@ interface ScanLimits extends Pick<SegmentReader, 'chunkBytes' | 'fullScanBytes'>
 function* scanFrom(path: string, first: number, size: number, limits: ScanLimits): RangeConsumer<SegmentEnd> {
   const scanner = new SegmentScanner(path, size - first)
   let isLong = false
-  for (let from = first; from < size && !scanner.isOver; ) {
+  for (let from = first; from < size && !scanner.isOver;) {
     if (!isLong && from - first >= SHORT_SCAN_BYTES) {
       if (size - from > limits.longScanBytes)
         return { ...scanner.end, unread: `${path} has no usable index, and is too long to read without one` }

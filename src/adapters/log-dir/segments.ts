@@ -92,7 +92,7 @@ export class SegmentScanner {
   }
 
   add(part: Buffer): this {
-    for (let at = 0; at < part.length && !this.#isOver; )
+    for (let at = 0; at < part.length && !this.#isOver;)
       at += this.#batch === null ? this.#readHeader(part.subarray(at)) : this.#readBody(this.#batch, part, at)
     return this
   }

@@ -1,6 +1,5 @@
 // Chooses which of the brokers' listeners kdr connects to, on any platform. It prefers a listener whose protocol fits
 // the configured TLS and SASL settings, and can test which listener answers.
-import { groupBy } from '../../collections.ts'
 
 export interface NodeListener {
   /** The listener's name, which is the same on every broker, even where the port differs. */
@@ -63,7 +62,7 @@ export const createListenerChoice = (
       const fitting = all.filter(({ protocol }) => protocols.includes(protocol))
       // There is nothing to try if the only listener that fits is already the first.
       if (fitting.every(({ name }) => name === all[0]?.name)) return false
-      for (const [name, listeners] of groupBy(fitting, (each) => each.name)) {
+      for (const [name, listeners] of Map.groupBy(fitting, (each) => each.name)) {
         if (!(await answers(listeners.map(({ address }) => address)))) continue
         answeringName = name
         return name !== all[0]?.name

@@ -298,8 +298,6 @@ const openClients = async (
   aws: AwsSettings,
   onServerTime: (time: Instant) => void,
 ): Promise<S3Clients> => {
-  // Set this before the first client is created. With any other value, the SDK prints a warning about Node 20.
-  process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
   // This client only finds out which region is configured.
   const regionClient = await createS3SdkClient(options, aws, options.region, S3_SOCKET_TIMEOUT_MS)
   // If no region is configured, any will do: most other servers ignore it, and AWS redirects to the bucket's region.

@@ -103,7 +103,7 @@ export const openS3Listing = (s3: S3Connection): Pick<Bucket, 'list' | 'listVers
   })
   return {
     async *list(prefix, signal, { pageSize: MaxKeys, after } = {}) {
-      for (let nextPage: object = after ? { StartAfter: s3.object(after).Key } : {}; ; ) {
+      for (let nextPage: object = after ? { StartAfter: s3.object(after).Key } : {}; ;) {
         const command = new sdk.ListObjectsV2Command({ ...selectFolder(prefix), MaxKeys, ...nextPage })
         const page = await s3.send(command, signal).catch(s3.onError('list', signal))
         yield* await mapConcurrently(page.Contents ?? [], HEAD_CONCURRENCY, (entry) => toStoredObject(entry, signal))
@@ -124,7 +124,7 @@ export const openS3Listing = (s3: S3Connection): Pick<Bucket, 'list' | 'listVers
           ? null
           : { ...(await toStoredObject(entry, signal)), version: entry.VersionId ?? 'null', deleted }
       }
-      for (let nextPage = {}; ; ) {
+      for (let nextPage = {}; ;) {
         const command = new sdk.ListObjectVersionsCommand({ ...selectFolder(prefix), ...nextPage })
         const page = await s3.send(command, signal).catch(s3.onError('list versions (s3:ListBucketVersions)', signal))
         yield* compact(await mapConcurrently(mergeVersionPage(page), HEAD_CONCURRENCY, toVersion))

@@ -78,7 +78,7 @@ const removeBatch = (s3: S3Connection, names: readonly string[], signal: AbortSi
 
 /** All unfinished uploads under the prefix. */
 async function* listUnfinishedUploads(s3: S3Connection, signal: AbortSignal): AsyncGenerator<sdk.MultipartUpload> {
-  for (let nextPage = {}; ; ) {
+  for (let nextPage = {}; ;) {
     const command = new sdk.ListMultipartUploadsCommand({
       Bucket: s3.options.bucket,
       Prefix: s3.object('').Key,

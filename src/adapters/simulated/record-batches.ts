@@ -195,7 +195,7 @@ const readBatches = (cluster: SimCluster, partition: SimPartition, from: number,
   const batches: Buffer[] = []
   let bytes = 0
   // Begin at the start of the batch that contains `from`, because Kafka returns only whole batches.
-  for (let offset = records[from]?.batch?.base ?? from; offset < end; ) {
+  for (let offset = records[from]?.batch?.base ?? from; offset < end;) {
     // Records without a batch are packed only now. A probe of one offset must not see that its batch has grown.
     const isProbe = maxBytes === 1 && records[offset]?.batch === undefined
     const batchRecords = listBatchRecords(records, offset, isProbe ? offset + 1 : end)

@@ -186,7 +186,7 @@ export const uploadObject = async (
   try {
     for await (const chunk of iterateUntilAborted(source, signal)) {
       totalBytes += chunk.byteLength
-      for (let at = 0; at < chunk.byteLength; ) {
+      for (let at = 0; at < chunk.byteLength;) {
         const taken = Math.min(buffer.length - filledBytes, chunk.byteLength - at)
         copyIntoShared(buffer, filledBytes, chunk.subarray(at, at + taken))
         at += taken

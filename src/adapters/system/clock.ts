@@ -26,9 +26,8 @@ const sleep = (duration: Millis, signal?: AbortSignal): Promise<void> =>
   })
 
 /**
- * Returns a signal that aborts after `duration`, or with its parent. kdr never uses `AbortSignal.timeout`: inside
- * `AbortSignal.any`, Node 20 may garbage-collect that signal, and the timeout then never fires (nodejs/node#54614).
- * The time stands still while a request with this signal waits for a Kafka quota.
+ * Returns a signal that aborts after `duration`, or with its parent. The time stands still while a request with this
+ * signal waits for a Kafka quota, so kdr never uses `AbortSignal.timeout`.
  */
 const createDeadlineSignal = (duration: Millis, parent?: AbortSignal): AbortSignal => {
   const controller = new AbortController()

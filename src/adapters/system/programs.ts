@@ -117,8 +117,7 @@ const spawnProgram = async (program: string, args: readonly string[], options: O
     signal: ended.signal ?? null,
     error: subprocess.pid === undefined && ended.cause instanceof Error ? ended.cause : null,
   }))
-  // The subprocess is wrapped in an object because it is also a promise, and `await` would wait for its end.
-  return { child: subprocess as unknown as ChildProcessWithoutNullStreams, result }
+  return { child: subprocess.nodeChildProcess as ChildProcessWithoutNullStreams, result }
 }
 
 /** Starts a program, and returns without waiting for its end. A failure to start is reported through `exit`. */

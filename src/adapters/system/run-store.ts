@@ -37,7 +37,7 @@ const makeFolderDurably = (path: string): void => {
 }
 
 const writeAll = (handle: number, bytes: Buffer): void => {
-  for (let at = 0; at < bytes.length; ) at += fs.writeSync(handle, bytes, at, bytes.length - at)
+  for (let at = 0; at < bytes.length;) at += fs.writeSync(handle, bytes, at, bytes.length - at)
 }
 
 /** Returns a free path for evidence, relative to the run's folder. A taken name becomes `name-2` and so on. */
@@ -120,7 +120,7 @@ const openJournalFile = (path: string): JournalFile => {
     append: (line) => {
       const bytes = Buffer.from(`${line}\n`)
       try {
-        for (let at = 0; at < bytes.length; ) at += fs.writeSync(handle, bytes, at, bytes.length - at, size + at)
+        for (let at = 0; at < bytes.length;) at += fs.writeSync(handle, bytes, at, bytes.length - at, size + at)
         fs.fsyncSync(handle)
       } catch (error) {
         truncatePartialLine(handle, size)

@@ -102,7 +102,7 @@ const JOURNAL_RESERVE_BYTES = 16 * KIB
 export const probeJournalSpace = (path: string): void => {
   const handle = fs.openSync(path, 'a', 0o600)
   try {
-    for (let at = 0; at < JOURNAL_RESERVE_BYTES; ) at += fs.writeSync(handle, Buffer.alloc(JOURNAL_RESERVE_BYTES - at))
+    for (let at = 0; at < JOURNAL_RESERVE_BYTES;) at += fs.writeSync(handle, Buffer.alloc(JOURNAL_RESERVE_BYTES - at))
     fs.fsyncSync(handle)
   } finally {
     try {

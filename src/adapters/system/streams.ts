@@ -7,6 +7,15 @@ import type { ReceiveBuffer } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
 import { systemClock } from './clock.ts'
 
+const UNSHARED_MEMORY = new ArrayBuffer(0)
+
+/**
+ * Returns a view of the same bytes that names other memory in `buffer`. After each read, Node 26.15 asks whether that
+ * memory is detached, which throws for shared memory. The read itself does not use the field.
+ */
+const hideSharedMemory = ({ buffer, byteOffset, length }: Uint8Array): Uint8Array =>
+  Object.defineProperty(new Uint8Array(buffer, byteOffset, length), 'buffer', { value: UNSHARED_MEMORY })
+
 /** Returns options for `connect` that let a plain socket read directly into `intake`, the caller's buffer. */
 export const buildOnReadOptions = (intake: ReceiveBuffer | undefined): { readonly onread?: OnReadOpts } => {
   if (intake === undefined) return {}
@@ -14,7 +23,7 @@ export const buildOnReadOptions = (intake: ReceiveBuffer | undefined): { readonl
     intake.filled(bytes)
     return true
   }
-  return { onread: { buffer: () => intake.buffer(), callback } }
+  return { onread: { buffer: () => hideSharedMemory(intake.buffer()), callback } }
 }
 
 export interface SocketAddress {

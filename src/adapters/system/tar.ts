@@ -1,6 +1,7 @@
 // Reads tar streams, and writes an archive of one file. The reader streams, so that kdr can get one small file or a
 // list of names from a container's folder without keeping the rest: a broker's disk may hold terabytes.
-import type { ReadEntry } from 'tar'
+import type { EntryData, Parser } from 'tar/core'
+import { viewAsBuffer } from '../../model/memory.ts'
 import { KIB, seconds, TAR_BLOCK_BYTES } from '../../units.ts'
 
 export interface TarEntry {
@@ -40,6 +41,15 @@ export type TarEntrySource = (options: Required<TarReadOptions>) => AsyncIterabl
 const collectIfSmall: NonNullable<TarReadOptions['chooseCollector']> = (_, size) =>
   size <= SMALL_FILE_BYTES ? createChunkCollector() : null
 
+/** Yields the events of the input that the parser has so far. */
+function* listTarEvents(parser: Parser) {
+  try {
+    for (let event = parser.next(); event !== undefined; event = parser.next()) yield event
+  } catch (cause) {
+    throw new Error('the archive is not tar', { cause })
+  }
+}
+
 /**
  * Yields the entries of a tar stream as they arrive, with the content of the files that `chooseCollector` selects. It
  * chooses no collector before the caller has taken the previous entry. It destroys the stream when the caller stops
@@ -49,47 +59,41 @@ export async function* readTarEntries(
   stream: AsyncIterable<Uint8Array>,
   { chooseCollector = collectIfSmall, requireEndMark = false }: TarReadOptions = {},
 ): AsyncGenerator<TarEntry> {
-  const { Parser } = await import('tar')
-  const state: { entry?: ReadEntry | undefined; collector?: ChunkCollector | null; hasEnded?: true } = {}
-  const collect = (entry: ReadEntry): void => {
-    state.entry = entry
-    state.collector = chooseCollector(entry.path, entry.size)
+  const { EntryData, Parser } = await import('tar/core')
+  const parser = new Parser(
+    {
+      // The only other warning is for an archive without entries, which is valid here.
+      onwarn: (code, message) => {
+        if (code === 'TAR_ENTRY_INVALID') throw new Error(message)
+      },
+    },
     // The parser would skip the types that it does not know, such as a sparse log of ZooKeeper.
-    entry.ignore = false
-    entry.on('data', (part) => state.collector?.add(part))
-  }
-  // The ratio of 0 keeps the parser from unpacking compressed data by itself.
-  const parser = new Parser({ strict: true, zstd: false, maxDecompressionRatio: 0 })
-  parser.on('entry', collect).on('ignoredEntry', collect)
-  parser.on('nullBlock', () => {
-    state.hasEnded = true
-  })
-  parser.on('error', (cause) => {
-    throw new Error('the archive is not tar', { cause })
-  })
+    (...header) => Object.assign(new EntryData(...header), { ignore: false }),
+  )
+  let open: { readonly entry: EntryData; readonly collector: ChunkCollector | null } | undefined
 
   for await (const chunk of stream) {
-    for (let rest = Buffer.from(chunk); rest.length > 0; ) {
-      // The parser gets one header, or the rest of one file, so that it never runs ahead of the caller.
-      const part = rest.subarray(0, state.entry?.blockRemain ?? TAR_BLOCK_BYTES)
-      rest = rest.subarray(part.length)
-      parser.write(part)
-      if (state.hasEnded) return
-      if (state.entry?.blockRemain !== 0) continue
-
-      const { path: name, type, size, mtime = 0 } = state.entry
-      state.entry = undefined
-      const modifiedAt = seconds(Math.floor(Number(mtime) / 1000))
-      const content = state.collector?.finish() ?? Buffer.alloc(0)
-      yield { name, folder: type === 'Directory', size, modifiedAt, content }
+    parser.push(Buffer.from(chunk))
+    for (const event of listTarEvents(parser)) {
+      if (event.type === 'end') return
+      if (event.type === 'entry')
+        open = { entry: event.entry, collector: chooseCollector(event.entry.path, event.entry.size) }
+      else if (event.type === 'body') open?.collector?.add(viewAsBuffer(event.data))
+      else if (open !== undefined) {
+        const { path: name, type, size, mtime = 0 } = open.entry
+        const modifiedAt = seconds(Math.floor(Number(mtime) / 1000))
+        const content = open.collector?.finish() ?? Buffer.alloc(0)
+        open = undefined
+        yield { name, folder: type === 'Directory', size, modifiedAt, content }
+      }
     }
   }
-  if (requireEndMark || state.entry !== undefined) throw new Error('the archive is cut off')
+  if (requireEndMark || open !== undefined) throw new Error('the archive is cut off')
 }
 
 /** Builds an archive of one file that every user may read. `name` must have at most 100 bytes. */
 export const buildOneFileTar = async (name: string, content: Buffer): Promise<Buffer> => {
-  const { Header } = await import('tar')
+  const { Header } = await import('tar/core')
   // Zeros fill the file's last block, and two blocks of them end the archive.
   const archive = Buffer.alloc((Math.ceil(content.length / TAR_BLOCK_BYTES) + 3) * TAR_BLOCK_BYTES)
   new Header({ path: name, type: 'File', mode: 0o644, size: content.length }).encode(archive)

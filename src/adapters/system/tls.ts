@@ -30,9 +30,6 @@ const SYSTEM_CA_FILES = [
   '/etc/ssl/cert.pem',
 ]
 
-/** `getCACertificates` exists since Node 22.15, and also reads the keychain of macOS. The types for Node 20 lack it. */
-const { getCACertificates } = tls as { readonly getCACertificates?: (kind: 'system') => readonly string[] }
-
 /**
  * Returns the result of `read`, or an empty list if it fails. Like OpenSSL, kdr ignores a file or folder of authorities
  * that it cannot read.
@@ -56,7 +53,7 @@ export const listSystemAuthorities = (): string[] => {
   )
   const files = compact([...SYSTEM_CA_FILES, SSL_CERT_FILE, ...inFolders, NODE_EXTRA_CA_CERTS])
   const texts = files.flatMap((file) => readOrNothing(() => [readFileSync(file, 'utf8')]))
-  return unique([...tls.rootCertificates, ...(getCACertificates?.('system') ?? []), ...texts])
+  return unique([...tls.rootCertificates, ...tls.getCACertificates('system'), ...texts])
 }
 
 const secureContexts = new Map<string, SecureContext>()

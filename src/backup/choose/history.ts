@@ -6,7 +6,7 @@
 //
 // A saved copy is the backup that `kdr recover topic` makes of a topic before it deletes that topic. It is not one of
 // the cluster's regular backups.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { findFormerClusterId, isSavedCopy } from '../read/chain-ids.ts'
@@ -31,7 +31,7 @@ export const parseBackupNameTime = (name: string): Instant => {
  */
 export const mapFormerClusters = (backups: readonly BackupManifest[]): ReadonlyMap<string | null, string> => {
   const formers = new Map<string | null, string>()
-  for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id)) {
+  for (const [id, own] of Map.groupBy(backups, ({ cluster_id }) => cluster_id)) {
     const former = findFormerClusterId(own)
     const lastFormerIndex = backups.findLastIndex(({ cluster_id }) => cluster_id === former)
     if (former !== null && lastFormerIndex < backups.indexOf(own[0] as BackupManifest)) formers.set(id, former)

@@ -5,7 +5,7 @@
 // backup may be part of the disaster, and makes the restore incomplete. Older losses are only mentioned, and so
 // is a deleted copy that kdr had restored under a new name.
 
-import { compact, groupBy, joinTruncated, omitUndefined, sumBy } from '../../collections.ts'
+import { compact, joinTruncated, omitUndefined, sumBy } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext } from '../../model/advice.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -143,7 +143,7 @@ const readHistory = async (
   const all = orderBackups(listClusterHistory(listing.backups, latest.cluster_id))
   const history = all.slice(0, all.findIndex(({ backup }) => backup.name === latest.name) + 1)
   const readable = history.filter(({ backup }) => !skipped.has(backup.name))
-  const chains = groupBy(readable, ({ backup }) => backup.chain.id)
+  const chains = Map.groupBy(readable, ({ backup }) => backup.chain.id)
   const lives =
     history.length < 2
       ? []
@@ -264,7 +264,7 @@ export const findOmittedTopics = async (
   const [old, leftOut, expired, givenUp]: [TopicLife[], TopicLife[], TopicLife[], TopicLife[]] = [[], [], [], []]
   const isCopy = createCopyCheck(lossNotes, latestTopics.extents)
   const copies: TopicLife[] = []
-  for (const [topic, topicLives] of groupBy(wanted, (life) => life.topic)) {
+  for (const [topic, topicLives] of Map.groupBy(wanted, (life) => life.topic)) {
     const current = present.get(topic)
     const lifeInLatestChain = topicLives.find(
       ({ key, last }) => key === current?.key && last.chain.id === latest.chain.id,

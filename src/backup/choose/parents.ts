@@ -5,7 +5,7 @@
 // The chains that cover a whole cluster are numbered from 1, and that number is the chain's generation. Other chains
 // have the generation 0. The `sequence` of a backup is its number in its chain, from 0 for the full backup.
 
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { errorMessage, hasCode, onCode, onKdrError } from '../../errors.ts'
 import { forEachConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -142,7 +142,9 @@ export async function* listParentCandidates(
   const damage = new Map(listing.damaged.map(({ name, why }) => [name, `${name} cannot be used: ${why}`]))
   // No backup continues a saved copy, which `kdr recover topic` makes of one topic before it deletes it.
   const own = listing.backups.filter((one) => one.cluster_id === clusterId && !isSavedCopy(one))
-  const lastBackups = compact(Array.from(groupBy(own.toReversed(), (one) => one.chain.id).values(), ([last]) => last))
+  const lastBackups = compact(
+    Array.from(Map.groupBy(own.toReversed(), (one) => one.chain.id).values(), ([last]) => last),
+  )
   const continuable = lastBackups.filter((last) => !hasEnded(last, lastBackups))
   // A merged archive may stand in for the last backup of a chain, because it restores the same moment.
   const chains = (isWhole ? preferNewChain(continuable) : continuable)

@@ -2,7 +2,7 @@
 // keeps its id, and later backups have only the shorter log. So the backup before the truncation is the last copy of
 // those records.
 
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -216,7 +216,7 @@ export const selectOpenTruncations = (
     if (!isOpen && !isSettled) return []
     return note.truncation?.topics.map(({ name, id }) => ({ topic: name, topicId: id, last, note, isOpen })) ?? []
   })
-  const byTopic = groupBy(noted, ({ topic }) => topic)
+  const byTopic = Map.groupBy(noted, ({ topic }) => topic)
   const isNoted = (found: TruncatedTopic) =>
     byTopic.get(found.topic)?.some(({ last, note }) => last.name === found.last.name || isNotedAgainst(note, found))
   const open = [...recent.filter((found) => !isNoted(found)), ...noted.filter(({ isOpen }) => isOpen)]

@@ -13,7 +13,6 @@
 // 4. Repeat 2 and 3 until nothing is added. Needed parts that have not ended in time are returned as pending.
 //
 // Time is counted in rounds of requests, never by a clock. Two events are ordered only if a whole round lies between.
-import { groupBy } from '../../collections.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 
@@ -141,7 +140,7 @@ export const chooseTransactionCut = ({
   lastFullRound,
 }: TransactionEvidence): TransactionCut => {
   const parts = all.filter(({ marker }) => marker?.commit !== false)
-  const byProducer = [...groupBy(parts, ({ producerId }) => producerId)]
+  const byProducer = [...Map.groupBy(parts, ({ producerId }) => producerId)]
   const included = new Set(parts.filter(({ ended }) => ended.by <= PLAN_ROUND))
   for (;;) {
     const needed = [

@@ -9,7 +9,7 @@
 //
 // A sharded backup is one that several processes share.
 
-import { groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
+import { omitUndefined, sumBy, unique } from '../../collections.ts'
 import { errorMessage, KdrError, onCode, onKdrError } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -153,7 +153,7 @@ export interface RecordReadFindings {
 /** Returns the manifest with these applications added to its list `inconsistent`, in which each appears once. */
 const addInconsistent = (manifest: ArchiveManifest, found: readonly InconsistentApplication[]): ArchiveManifest => {
   if (found.length === 0) return manifest
-  const byName = groupBy([...(manifest.inconsistent ?? []), ...found], ({ what }) => what)
+  const byName = Map.groupBy([...(manifest.inconsistent ?? []), ...found], ({ what }) => what)
   const inconsistent = [...byName.values()].map((same) => ({
     ...(same[0] as InconsistentApplication),
     topics: unique(same.flatMap(({ topics }) => topics)),

@@ -11,7 +11,7 @@
 //
 // A part is what one transaction wrote to one partition. A scan is kdr's reading of the end of one log. A plan says
 // which offsets of one partition the backup reads.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { isGroupRunning, OFFSETS_TOPIC } from '../../model/contents.ts'
 import { formatPartition, PartitionMap, TRANSACTION_STATE_TOPIC } from '../../model/partitions.ts'
 import type { GroupOffsets, TopicListing, TopicMetadata } from '../../ports/kafka-backup.ts'
@@ -241,7 +241,7 @@ const nameProducersOfUnreadLogs = async (
     return ids.map((id) => ({ log, what: nameProducer(watcher, id), id }))
   })
 
-  return [...groupBy(named, ({ what }) => what)].map(([what, rows]) => {
+  return [...Map.groupBy(named, ({ what }) => what)].map(([what, rows]) => {
     const [{ log, id }] = rows as [(typeof named)[number]]
     const written = listDataTopics(parts.filter(({ producerId }) => producerId === id))
     return {

@@ -1,7 +1,6 @@
 // Parses the offset commits in `__consumer_offsets`, and applies them to groups. An exactly-once application commits
 // its offsets in the same transaction as its records. So only this log shows which offsets belong to the transactions
 // that a backup includes.
-import { groupBy } from '../../collections.ts'
 import { type BatchView, corruptBatchError } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
 import { PartitionMap } from '../../model/partitions.ts'
@@ -73,7 +72,7 @@ export const applyOffsetCommits = (
   groups: readonly GroupOffsets[],
   commits: readonly OffsetCommitRecord[],
 ): readonly GroupOffsets[] => {
-  const byGroup = groupBy(commits, ({ group }) => group)
+  const byGroup = Map.groupBy(commits, ({ group }) => group)
   const listed = new Set(groups.map(({ group }) => group))
   const added = [...byGroup.keys()]
     .filter((group) => !listed.has(group))

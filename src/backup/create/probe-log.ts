@@ -68,7 +68,7 @@ export const findNextReadableOffset = async (probe: LogProbe, from: bigint, end:
  */
 export const isInActiveSegment = async (probe: LogProbe, offset: bigint): Promise<boolean> => {
   let end: bigint | undefined
-  for (let position = offset; ; ) {
+  for (let position = offset; ;) {
     const { batches, highWatermark } = await fetchRanges(probe, position, { maxBytes: 4 * MIB, uncommitted: true })
     // The first high watermark is the goal, so that producers cannot keep the loop going.
     end ??= highWatermark
@@ -85,7 +85,7 @@ export const isInActiveSegment = async (probe: LogProbe, offset: bigint): Promis
  * none.
  */
 export const hasEveryOffset = async (probe: LogProbe, from: bigint, end: bigint): Promise<boolean> => {
-  for (let position = from; position < end; ) {
+  for (let position = from; position < end;) {
     const { batches } = await fetchRanges(probe, position, { maxBytes: 4 * MIB, uncommitted: true })
     if (batches.length === 0) return false
     for (const { baseOffset, lastOffset, count } of batches) {

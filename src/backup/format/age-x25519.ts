@@ -1,7 +1,7 @@
 // Writes and reads the header of an age file whose recipients are all X25519 keys (https://age-encryption.org/v1). The
 // age library imports the keys into WebCrypto again for every file, which took most of the time of a backup with many
 // small segments. Every file gets a new file key, and a new ephemeral key for each recipient.
-import crypto, { type JsonWebKey, type KeyObject } from 'node:crypto'
+import crypto, { type KeyObject, type webcrypto } from 'node:crypto'
 
 const VERSION_LINE = 'age-encryption.org/v1\n'
 /** 32 bytes in base64 without padding. The last character has two bits that must be zero. */
@@ -34,12 +34,12 @@ const encodeField = (bytes: Buffer): string => bytes.toString('base64').slice(0,
 const importPublicKey = (bytes: Buffer): KeyObject =>
   crypto.createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'X25519', x: bytes.toString('base64url') } })
 
-const toPublicBytes = ({ x }: JsonWebKey): Buffer => Buffer.from(x as string, 'base64url')
+const toPublicBytes = ({ x }: webcrypto.JsonWebKey): Buffer => Buffer.from(x as string, 'base64url')
 
 /** Returns a new key and its public part. Node encodes that at once: a later export of a new key can deadlock. */
 const generateEphemeralKey = () => {
   const pair = crypto.generateKeyPairSync('x25519', { publicKeyEncoding: { format: 'jwk' } } as object)
-  return { privateKey: pair.privateKey, share: toPublicBytes(pair.publicKey as unknown as JsonWebKey) }
+  return { privateKey: pair.privateKey, share: toPublicBytes(pair.publicKey as unknown as webcrypto.JsonWebKey) }
 }
 
 export const deriveAgeKey = (secret: Uint8Array, salt: Uint8Array | '', label: string): Uint8Array =>

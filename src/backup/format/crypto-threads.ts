@@ -16,10 +16,8 @@ export const MAX_INLINE_CRYPTO_BYTES = 256 * KIB
  * garbage collector.
  */
 const WORKER_SOURCE = `
-const { parentPort, MessageChannel } = process.getBuiltinModule('node:worker_threads')
-const closedPort = new MessageChannel().port1
-closedPort.close()
-const free = ({ buffer }) => (buffer.transfer ? buffer.transfer(0) : closedPort.postMessage(null, [buffer]))
+const { parentPort } = process.getBuiltinModule('node:worker_threads')
+const free = ({ buffer }) => buffer.transfer(0)
 const jobs = (${createCryptoJobs})(process.getBuiltinModule('node:crypto'), free)
 parentPort.on('message', ({ name, args }) => parentPort.postMessage(jobs[name](...args)))
 `

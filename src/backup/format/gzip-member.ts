@@ -69,7 +69,7 @@ export function* buildStoredMember(pieces: readonly Buffer[]): Generator<Buffer>
   let blockLeft = 0
   if (total === 0) yield buildBlockHeader(0, true)
   for (const piece of pieces) {
-    for (let at = 0; at < piece.length; ) {
+    for (let at = 0; at < piece.length;) {
       if (blockLeft === 0) {
         blockLeft = Math.min(left, MAX_STORED_BLOCK_BYTES)
         yield buildBlockHeader(blockLeft, left === blockLeft)
@@ -136,7 +136,7 @@ const MAX_DEFLATE_RATIO = 1032
 const parseStoredBlocks = (body: Buffer, expected: number): readonly Buffer[] => {
   const blocks: Buffer[] = []
   let total = 0
-  for (let at = 0, last = false; !last; ) {
+  for (let at = 0, last = false; !last;) {
     if (at + 5 > body.length) throw memberError('is cut off')
     const length = body.readUInt16LE(at + 1)
     last = body[at] === 1

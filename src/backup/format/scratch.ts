@@ -142,7 +142,7 @@ export class ScratchByteBuffer {
   }
 
   push(bytes: Buffer): void {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const used = this.length % SCRATCH_PAGE_BYTES
       const page = used === 0 ? this.#scratch.take() : this.#scratch.page(this.#pages[this.#pages.length - 1] as number)
       if (used === 0) this.#pages.push(page.id)

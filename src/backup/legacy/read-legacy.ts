@@ -126,7 +126,7 @@ const META_ENTRY_TYPES = new Set([
 /** Parses one tar header. Throws ArchiveDamageError for an invalid header. */
 const parseTarHeader = (
   block: Buffer,
-  Header: typeof import('tar').Header,
+  Header: typeof import('tar/core').Header,
 ): { readonly path: string; readonly size: number; readonly type: string } => {
   try {
     const { size = 0, path = '', type, cksumValid } = new Header(block)
@@ -146,7 +146,7 @@ async function* readLegacyTarFiles(
   file: string,
   signal: AbortSignal,
 ): AsyncGenerator<LegacyTarEntry> {
-  const { Header } = await import('tar')
+  const { Header } = await import('tar/core')
   const reader = createByteReader(gunzipStream(store.stream(file, null, signal)))
   let pendingName: string | null = null
   let folder: string | undefined

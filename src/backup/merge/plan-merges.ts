@@ -10,7 +10,7 @@
 //
 // The members are the archives that one merge joins, and a run is a list of consecutive archives that could become its
 // members.
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import { days, GIB, hours, type Instant, MIB, type Millis, minutes, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import type { ArchiveOutline } from '../read/catalog-cache.ts'
@@ -137,6 +137,6 @@ const listRuns = (backups: readonly MergeCandidate[], children: ChildrenByName, 
  * Returns the merges that are due, in the order to run them. No two share an archive. Plan again after the last one.
  */
 export const planMerges = (backups: readonly MergeCandidate[], now: Instant): readonly MergePlan[] => {
-  const children = groupBy(backups, ({ parent }) => parent)
+  const children = Map.groupBy(backups, ({ parent }) => parent)
   return listRuns(backups, children, now).map((run) => ({ members: run.map(({ backupManifest }) => backupManifest) }))
 }

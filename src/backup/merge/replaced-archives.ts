@@ -4,7 +4,7 @@
 //
 // A lease is a file in the store by which a restore or a verification announces the archives that it reads.
 
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, minutes, parseInstant } from '../../units.ts'
@@ -172,7 +172,7 @@ export const listReplacedArchives = async (
    * The archive files that have no manifest file, by the name of their archive. A deletion that was killed leaves such
    * files.
    */
-  const halfDeleted = groupBy(listing.loose, ({ name }) => name.replace(PART_SUFFIX_PATTERN, ''))
+  const halfDeleted = Map.groupBy(listing.loose, ({ name }) => name.replace(PART_SUFFIX_PATTERN, ''))
   const removals = new Map<string, BackupRemoval>()
 
   /** Adds the deletions of an archive's members, newest first, and of the members of those. */

@@ -1,6 +1,6 @@
 // Words what a restore to a moment cannot prove, and the metadata that it takes from other backups. All functions are
 // pure.
-import { compact, groupBy, joinTruncated, joinTruncatedBy, unique } from '../../collections.ts'
+import { compact, joinTruncated, joinTruncatedBy, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { describeAcl } from '../../model/contents.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'
@@ -56,7 +56,7 @@ export const describeSettingChanges = (
   changes: Iterable<readonly [string, readonly SettingChange[]]>,
 ): readonly NotRestoredItem[] => {
   const rows = [...changes].flatMap(([topic, own]) => own.map((change) => ({ topic, change })))
-  return Array.from(groupBy(rows, ({ change }) => JSON.stringify(change)).values(), (same) => {
+  return Array.from(Map.groupBy(rows, ({ change }) => JSON.stringify(change)).values(), (same) => {
     const { key, earlier, later, takesLater } = (same[0] as (typeof rows)[number]).change
     const [from, to] = [earlier ?? 'the default', later ?? 'the default']
     return {
@@ -126,7 +126,7 @@ export const describeParts = (
 
 /** Returns one sentence for each backup that supplies parts. */
 export const describeBorrowedParts = (borrowed: readonly BorrowedPart[]): readonly string[] =>
-  [...groupBy(borrowed, ({ from }) => from?.name).values()].flatMap((same) => {
+  [...Map.groupBy(borrowed, ({ from }) => from?.name).values()].flatMap((same) => {
     const from = same[0]?.from
     return from ? `the ${describeParts(same)} are from the earlier backup ${from.name}, of ${from.date}` : []
   })

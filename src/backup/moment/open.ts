@@ -3,7 +3,7 @@
 // - Topics, partitions and records are those that state.ts decides, apart from the rewind of rewind.ts.
 // - Groups come from the next backup, and what it lacks from the one before. After a rewind, they come from its backup.
 // - ACLs, users, quotas and schemas are the newest, because a revoked permission must not come back unasked.
-import { compact, groupBy } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupMetadata, TopicBackup } from '../format/manifest.ts'
 import { decodeMetadataLack, EXCLUDED_REASON, type MetadataPart } from '../format/stored-reasons.ts'
@@ -87,7 +87,7 @@ export const describeTopicsAtMoment = (
     if (!old?.configs || !fresh?.configs) return { ...common, configs: old?.configs ?? fresh?.configs ?? null }
 
     const listPartitions = () => {
-      stored ??= groupBy(
+      stored ??= Map.groupBy(
         listStoredPartitions(
           views,
           topics.map((one) => one.topic),
@@ -185,7 +185,7 @@ export const openStateAtMoment = async (
     ({ name, id, partitions }) => existing.get(name) ?? { topic: name, topicId: id, partitions, spans: [] },
   )
   const excludedTopics = [
-    ...groupBy(
+    ...Map.groupBy(
       compact([before, next]).flatMap(({ metadata }) => metadata.excludedTopics ?? []),
       ({ name }) => name,
     ),

@@ -3,7 +3,7 @@
 //
 // Where the two backups differ, the earlier state counts, unless a record's timestamp shows that the change came before
 // the moment. An incarnation is one of several topics that had the same name.
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { createNextStartFinder, isGapBackupFault, isPostponedGap, type PartitionBackup } from '../format/manifest.ts'
 import type { RestoreArchive } from '../restore/options.ts'
@@ -65,7 +65,7 @@ const cacheByIndex = <T>(compute: (at: number) => T): ((at: number) => T) => {
 /** Looks up topics in the archives of one or more chains, each of which begins with its full backup. */
 export const indexArchives = (archives: readonly RestoreArchive[]) => {
   const getManifest = (at: number) => (archives[at] as RestoreArchive).manifest
-  const groupRows = cacheByIndex((at) => groupBy(archives[at]?.manifest.partitions ?? [], ({ topic }) => topic))
+  const groupRows = cacheByIndex((at) => Map.groupBy(archives[at]?.manifest.partitions ?? [], ({ topic }) => topic))
   const mapStarts = cacheByIndex((to) => {
     let starts = new Map<string, number>()
     for (const [at, { manifest }] of archives.slice(0, to + 1).entries()) {

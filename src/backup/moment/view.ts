@@ -1,6 +1,6 @@
 // Presents the chosen records of each topic as one ordinary chain, so that the rest of a restore needs to know nothing
 // about moments. An archive that does not count for a topic gets empty partitions for it.
-import { groupBy, omitUndefined } from '../../collections.ts'
+import { omitUndefined } from '../../collections.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import { type BackupMetadata, isGapBackupFault, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
 import { createLazyArray } from '../format/packed-rows.ts'
@@ -146,9 +146,9 @@ export const joinGroups = (sources: readonly GroupSource[], topics: BackupMetada
         .map((one) => ({ ...one, offsets: one.offsets.filter((row) => row.partition < (counts.get(row.topic) ?? 0)) }))
         .filter(({ offsets }) => at === 0 || offsets.length > 0)
     })
-    return Array.from(groupBy(kept, ({ group }) => group).values(), (same) => {
+    return Array.from(Map.groupBy(kept, ({ group }) => group).values(), (same) => {
       const rows = same.flatMap(({ offsets }) => offsets)
-      return { ...(same[0] as One), offsets: [...groupBy(rows, formatPartition).values()].map(([first]) => first) }
+      return { ...(same[0] as One), offsets: [...Map.groupBy(rows, formatPartition).values()].map(([first]) => first) }
     })
   }
   // `archivedIndex` holds only in the archive that has counted it.

@@ -1,6 +1,6 @@
 // Names and finds the folders `opened-after-BACKUP`, which opened-topics.ts writes. After a second loss, such a folder
 // has the only copy of what clients wrote during the first restore.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -39,7 +39,7 @@ const MAX_MISSING_FOLDERS = 3
  * to have paused: those that are followed by the longest time without a backup of their cluster.
  */
 const listPauseCandidates = (backups: readonly BackupManifest[]): readonly BackupManifest[] =>
-  [...groupBy(backups, ({ cluster_id }) => cluster_id).values()]
+  [...Map.groupBy(backups, ({ cluster_id }) => cluster_id).values()]
     .flatMap((own) =>
       own.map((backup, at) => {
         const next = own[at + 1]

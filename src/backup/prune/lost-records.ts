@@ -1,7 +1,7 @@
 // Finds the backups that have records which their cluster has lost. A later backup of the same topic is no copy of
 // those records, so the prune keeps their chains until the operator gives the records up, or until a restore has
 // brought them back and a newer backup has them.
-import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
+import { compact, joinTruncated, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
@@ -105,7 +105,7 @@ const holdUnnotedLosses = (truncated: TruncatedTopics, notes: readonly ResetNote
           (note.restore?.backedUpAt ?? note.lastSeenAt) < parseInstant(next.date)
     return isUserTopic(topic) && !mentions.some(({ note, topics }) => topics.has(topic) && covers(note))
   })
-  return [...groupBy(unnoted, ({ last }) => last.name)].flatMap(([name, found]) => {
+  return [...Map.groupBy(unnoted, ({ last }) => last.name)].flatMap(([name, found]) => {
     const topics = found.map(({ topic, topicId }) => ({ topic, id: topicId }))
     return holdWithEvidence(name, found[0]?.next.name ?? name, topics)
   })
@@ -123,7 +123,7 @@ const holdBeforeUnreadable = (inventory: readonly InventoriedBackup[]): readonly
   const unreadable = new Set(inventory.flatMap(({ backupManifest, broken }) => (broken === null ? [] : backupManifest)))
   if (unreadable.size === 0) return []
   const backups = inventory.map(({ backupManifest }) => backupManifest)
-  return [...groupBy(backups, ({ cluster_id }) => cluster_id).values()]
+  return [...Map.groupBy(backups, ({ cluster_id }) => cluster_id).values()]
     .flatMap((own) => listBackupsToCompare(own, Number.POSITIVE_INFINITY))
     .flatMap(({ last, next }) => (last && unreadable.has(next) ? holdUncompared(last.name, next.name) : []))
 }
@@ -221,7 +221,7 @@ export const findLossHolds = async (
   const backups = inventory.map(({ backupManifest }) => backupManifest)
   const notes = readNotes ?? (await readAllNotes(store, signal))
   const truncated = new Map<string | null, TruncatedTopics>()
-  for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id))
+  for (const [id, own] of Map.groupBy(backups, ({ cluster_id }) => cluster_id))
     truncated.set(id, await findTruncatedTopics(store, own, Number.POSITIVE_INFINITY, signal))
   const unreturned = await findUnreturnedRecords(store, notes, backups, signal)
   const holds = [

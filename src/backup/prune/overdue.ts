@@ -3,7 +3,7 @@
 // in it, so the operator must know of it, and can delete it with --forget-chain. All functions are pure.
 //
 // Deleting old chains is called a prune.
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { days, formatBytes, type Instant, parseInstant } from '../../units.ts'
@@ -57,7 +57,7 @@ const listRemains = ({ inventory: { loose, unreadable }, orphans }: KeptBackups)
     bytes,
     at: parseInstant(date),
   }))
-  return [...groupBy([...unlisted, ...listed], ({ name, chain }) => chain ?? name).values()]
+  return [...Map.groupBy([...unlisted, ...listed], ({ name, chain }) => chain ?? name).values()]
 }
 
 const toOverdueChain = (backups: readonly Pick<BackupManifest, 'name' | 'bytes'>[], why: Message): OverdueChain => ({

@@ -7,7 +7,7 @@
 // 4. Of the archives without a manifest file, delete only unfinished ones that no other backup continues.
 // 5. Add the chains that --forget-chain names. Nothing else deletes an unreadable backup or its chain.
 
-import { compact, groupBy, sumBy, unique } from '../../collections.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { days, formatInstant, type Instant } from '../../units.ts'
@@ -321,7 +321,7 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
   const chains = allChains.filter(({ full }) => !foreign?.has(full.cluster_id))
   const ownOrphans = orphans.filter(({ cluster_id }) => !foreign?.has(cluster_id))
   const trusted = chains.filter((chain) => findUntrustedReason(chain, now) === null)
-  const clusters = [...groupBy(trusted, ({ full }) => full.cluster_id)].map(([id, own]) => ({
+  const clusters = [...Map.groupBy(trusted, ({ full }) => full.cluster_id)].map(([id, own]) => ({
     id,
     own,
     topics: indexTopicCopies(own),

@@ -5,7 +5,7 @@
 // - That backup can restore all of the original, under its old id. No note says that the original may have lost records.
 // - Every backup since the restore is readable, and none has the copy with more offsets than the restore has loaded.
 //   The note has only the sum of those offsets, so no partition of the copy may be unread or truncated.
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
 import { tryReadManifest } from '../choose/truncations.ts'
@@ -29,9 +29,11 @@ const selectUnwritten = async (
     const findLast = (copy: CopiedTopic) =>
       backups.findLast(({ name }) => byName.get(name)?.topics.has(toCopyKey(copy)))
     const inChain = copies.filter((copy) => points.has(toCopyKey(copy)))
-    for (const [last, own] of groupBy(inChain, findLast)) {
+    for (const [last, own] of Map.groupBy(inChain, findLast)) {
       const manifest = last === undefined || broken !== null ? null : await tryReadManifest(store, last, signal)
-      const rows = groupBy(manifest?.partitions ?? [], ({ topic, topicId }) => toCopyKey({ name: topic, id: topicId }))
+      const rows = Map.groupBy(manifest?.partitions ?? [], ({ topic, topicId }) =>
+        toCopyKey({ name: topic, id: topicId }),
+      )
       for (const copy of own) {
         const logs = rows.get(toCopyKey(copy))
         const isRead = logs !== undefined && points.get(toCopyKey(copy))?.[0]?.coverage.missing.size === 0
@@ -87,7 +89,7 @@ export const findSpareTopics = async (
   const byName = new Map(inventory.map((backup) => [backup.backupManifest.name, backup]))
   const states = selectStateBackups(inventory.map(({ backupManifest }) => backupManifest))
   const deleted: CopiedTopic[] = []
-  for (const [clusterId, copies] of groupBy(candidates, (copy) => copy.clusterId)) {
+  for (const [clusterId, copies] of Map.groupBy(candidates, (copy) => copy.clusterId)) {
     const newest = byName.get(states.findLast(({ cluster_id }) => cluster_id === clusterId)?.name ?? '')
     if (newest !== undefined) deleted.push(...(await selectDeleted(store, copies, chains, newest, signal)))
   }

@@ -1,6 +1,5 @@
 // Checks the end of a loss against the manifests, before the prune deletes the backup with its records. kdr 0.9.0 and
 // older, which may still run on another machine, note that end after a look at three partitions of each topic.
-import { groupBy } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
 import { tryReadManifest } from '../choose/truncations.ts'
@@ -60,7 +59,7 @@ export const findUnreturnedRecords = async (
       return row?.topicId === log.topicId && Number(row.highWatermark) < getRestoredEnd(log)
     })
     const topics = Array.from(
-      groupBy(short, ({ topic }) => topic),
+      Map.groupBy(short, ({ topic }) => topic),
       ([topic, [log]]) => ({ topic, id: log?.topicId ?? null }),
     )
     if (topics.length > 0) found.push({ backup: backup.name, next: next.name, topics })

@@ -1,7 +1,7 @@
 // Finds the restores whose records no later backup has yet. Until one has, the cluster and the old backups are the only
 // two copies, so such a restore releases nothing to the prune. A backup counts only if it has the restored topic
 // itself: a later topic of the same name is no copy of it. All functions are pure.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import { countLoadedRecords } from '../recover/topic-loads.ts'
@@ -63,7 +63,7 @@ const mapCompleteCopies = (backups: readonly InventoriedBackup[]): ReadonlyMap<s
       return point ? { topic: point.coverage.topic, id: point.coverage.id, cluster: full.cluster_id, at: point.at } : []
     }),
   )
-  return groupBy(complete, ({ topic }) => topic)
+  return Map.groupBy(complete, ({ topic }) => topic)
 }
 
 const isSameTopic = ({ name, id }: RestoredTopic, copy: Pick<TopicCoverage, 'topic' | 'id'>): boolean =>
@@ -116,7 +116,7 @@ export const findUnsavedRestores = (
 
     const later = complete.findLast(({ cluster_id, date }) => clusters.includes(cluster_id) && parseInstant(date) > at)
     if (later === undefined) return { note, at, abandoned: null }
-    const present = groupBy(readable.get(later)?.topics.values() ?? [], ({ topic }) => topic)
+    const present = Map.groupBy(readable.get(later)?.topics.values() ?? [], ({ topic }) => topic)
     const isPresent = (topic: RestoredTopic) => present.get(topic.name)?.some((copy) => isSameTopic(topic, copy))
     if (lacking.some(isPresent)) return { note, at, abandoned: null }
     const abandoned = lacking.filter((topic) => !isLoadedAgain(restore, topic)).map(({ name }) => name)

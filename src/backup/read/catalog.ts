@@ -1,7 +1,7 @@
 // Lists the backups of a store, and finds one by its name or that of one of its files. Only archives with a manifest
 // file count. In a large store, a listing has only a few entries for each old hour: see folds.ts.
 
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { KdrError, onCode, onKdrError } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
@@ -126,7 +126,7 @@ const listLackedBackups = ({ backups, damaged }: BackupListing): readonly string
 
 /** Selects the hours that may hide a backup of one of these names, or its members. */
 const selectHidingHours = (hours: readonly SealedHour[], names: readonly string[]): readonly SealedHour[] => {
-  const byHour = groupBy(names, findHourOfName)
+  const byHour = Map.groupBy(names, findHourOfName)
   return hours.filter((hour) => byHour.get(hour.hour)?.some((name) => mayHideBackup(hour, name)))
 }
 

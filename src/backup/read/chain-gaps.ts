@@ -1,7 +1,7 @@
 // Opens the rest of a chain that lacks archives, for --allow-gaps. The missing offsets become ordinary gaps of their
 // partitions, so that a restore can plan and load the remaining archives like any other chain.
 
-import { compact, groupBy, joinTruncated, sumBy } from '../../collections.ts'
+import { compact, joinTruncated, sumBy } from '../../collections.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { PartitionMap } from '../../model/partitions.ts'
@@ -60,7 +60,7 @@ const markMissingOffsets = (before: ArchiveManifest | undefined, after: ArchiveM
   // A topic that this archive has read from its start needs no earlier one.
   const reread = new Set(after.restarts?.map(({ topic }) => topic))
   const [separated, lacking] = [new Map<string, TopicRestart>(), new Set<string>()]
-  for (const [topic, old] of groupBy(before?.partitions ?? [], (row) => row.topic)) {
+  for (const [topic, old] of Map.groupBy(before?.partitions ?? [], (row) => row.topic)) {
     if (reread.has(topic) || findLater({ topic, partition: 0 }) === undefined) continue
     const obstacle = findJoinObstacle(old, findLater, findNextStart)
     const change = obstacle === 'recreated' ? 'was deleted and recreated' : 'may have been truncated'

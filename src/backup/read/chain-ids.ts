@@ -2,7 +2,7 @@
 //
 // The chains of a whole cluster are numbered from 1: their generation. A new chain records its generation, and the
 // backup that was the last when it began. It does so in its id, because an older kdr refuses new fields.
-import { compact, groupBy } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 
@@ -102,6 +102,6 @@ const assignTimes = (backups: readonly BackupManifest[]) => {
 
 /** Sorts backups, oldest first. Dates decide only between clusters, and for chains without a generation. */
 export const orderBackups = (backups: readonly BackupManifest[]): readonly TimedBackup[] =>
-  [...groupBy(backups, (one) => `${one.cluster_id} ${getGeneration(one) > 0 ? '' : one.chain.id}`).values()]
+  [...Map.groupBy(backups, (one) => `${one.cluster_id} ${getGeneration(one) > 0 ? '' : one.chain.id}`).values()]
     .flatMap(assignTimes)
     .sort((one, other) => one.at - other.at || one.rank - other.rank || compareBackupNames(one, other))

@@ -1,7 +1,6 @@
 // Finds backups that were deleted by mistake, in a bucket with versioning or soft delete. kdr's own deletion of old
 // backups (a prune) leaves deleted versions too. But kdr deletes a full backup only when a newer one exists, so a full
 // backup that was deleted without a successor shows a mistake.
-import { groupBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { BackupStore, BackupStoreReader, StoredVersion } from '../../ports/backup-store.ts'
 import { days, formatInstant, type Instant, plural } from '../../units.ts'
@@ -49,18 +48,20 @@ const listLifetimes = async (
       if (/\.(tar\.gz|manifest\.json)$/.test(one.name)) versions.push(one)
 
   versions.sort((one, other) => one.modified - other.modified)
-  const lifetimes = [...groupBy(versions, ({ name }) => name.slice(0, name.indexOf('.')))].flatMap(([name, all]) => {
-    // A backup counts as written when its manifest file first appeared. Its files are the versions of that time.
-    const written = all.find((one) => parseManifestFileName(one.name) === name)?.modified
-    if (written === undefined) return []
-    const files = new Map(all.filter(({ modified }) => modified <= written).map((one) => [one.name, one]))
-    // A deleted file does not count as lost if a file of the same name and size exists again.
-    const lost = [...files.values()].filter(
-      (file) => !all.some((one) => one.name === file.name && one.deleted === null && one.bytes === file.bytes),
-    )
-    const expires = Math.min(...lost.flatMap((file) => file.expires ?? []))
-    return [{ name, written, expires, until: Math.min(...lost.map(getDeletionTime)), isWhole: lost.length === 0 }]
-  })
+  const lifetimes = [...Map.groupBy(versions, ({ name }) => name.slice(0, name.indexOf('.')))].flatMap(
+    ([name, all]) => {
+      // A backup counts as written when its manifest file first appeared. Its files are the versions of that time.
+      const written = all.find((one) => parseManifestFileName(one.name) === name)?.modified
+      if (written === undefined) return []
+      const files = new Map(all.filter(({ modified }) => modified <= written).map((one) => [one.name, one]))
+      // A deleted file does not count as lost if a file of the same name and size exists again.
+      const lost = [...files.values()].filter(
+        (file) => !all.some((one) => one.name === file.name && one.deleted === null && one.bytes === file.bytes),
+      )
+      const expires = Math.min(...lost.flatMap((file) => file.expires ?? []))
+      return [{ name, written, expires, until: Math.min(...lost.map(getDeletionTime)), isWhole: lost.length === 0 }]
+    },
+  )
   return lifetimes.sort((one, other) => one.written - other.written)
 }
 

@@ -7,7 +7,7 @@
 //
 // The backups that a listing no longer has are hidden. A pin is a name or a time whose backup is never hidden.
 import { createHash } from 'node:crypto'
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
@@ -157,7 +157,7 @@ const splitIntoSeries = (backups: readonly BackupManifest[], pins: readonly Back
       typeof pin === 'string' ? pin === backup.name : parseInstant(backup.date) <= pin && pin < parseInstant(next.date),
     )
   const all: BackupManifest[][] = []
-  for (const backup of [...groupBy(backups, ({ chain }) => chain.id).values()].flat()) {
+  for (const backup of [...Map.groupBy(backups, ({ chain }) => chain.id).values()].flat()) {
     const last = all.at(-1)?.at(-1)
     const continues = last && isParentOf(last, backup) && hasSameShape(last, backup) && !isPinned(last, backup)
     if (continues) all.at(-1)?.push(backup)
@@ -219,7 +219,7 @@ const foldByEveryBackup = async (
  */
 const foldBySample = async (context: FoldContext, objects: readonly StoredObject[]): Promise<Folding | null> => {
   const toBackupName = ({ name }: StoredObject) => parseManifestFileName(name) ?? name.replace(PART_SUFFIX_PATTERN, '')
-  const groups = [...groupBy(objects, toBackupName).values()]
+  const groups = [...Map.groupBy(objects, toBackupName).values()]
   if (groups.length < MIN_HIDDEN_BACKUPS + 2 || groups.some(({ length }) => length < 2)) return null
 
   const shown = [groups[0], groups.at(-1)].flat() as StoredObject[]

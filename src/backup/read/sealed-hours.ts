@@ -1,7 +1,7 @@
 // Lists the top of a backup store at a cost that does not depend on its age. The names of incremental backups sort by
 // time, and old hours rarely change. So kdr seals such an hour: it folds its backups once, and later listings jump over
 // it. Only a listing of the whole store compares each sealed hour with its digest, and so finds a missing archive.
-import { compact, groupBy, sumBy, unique } from '../../collections.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import { forEachConcurrently, mapConcurrently, suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
@@ -67,7 +67,7 @@ class HourSealer {
 
   async #listPins(hour: string): Promise<readonly BackupPin[]> {
     this.#pins ??= (this.#rules.readPins?.() ?? readBackupPins(this.#store, this.#signal)).then((pins) =>
-      groupBy(
+      Map.groupBy(
         unique(pins).flatMap((pin) => unique(listHoursAround(pin)).map((hour) => ({ pin, hour }))),
         (each) => each.hour,
       ),

@@ -1,6 +1,5 @@
 // Checks that the configured keys decrypt some archives, before a restore or a backup relies on them. Checksums cannot
 // show this, because they need no key. The keys may have changed within a chain, so each set of them is tried.
-import { groupBy } from '../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { type ArchiveEncrypter, type ArchiveKeyring, formatRecipients, joinRecipients } from '../format/encryption.ts'
@@ -47,7 +46,7 @@ const describeKeys = ({
 
 /** Returns the first archive for each set of keys. */
 export const selectKeySamples = (archives: readonly BackupArchive[]): readonly BackupArchive[] =>
-  Array.from(groupBy(archives, describeKeys).values(), ([first]) => first as BackupArchive)
+  Array.from(Map.groupBy(archives, describeKeys).values(), ([first]) => first as BackupArchive)
 
 /**
  * Checks that the keys open every one of these archives. Throws `wrong-key` (exit 22) with the name of the archive,

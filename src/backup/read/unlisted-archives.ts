@@ -6,7 +6,6 @@
 // kdr writes a provisional manifest at the start of an archive, and the final one at its end. Each tar entry is a gzip
 // member of its own, either deflated or stored without compression.
 import { constants, gunzipSync } from 'node:zlib'
-import { groupBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { crc32 } from '../../model/batches/batch.ts'
@@ -237,7 +236,7 @@ export const classifyUnlistedArchives = async (
   loose: readonly StoredObject[],
   signal: AbortSignal,
 ) => {
-  const byName = groupBy(loose, ({ name }) => name.replace(PART_SUFFIX_PATTERN, ''))
+  const byName = Map.groupBy(loose, ({ name }) => name.replace(PART_SUFFIX_PATTERN, ''))
   const groups = [...byName].map(([name, parts]) => ({
     name,
     parts: parts.sort((one, other) => parsePartNumber(one) - parsePartNumber(other)),

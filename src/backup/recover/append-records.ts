@@ -2,7 +2,7 @@
 // continues. An incarnation is a topic of the same name with another id, as when clients recreate a deleted topic and
 // write to it. Appended records get new offsets, so each group's position is worked out record by record.
 
-import { groupBy, pushToGroup, sumBy } from '../../collections.ts'
+import { pushToGroup, sumBy } from '../../collections.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
 import { placeOldOffset } from '../../model/old-offsets.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -50,7 +50,7 @@ interface AppendedReads {
 export const indexGroupsByTopic = (metadata: BackupMetadata): ReadonlyMap<string, readonly GroupBackup[]> => {
   const byTopic = new Map<string, GroupBackup[]>()
   for (const group of listGroupsWithOffsets(metadata))
-    for (const [topic, offsets] of groupBy(group.offsets, (row) => row.topic))
+    for (const [topic, offsets] of Map.groupBy(group.offsets, (row) => row.topic))
       pushToGroup(byTopic, topic, { ...group, offsets })
   return byTopic
 }

@@ -3,7 +3,7 @@
 // each with the restored backup in memory: the old records first, then the saved ones.
 
 import { crc32 } from 'node:zlib'
-import { groupBy, sumBy, unique } from '../../collections.ts'
+import { sumBy, unique } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import {
@@ -63,7 +63,7 @@ export const findTopicCopies = async (
     const { manifest } = await loadManifestPair(store, name, signal)
     // Skip the copies of other clusters: a trial restore elsewhere may have used the same backup.
     if (manifest.cluster_id !== clusterId) continue
-    for (const [topic, rows] of groupBy(manifest.partitions, (row) => row.topic)) {
+    for (const [topic, rows] of Map.groupBy(manifest.partitions, (row) => row.topic)) {
       const id = rows[0]?.topicId ?? null
       const earlier = (copies.get(topic) ?? []).filter((copy) => copy.id !== id)
       copies.set(topic, [...earlier, { backup: name, id, ends: listSavedEnds(manifest, rows) }])
@@ -109,7 +109,7 @@ const cacheCopyOpener = (opened: OpenedStore, topics: readonly string[], signal:
   return (backup: string) =>
     readOnce(shared, `copy ${backup}`, async () => {
       const stored = await openStoredTopic(opened, backup, topics[0] ?? '', signal)
-      const partitions = groupBy(listStoredPartitions(stored.chain, topics), ({ topic }) => topic)
+      const partitions = Map.groupBy(listStoredPartitions(stored.chain, topics), ({ topic }) => topic)
       return { stored, partitions, groups: indexGroupsByTopic(await stored.archive.metadata(signal)) }
     })
 }
@@ -128,7 +128,10 @@ export const appendClientWrites = async (
   const metadata = await archive.metadata(signal)
   const copiesByTopic = new Map(topics.map(({ topic, copies }) => [topic, copies]))
   const topicsWithCopies = metadata.topics.filter(({ name }) => copiesByTopic.has(name))
-  const oldPartitions = groupBy(listStoredPartitions(chain.archives, [...copiesByTopic.keys()]), ({ topic }) => topic)
+  const oldPartitions = Map.groupBy(
+    listStoredPartitions(chain.archives, [...copiesByTopic.keys()]),
+    ({ topic }) => topic,
+  )
   const findBacklog = createBacklogFinder(metadata)
   const rewrite = createSegmentRewriter(async (at) => findBacklog(at) !== undefined)
   const shared = { rewrite, warnings: [] as string[], signal }

@@ -4,7 +4,7 @@
 // The original topic is the one to bring back. Records that clients wrote to a recreated topic of the same name are
 // appended to it.
 import { createHash } from 'node:crypto'
-import { groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
+import { omitUndefined, sumBy, unique } from '../../collections.ts'
 import { SHARE_GROUP_PROTOCOL, toAclKey } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { formatInstant, type Instant, parseInstant } from '../../units.ts'
@@ -81,7 +81,7 @@ const toCombinedPartitionRow = (
 
 /** Joins the offsets that a group has in several topics. */
 const joinGroupBackups = (groups: readonly GroupBackup[]): readonly GroupBackup[] =>
-  Array.from(groupBy(groups, ({ group }) => group).values(), (same) => ({
+  Array.from(Map.groupBy(groups, ({ group }) => group).values(), (same) => ({
     ...(same[0] as GroupBackup),
     offsets: same.flatMap(({ offsets }) => offsets),
   }))

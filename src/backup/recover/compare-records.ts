@@ -2,7 +2,6 @@
 // This shows whether the later one was restored from the earlier one, and which of its records an interrupted restore
 // has loaded.
 import { crc32 } from 'node:zlib'
-import { groupBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
 import { MAX_INSTANT } from '../../units.ts'
@@ -43,7 +42,7 @@ const hashRecord = ({ timestamp, key, value }: DecodedRecord): string =>
 /** Returns a search for these records in segments. Each record of a segment can match only one of them. */
 const createRecordSearch = (records: readonly DecodedRecord[]) => {
   // Equal records are matched in their order. Each list is reversed, so that a match is removed from its end.
-  const missing = new Map(Array.from(groupBy(records, hashRecord), ([hash, same]) => [hash, same.toReversed()]))
+  const missing = new Map(Array.from(Map.groupBy(records, hashRecord), ([hash, same]) => [hash, same.toReversed()]))
   const listMissing = () => [...missing.values()].flat()
   const findEarliest = () =>
     listMissing().reduce((least, { timestamp }) => Math.min(least, Number(timestamp), MAX_INSTANT), Infinity)

@@ -316,7 +316,7 @@ const listCandidates = async (
   first: number,
 ): Promise<OffsetChoice> => {
   const candidates: string[] = []
-  for (let at = first; at >= 0 && candidates.length < MAX_LISTED_CANDIDATES; ) {
+  for (let at = first; at >= 0 && candidates.length < MAX_LISTED_CANDIDATES;) {
     const [{ name, at: time }, offsets] = [history.all[at] as SnapshotName, await history.readAt(at)]
     const moved = createComparison(current).sumDistances(offsets)
     const move = `${plural(Math.abs(moved), 'offset')} ${moved > 0 ? 'ahead' : 'back'}`

@@ -6,7 +6,7 @@
 // Only the descriptions of the new segments stay in memory. kdr builds a segment again when the restore asks for it.
 
 import { crc32 } from 'node:zlib'
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
@@ -101,11 +101,11 @@ const decodeWithSourceBatches = (bytes: Buffer): readonly RoutedRecord[] =>
 /** Encodes records as batches in which they keep their offsets. */
 const encodeRoutedRecords = (records: readonly RoutedRecord[], codec: number): Buffer => {
   // Split the records into runs of consecutive offsets. Within a run, the offset minus the index is the same.
-  const runs = groupBy(records.entries(), ([at, { offset }]) => offset - BigInt(at))
+  const runs = Map.groupBy(records.entries(), ([at, { offset }]) => offset - BigInt(at))
   const options = { codec, maxBytes: MAX_ROUTED_BATCH_BYTES }
   const batches = [...runs.values()]
     .map((run) => run.map(([, record]) => record))
-    .flatMap((run) => [...groupBy(run, ({ sourceBatch }) => sourceBatch).values()])
+    .flatMap((run) => [...Map.groupBy(run, ({ sourceBatch }) => sourceBatch).values()])
     .flatMap((run) => encodeBatches(run, options))
   for (const { batch, baseOffset } of batches) batch.writeBigInt64BE(baseOffset, BATCH_FIELD_OFFSET.baseOffset)
   return Buffer.concat(batches.map(({ batch }) => batch))
@@ -257,7 +257,7 @@ export const appendPartition = async (
     const starts = new Map<number, bigint>()
     const router: SegmentRouter = (records) => {
       const routed = new Map<number, readonly DecodedRecord[]>()
-      for (const [partition, share] of groupBy(records, choosePartition)) {
+      for (const [partition, share] of Map.groupBy(records, choosePartition)) {
         if (partition === null) continue
         const start = starts.get(partition) ?? ends[partition] ?? 0n
         // The router runs again whenever the segment is rebuilt. Only its first run takes offsets and reports records.

@@ -1,6 +1,6 @@
 // Chooses the earlier states with which kdr compares the logs of a cluster: its newest backups, and the restores that
 // no backup has followed yet.
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { errorMessage } from '../../errors.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -77,7 +77,9 @@ const findUnnotedTruncations = async (
 
 /** Selects the last backup of each chain. An incomplete one may lack the very logs that were lost. */
 const selectLastBackups = async ({ store, signal }: BaselineSearch, among: readonly BackupManifest[]) => {
-  const chains = among.some((one) => getGeneration(one) > 0) ? [among] : groupBy(among, (one) => one.chain.id).values()
+  const chains = among.some((one) => getGeneration(one) > 0)
+    ? [among]
+    : Map.groupBy(among, (one) => one.chain.id).values()
   const lasts = Array.from(chains, (chain) =>
     unique(compact([chain.at(-1), chain.findLast(({ status }) => status === 'complete')])),
   ).reverse()

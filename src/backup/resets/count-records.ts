@@ -1,5 +1,5 @@
 // Counts the records on both sides of a loss: those that a backup has, and those that clients have written since.
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import { createLeaderOffsetReader } from '../../survey/replica-details.ts'
@@ -46,7 +46,7 @@ export const countNewRecords = async (
     if (table.topic(topic)?.id === topicId && losses.get(topic)?.isEmptied !== true)
       backedUpEnds.set(topic, (backedUpEnds.get(topic) ?? 0) + Number(end))
 
-  return sumBy([...groupBy(logs, ({ topic }) => topic)], ([topic, own]) => {
+  return sumBy([...Map.groupBy(logs, ({ topic }) => topic)], ([topic, own]) => {
     const [start, end] = [sumBy(own, (log) => log.start), sumBy(own, (log) => log.end)]
     const oldEnd = (backedUpEnds.get(topic) ?? 0) - (losses.get(topic)?.lost ?? 0)
     return Math.max(0, end - Math.max(start, oldEnd))

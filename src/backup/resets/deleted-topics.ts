@@ -1,7 +1,7 @@
 // Finds the backed-up topics that were deleted or recreated since some time, for the diagnosis and for
 // `kdr recover topic --deleted-since`. Schedules go on after a deletion, so the newest backup may lack such a topic.
 // kdr bisects the backups for the last one that has it, and the saved surveys for the time of the deletion.
-import { compact, groupBy, joinTruncatedBy, sumBy } from '../../collections.ts'
+import { compact, joinTruncatedBy, sumBy } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
@@ -80,7 +80,7 @@ const readTopicSightings = async (
   const { partitions, left_out } = (await readManifestPair(store, backup, signal)).manifest
   const at = parseInstant(date)
   const topics = Array.from(
-    groupBy(partitions, ({ topic }) => topic),
+    Map.groupBy(partitions, ({ topic }) => topic),
     ([name, rows]): TopicSighting => ({
       name,
       id: rows[0]?.topicId ?? null,
@@ -148,7 +148,7 @@ const listLoadedSightings = (loads: readonly ResetNote[], backups: readonly Back
 
 /** Returns a test for whether a restore has since put the records of a topic into another one of its name. */
 const createReturnCheck = (loads: readonly ResetNote[], sightings: ReadonlyMap<string, TopicSighting>) => {
-  const loaded = groupBy(
+  const loaded = Map.groupBy(
     loads.flatMap(({ at, topics }) => topics.map((topic) => ({ ...topic, at }))),
     ({ name }) => name,
   )
@@ -198,7 +198,7 @@ const readRecentTopics = async (
   const recent = own.slice(first === undefined ? 0 : own.indexOf(first))
   const isState = new Set(states)
   // Each backup with --topic begins a chain of its own.
-  const series = groupBy(recent, (backup) => (isState.has(backup) ? null : backup.chain.id))
+  const series = Map.groupBy(recent, (backup) => (isState.has(backup) ? null : backup.chain.id))
   const read = [...(await readAroundDeletions(store, series.get(null) ?? [], isLate, signal))]
   for (const [id, chain] of [...series].reverse())
     if (id !== null && !isLate()) read.push(...(await readAroundDeletions(store, chain, isLate, signal)))

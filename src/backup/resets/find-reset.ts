@@ -1,7 +1,7 @@
 // Finds out from a backup store whether a cluster was reset. A store may have the backups of several clusters, and a
 // reset may change the cluster id, so this file also decides which other ids were this cluster's.
 
-import { compact, groupBy } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import type { SavedSurvey } from '../../model/saved-survey.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -51,7 +51,7 @@ export const listBackupsAcrossResets = async (
   const ids = new Set(listClusterHistory(backups, clusterId).map(({ cluster_id }) => cluster_id))
   const firstOwn = backups.findIndex(({ cluster_id }) => cluster_id === clusterId)
   const concurrent = new Set(firstOwn < 0 ? [] : backups.slice(firstOwn).map(({ cluster_id }) => cluster_id))
-  for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id)) {
+  for (const [id, own] of Map.groupBy(backups, ({ cluster_id }) => cluster_id)) {
     if (ids.has(id) || concurrent.has(id)) continue
     const last = await readNewestEarlierState(toBackupFiles(store, own, signal))
     if (last !== null && (await isFormer(last))) ids.add(id)
@@ -89,7 +89,7 @@ const isIdOfOthers = async (
   id: string | null,
   signal: AbortSignal,
 ) => {
-  const newest = Array.from(groupBy(others, ({ cluster }) => cluster).values(), (files) =>
+  const newest = Array.from(Map.groupBy(others, ({ cluster }) => cluster).values(), (files) =>
     readNewestEarlierState(files.map((file) => toSurveyFile(store, file, () => true, signal))),
   )
   return (await Promise.all(newest)).some((state) => state?.clusterId === id)

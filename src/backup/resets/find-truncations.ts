@@ -1,6 +1,6 @@
 // Finds the losses that keep the topic ids, as after emptied disks, an old snapshot or an unclean election. The leaders
 // show such a truncation only until the next backup, so from then on its note in the store is the evidence.
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import type { Instant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import type { RestoreArchive } from '../restore/options.ts'
@@ -33,12 +33,12 @@ const selectUnreturned = async (
   if (topics.length === 0) return []
   const chain = opened ?? (await openChainUnlessDamaged(store, backup, signal))
   const names = topics.map(({ name }) => name)
-  const backedUp = groupBy(listBackedUpLogs(chain, names), ({ topic }) => topic)
+  const backedUp = Map.groupBy(listBackedUpLogs(chain, names), ({ topic }) => topic)
   const lost = topics.flatMap((loss) => selectLostLogs(loss, backedUp.get(loss.name) ?? []))
   const returned = await checkReturnedRecords(ports.kafka, mapPresentTopics(table), lost, signal)
   // Of a log that the backup could not read at all, it has no record whose return kdr could see.
   const unsaved = listStoredPartitions(chain, names).filter((log) => log.records === 0 && hasUnreadOffsets(log))
-  const unsavedByTopic = groupBy(unsaved, ({ topic }) => topic)
+  const unsavedByTopic = Map.groupBy(unsaved, ({ topic }) => topic)
   return topics.flatMap((loss) => {
     const unclear = (unsavedByTopic.get(loss.name) ?? [])
       .filter(({ partition }) => loss.partitions.includes(partition))
@@ -125,7 +125,7 @@ const mapReturnedTopics = (notes: readonly ResetNote[], found: readonly Truncati
     notes.some((note) => isClosedSince(loss, note))
   const returned = notes.filter((note) => note.lastSeenAt < at && hasReturned(note))
   const topics = returned.flatMap(({ truncation }) => truncation?.topics ?? [])
-  return groupBy(topics, ({ name }) => name)
+  return Map.groupBy(topics, ({ name }) => name)
 }
 
 /** Whether only partitions of the `returned` losses have lost these records. An older note may mean any partition. */
@@ -144,7 +144,7 @@ const selectLargestLosses = (topics: readonly ShrunkenTopic[]): readonly Shrunke
 const mapNotedOffsets = (notes: readonly ResetNote[], at: Instant): ReadonlyMap<string, number> => {
   const offsets = new Map<string, number>()
   const later = notes.filter(({ lastSeenAt }) => lastSeenAt >= at)
-  for (const same of groupBy(later, ({ lastSeenAt }) => lastSeenAt).values())
+  for (const same of Map.groupBy(later, ({ lastSeenAt }) => lastSeenAt).values())
     for (const { name, lost } of selectLargestLosses(same.flatMap(({ truncation }) => truncation?.topics ?? [])))
       offsets.set(name, (offsets.get(name) ?? 0) + lost)
   return offsets
@@ -163,7 +163,7 @@ const hasUnnotedPartition = (measured: ShrunkenTopic, noted: readonly ShrunkenTo
 const selectNewLosses = (topics: readonly ShrunkenTopic[], notes: readonly ResetNote[], at: Instant) => {
   const offsets = mapNotedOffsets(notes, at)
   const later = notes.flatMap(({ lastSeenAt, truncation }) => (lastSeenAt >= at ? (truncation?.topics ?? []) : []))
-  const byTopic = groupBy(later, ({ name }) => name)
+  const byTopic = Map.groupBy(later, ({ name }) => name)
   return topics.filter((topic) => {
     const noted = byTopic.get(topic.name) ?? []
     // A loss with a proven size does not explain other records before its cut.

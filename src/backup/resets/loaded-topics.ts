@@ -1,6 +1,6 @@
 // Describes the topics that a restore has written, for its note. Until the next backup, only that note says how far
 // their logs must reach, and where their records come from.
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import type { Instant } from '../../units.ts'
 import { isExpiredGap } from '../format/manifest.ts'
@@ -69,10 +69,10 @@ export const describeFormerTopics = (
   sources: readonly SourcePartition[],
   toTime: Instant | null,
 ): ReadonlyMap<string, FormerTopic> => {
-  const plans = groupBy(partitions, ({ target }) => target)
+  const plans = Map.groupBy(partitions, ({ target }) => target)
   return new Map(
     Array.from(
-      groupBy(sources, ({ topic }) => topic),
+      Map.groupBy(sources, ({ topic }) => topic),
       ([topic, logs]) => {
         const byNumber = new Map(logs.map((log) => [log.partition, log]))
         const kept = (plans.get(topic) ?? []).flatMap((plan) => {

@@ -4,7 +4,7 @@
 // Offsets alone prove no return, because new records reach the old offsets too. So kdr also looks for the backup's
 // newest record by its timestamp, which a restore keeps. That needs only manifests, and no permission to read records.
 
-import { groupBy, inChunks } from '../../collections.ts'
+import { inChunks } from '../../collections.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import type { KafkaReader, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
@@ -224,5 +224,5 @@ export const checkReturnedRecords = async (
   })
   for (const chunk of inChunks(checks, PARTITIONS_PER_EPOCH_REQUEST)) await runChecks(kafka, chunk, signal)
   const answers = checks.map((check): ReturnedLog => ({ ...toLogPartition(check), state: check.state ?? 'unread' }))
-  return groupBy(answers, ({ topic }) => topic)
+  return Map.groupBy(answers, ({ topic }) => topic)
 }

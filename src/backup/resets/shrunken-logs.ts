@@ -1,7 +1,7 @@
 // Counts by topic the records that logs have lost under their old ids since a backup or a restore. `compareLogs` judges
 // each log. This file confirms its verdicts by a second read, and weighs them.
 
-import { groupBy, sumBy, unique } from '../../collections.ts'
+import { sumBy, unique } from '../../collections.ts'
 import { formatPartition, type PartitionTable } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { seconds } from '../../units.ts'
@@ -73,7 +73,7 @@ export const listBackedUpTopics = (
   const isCompared = (row: PartitionBackup) => logs === 'all' || !isPostponed(row)
   const filled = partitions.filter((row) => Number(row.end) > getBackedUpLogStart(row))
   return Array.from(
-    groupBy(filled, ({ topic }) => topic),
+    Map.groupBy(filled, ({ topic }) => topic),
     ([name, rows]) => ({
       name,
       id: rows[0]?.topicId ?? null,
@@ -89,7 +89,7 @@ export const listBackedUpTopics = (
 /** Lists the topics into which the restore of this note has written records. */
 export const listLoadedTopics = ({ topics }: ResetNote, table: PartitionTable): readonly EarlierTopic[] => {
   const all = Array.from(table.rows(), ({ topic, partition }) => ({ topic, partition, epoch: -1 }))
-  const present = groupBy(all, ({ topic }) => topic)
+  const present = Map.groupBy(all, ({ topic }) => topic)
   return topics.flatMap(({ name, id, end = 0, logs }) => {
     const whole = { logs: present.get(name) ?? [], start: 0, end }
     const extents = logs?.map(([partition, start, end, epoch]) => ({ logs: [{ partition, epoch }], start, end }))
@@ -326,7 +326,7 @@ export const measureTruncation = async (
   const shrunken = suspects.filter(hasShrunk)
   const chain = shrunken.length === 0 ? [] : await openChainUnlessDamaged(ports.store, backup, signal)
   const counted = isRestored || lacksChainStart(chain) ? [] : shrunken.map(({ name }) => name)
-  const storedLogs = groupBy(listStoredPartitions(chain, counted), ({ topic }) => topic)
+  const storedLogs = Map.groupBy(listStoredPartitions(chain, counted), ({ topic }) => topic)
   const topics = shrunken.map((topic) => weighTopic(topic, storedLogs.get(topic.name) ?? []))
 
   // A rollback also removes the topics that are younger than its snapshot. Alone, a deleted topic is no loss.

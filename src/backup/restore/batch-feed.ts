@@ -134,7 +134,7 @@ async function* prepareSlices(
   let skip = start.within
   let ahead: Promise<BorrowedBuffer> | undefined
 
-  for (let nextRun = runs.next().value; nextRun !== undefined; ) {
+  for (let nextRun = runs.next().value; nextRun !== undefined;) {
     const run = nextRun
     const content = await (ahead ?? readSegmentRun(run, signal))
     nextRun = runs.next().value

@@ -1,7 +1,7 @@
 // Finds the shape of each topic's batches, which decides how long its bytes take to load. The manifests have the numbers
 // of batches and records. They lack the codec, so kdr reads one segment of each large topic.
 
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
 import {
@@ -105,7 +105,7 @@ export const readBatchShapes = async (
 ): Promise<ReadonlyMap<string, BatchShape>> => {
   const findBacklog = createBacklogFinder(metadata)
   const topics = Array.from(
-    groupBy(stored, ({ topic }) => topic),
+    Map.groupBy(stored, ({ topic }) => topic),
     ([topic, partitions]) => ({ topic, partitions, bytes: sumBy(partitions, ({ bytes }) => bytes) }),
   )
     .filter(({ bytes }) => bytes > 0)

@@ -1,7 +1,7 @@
 // Works out the disk space and the time that a restore needs. Both depend on what it writes: the records, and filler
 // records. The plan of a restore works this out for the cluster that it writes to, and `kdr readiness` for an empty
 // cluster.
-import { compact, groupBy, sumBy } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { formatBytes, MIB, type Millis, plural } from '../../units.ts'
 import { selectTopicsToRestore } from '../topic-selection.ts'
 import { estimateFillerBytes } from './batch-feed.ts'
@@ -51,7 +51,7 @@ const sumRestoreWork = (
 ): RestoreWork => {
   const sumBytes = (some: readonly PartitionCost[]): number => Math.round(sumBy(some, ({ bytes }) => bytes))
   const loadBytes = sumBytes(costs)
-  const topics = [...groupBy(costs, ({ topic }) => topic)].map(([topic, own]) => {
+  const topics = [...Map.groupBy(costs, ({ topic }) => topic)].map(([topic, own]) => {
     const shape = shapes?.get(topic)
     const weight = shape === undefined ? 1 : roundWeight(computeLoadWeight(shape, loadBytes))
     return { topic, bytes: sumBytes(own), weight }

@@ -8,7 +8,7 @@
 // | a closed restore that has opened it to clients    | leaves it as it is if it is a rebuild, and says so       |
 // | no known restore, but it has the marker of a load | saves the unexpected records, and appends none of them   |
 
-import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
+import { compact, joinTruncated, unique } from '../../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { days, type Instant } from '../../units.ts'
@@ -190,7 +190,7 @@ export const judgeEarlierLoads = (
   if (refusal !== null) return refusal
 
   // An unfinished run that has nothing to do with these topics is not this restore's business.
-  const leftovers = [...groupBy(judged, ({ restore }) => restore)].flatMap(([restore, all]) => {
+  const leftovers = [...Map.groupBy(judged, ({ restore }) => restore)].flatMap(([restore, all]) => {
     if (isLoadClosed(restore) || restore.run === next.run) return []
     const isReplaced = all.some(({ isSelected, differences }) => isSelected && differences.length > 0)
     const left = all.flatMap(({ name, treatment }) => (treatment === 'leftover' ? [name] : []))

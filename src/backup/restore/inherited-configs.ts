@@ -1,7 +1,7 @@
 // Restores the settings that a topic inherited from its old brokers. If the brokers of the cluster that kdr restores
 // into (the target) have another default, kdr sets the old value on the topic. Otherwise a compacted topic might begin
 // to expire, or large records might be refused. All functions are pure.
-import { groupBy, joinTruncated } from '../../collections.ts'
+import { joinTruncated } from '../../collections.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
 import { plural } from '../../units.ts'
 import type { TopicToRestore } from '../topic-selection.ts'
@@ -109,7 +109,7 @@ export const applyInheritedConfigs = (topics: readonly TopicToRestore[], facts: 
       (added.get(target) ?? []).flatMap(([key, value]) => (final[key] === value ? [{ target, key, value }] : [])),
     )
     return Array.from(
-      groupBy(rows, ({ key, value }) => `${key}=${value}${describeTargetValue(facts.defaults, key)}`),
+      Map.groupBy(rows, ({ key, value }) => `${key}=${value}${describeTargetValue(facts.defaults, key)}`),
       ([setting, same]) => {
         const names =
           same.length > MAX_NAMED_INHERITING_TOPICS

@@ -11,7 +11,6 @@
 // Several workers can share one load, each with a shard. A worker may write only while it has a valid write lease: see
 // shard-lease.ts.
 
-import { groupBy } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, hasCode, KdrError, TransientError } from '../../errors.ts'
 import { limitHeapGrowth } from '../../model/memory.ts'
@@ -137,7 +136,7 @@ class RecordLoader {
     this.#sending = this.#createSendSignal()
     this.#identity = identity
     this.#maxRequestBytes = Math.min(MAX_LOAD_REQUEST_BYTES, options.bytesPerSecond ?? MAX_LOAD_REQUEST_BYTES)
-    const byLeader = groupBy(partitions, ({ leader }) => leader)
+    const byLeader = Map.groupBy(partitions, ({ leader }) => leader)
     this.#lanes = Array.from(byLeader, ([leader, led]) => new BrokerLane(leader, led))
   }
 

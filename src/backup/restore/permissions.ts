@@ -1,7 +1,7 @@
 // Lists the Kafka permissions that a restore needs, compares them with those that kdr has, and builds the commands that
 // grant the missing ones. A restore and `kdr doctor` both use this list. All functions are pure: other code asks the
 // brokers. If the brokers do not say whether kdr has a permission, that does not stop the restore.
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { adviseLogin, isSharedPrincipal } from '../../model/acl-advice.ts'
 import type { AuthorizedOperations } from '../../ports/kafka-backup.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
@@ -103,12 +103,12 @@ export interface AclGrant {
 
 /** Groups names with the same missing permissions, to print one command for each group. */
 export const groupIntoAclGrants = (needs: readonly RequiredPermission[]): readonly AclGrant[] => {
-  const byResource = groupBy(needs, ({ resource, name }) => JSON.stringify([resource, name]))
+  const byResource = Map.groupBy(needs, ({ resource, name }) => JSON.stringify([resource, name]))
   const perResource = [...byResource.values()].map((same) => ({
     ...(same[0] as RequiredPermission),
     operations: unique(same.map(({ operation }) => operation)).sort(),
   }))
-  const byOperations = groupBy(perResource, ({ resource, operations }) => JSON.stringify([resource, operations]))
+  const byOperations = Map.groupBy(perResource, ({ resource, operations }) => JSON.stringify([resource, operations]))
   return [...byOperations.values()].map((same) => {
     const { resource, operations } = same[0] as (typeof perResource)[number]
     return { resource, names: same.map(({ name }) => name), operations }

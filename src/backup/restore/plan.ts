@@ -9,7 +9,7 @@
 //
 // The target is the cluster that the restore writes to. To preserve offsets, kdr fills a partition with empty records
 // up to its first offset, and deletes them again.
-import { compact, groupBy, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
+import { compact, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import {
   type ClusterContents,
@@ -610,7 +610,7 @@ const explainNewOffsets = (
     if (preserve < base) return 'the topic is already past the first offset'
     return preserve - base > MAX_FILLED_OFFSETS ? `the first offset is above the limit of ${MAX_FILLED_OFFSETS}` : null
   }
-  return [...groupBy(plans.entries(), explain)].flatMap(([why, same]) =>
+  return [...Map.groupBy(plans.entries(), explain)].flatMap(([why, same]) =>
     why === null
       ? []
       : [`the offsets of ${joinTruncatedBy(same, ([, plan]) => formatPlannedPartition(plan), 3)} are not kept: ${why}`],

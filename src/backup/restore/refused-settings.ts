@@ -13,8 +13,7 @@ export const describeRefusedSetting = ({ topic, key, value, why }: RefusedSettin
 })
 
 type StoredPlan =
-  | { readonly refusedSettings: readonly RefusedSetting[] }
-  | { readonly notRestored: readonly NotRestoredItem[] }
+  { readonly refusedSettings: readonly RefusedSetting[] } | { readonly notRestored: readonly NotRestoredItem[] }
 
 /** Reads the refused settings of a journalled plan. Up to 0.6.0, kdr stored only their descriptions. */
 export const decodeRefusedSettings = (plan: StoredPlan): readonly RefusedSetting[] =>

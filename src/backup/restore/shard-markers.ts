@@ -4,7 +4,6 @@
 // A load is one attempt to write the records. The coordinator is the kdr that plans it and asks the operator. The
 // header of src/steps/shards/coordinator.ts describes the protocol.
 import * as v from 'valibot'
-import { groupBy } from '../../collections.ts'
 import { KdrError, onKdrError, usageError } from '../../errors.ts'
 import { withChecksum } from '../../model/formats/checksum.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
@@ -121,7 +120,7 @@ export const parseLoadMarkers = (names: readonly string[]): readonly ShardedLoad
       markersOfLoad.flatMap(({ shard, number, released }) => (released ? [`${shard} ${number}`] : [])),
     )
     const claims = new Map<number, ShardClaims>()
-    for (const [shard, files] of groupBy(claimMarkers, (file) => file.shard)) {
+    for (const [shard, files] of Map.groupBy(claimMarkers, (file) => file.shard)) {
       const numbers = files.map(({ number }) => number).sort((a, b) => a - b)
       claims.set(shard, {
         last: numbers.at(-1) ?? 0,

@@ -1,6 +1,6 @@
 // Finds the records that a share group has not finished. A restore must not merge their batches: Kafka locks a whole
 // batch for one share consumer, whatever its max.poll.records. If the lock runs out first, the jobs run again.
-import { groupBy, sumBy } from '../../collections.ts'
+import { sumBy } from '../../collections.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { BackupMetadata } from '../format/manifest.ts'
 import { minOffset } from '../offsets.ts'
@@ -13,11 +13,11 @@ export type BacklogFinder = (at: TopicPartition) => bigint | undefined
 export const createBacklogFinder = (metadata: Pick<BackupMetadata, 'shareGroups'> | undefined): BacklogFinder => {
   const subscriptions = (metadata?.shareGroups ?? []).flatMap(({ offsets }) =>
     Array.from(
-      groupBy(offsets, ({ topic }) => topic),
+      Map.groupBy(offsets, ({ topic }) => topic),
       ([topic, rows]) => ({ topic, starts: new Map(rows.map(({ partition, offset }) => [partition, BigInt(offset)])) }),
     ),
   )
-  const byTopic = groupBy(subscriptions, ({ topic }) => topic)
+  const byTopic = Map.groupBy(subscriptions, ({ topic }) => topic)
   return ({ topic, partition }) =>
     byTopic
       .get(topic)

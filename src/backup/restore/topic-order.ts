@@ -2,7 +2,7 @@
 // is restored and clients may use it again. A restore normally has one stage, and `--first` adds up to two before it.
 // All functions are pure.
 
-import { groupBy, pushToGroup, unique } from '../../collections.ts'
+import { pushToGroup, unique } from '../../collections.ts'
 import { isStreamsTopic } from '../moment/rewind.ts'
 
 export interface GroupTopics {
@@ -89,7 +89,7 @@ export const orderTopics = (input: OrderInput): TopicOrder => {
 export const listDelayedGroups = ({ first, groups }: TopicOrder): readonly GroupTopics[] => {
   const positions = new Map(first.flatMap((stage, at) => stage.map((topic) => [topic, at])))
   return groups.flatMap(({ group, topics }) => {
-    const byStage = groupBy(topics, (topic) => positions.get(topic) ?? first.length)
+    const byStage = Map.groupBy(topics, (topic) => positions.get(topic) ?? first.length)
     return byStage.size < 2 ? [] : [{ group, topics: byStage.get(Math.max(...byStage.keys())) ?? [] }]
   })
 }

@@ -214,7 +214,7 @@ export class TeamStore {
     await sending?.catch(unlessAborted(signal, () => {}))
     const state = findTurnEnd(this.readTurn(turn)) === null ? 'crashed' : 'released'
     for (const { name } of listLockClaims(turn).toReversed())
-      for (let isDone = false; !isDone; ) {
+      for (let isDone = false; !isDone;) {
         const found = await readVersion(store, await findLatestVersion(store, name, signal), signal)
         const record = found && parseTeamLock(store, found)
         if (record?.state !== 'held' || record.run !== turn.run || !isSameProcess(record.process, turn.process)) break

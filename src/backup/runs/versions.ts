@@ -1,7 +1,6 @@
 // Keeps a value that changes, such as a lock, in a backup store, which never overwrites an object. Each change is a new
 // object: `NAME.00000007` is the seventh version, and the highest one counts. Only one kdr can create a given version,
 // so each write is a compare-and-swap. No clock is involved.
-import { groupBy } from '../../collections.ts'
 import { hasCode, onKdrError } from '../../errors.ts'
 import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { listStoredObjects, putIfAbsent, readWholeObject } from '../small-objects.ts'
@@ -31,7 +30,7 @@ export const listLatestVersions = async (
   const objects = (await listStoredObjects(store, prefix, signal)).filter(({ name }) =>
     VERSIONED_NAME_PATTERN.test(name),
   )
-  return [...groupBy(objects, ({ name }) => name.slice(0, -VERSION_DIGITS - 1))].map(([name, all]) => {
+  return [...Map.groupBy(objects, ({ name }) => name.slice(0, -VERSION_DIGITS - 1))].map(([name, all]) => {
     const object = all.at(-1) as StoredObject
     const older = all.slice(0, -1).map((each) => each.name)
     return { name, version: Number(object.name.slice(-VERSION_DIGITS)), object, older }

@@ -79,7 +79,7 @@ export const readChainLinks = async (
     readChainLink(store, one, one === last, signal),
   )
   const byName = new Map(statuses.map((status) => [status.name, status]))
-  for (let next: string | undefined = last; next !== undefined && !links.has(next); ) {
+  for (let next: string | undefined = last; next !== undefined && !links.has(next);) {
     const link: ChainLinkStatus = byName.get(next) ?? (await readChainLink(store, next, next === last, signal))
     links.set(next, link)
     next = link.backupManifest === null ? undefined : findParent(link.backupManifest)

@@ -42,7 +42,7 @@ interface ChunkRing {
  * blocks of a gzip member are not whole pages.
  */
 function* copyIntoRing(piece: Buffer, ring: ChunkRing): Generator<Buffer> {
-  for (let at = 0; at < piece.length; ) {
+  for (let at = 0; at < piece.length;) {
     const chunk = ring.chunks[ring.full % RING_CHUNKS] as Buffer
     const part = piece.subarray(at, at + chunk.length - ring.used)
     copyIntoShared(chunk, ring.used, part)

@@ -135,16 +135,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
 
 /** Names that are looked up when Tab is pressed. */
 type CompletionLookup =
-  | 'clusters'
-  | 'configured'
-  | 'nodes'
-  | 'pairs'
-  | 'backups'
-  | 'runs'
-  | 'faults'
-  | 'guards'
-  | 'effects'
-  | 'scenarios'
+  'clusters' | 'configured' | 'nodes' | 'pairs' | 'backups' | 'runs' | 'faults' | 'guards' | 'effects' | 'scenarios'
 
 interface CompletionWord {
   readonly word: string

@@ -2,7 +2,7 @@
 import { MAX_CANDIDATE_ROWS } from '../../backup/choose/candidate-contents.ts'
 import type { BackupCandidate, BackupCriteria, BackupDefect } from '../../backup/choose/candidates.ts'
 import { computeBackupLossWindow } from '../../backup/choose/rebuild.ts'
-import { compact, groupBy, joinTruncatedBy } from '../../collections.ts'
+import { compact, joinTruncatedBy } from '../../collections.ts'
 import type { Message } from '../../message.ts'
 import { advise, kdr, spellCommands } from '../../model/advice.ts'
 import { formatDuration, formatInstant, type Instant, type Millis } from '../../units.ts'
@@ -55,7 +55,7 @@ export const formatCandidateTable = (
       : wrapText(`${name}: ${spellCommands(defect.why, selection)}`, columns, '  ', '    '),
   )
 
-  const lacking = [...groupBy(shown, ({ lacks }) => lacks)].flatMap(([lacks, same]) =>
+  const lacking = [...Map.groupBy(shown, ({ lacks }) => lacks)].flatMap(([lacks, same]) =>
     lacks === undefined
       ? []
       : wrapText(`${joinTruncatedBy(same, ({ name }) => name, 1)}: without ${lacks}`, columns, '  ', '    '),

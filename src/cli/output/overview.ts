@@ -1,6 +1,5 @@
 // The text of `kdr --help`. It ends with the examples, so that they stay on a small screen.
 import type { Command } from 'commander'
-import { groupBy } from '../../collections.ts'
 import { wrapText } from './text.ts'
 
 export const HELP_COLUMNS = 80
@@ -29,7 +28,7 @@ export const formatOverview = (program: Command): string =>
   [
     'Usage: kdr [options] [command]',
     program.description(),
-    ...[...groupBy(program.commands, findHeading)].flatMap(([heading, commands]) => [
+    ...[...Map.groupBy(program.commands, findHeading)].flatMap(([heading, commands]) => [
       '',
       heading,
       ...commands.map((command) => `  ${command.name().padEnd(12)}${command.description()}`),

@@ -4,7 +4,7 @@
 
 import { BACKUPS_STEP_ID } from '../../backup/protect/after-rebuild.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
-import { compact, groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
+import { compact, omitUndefined, sumBy, unique } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
 import { hasCode, usageError } from '../../errors.ts'
@@ -201,7 +201,7 @@ const formatTopicTable = ({ topics }: TopicsReport): readonly string[] => {
 /** Lists what the table of several topics has no room for. */
 const listSharedRows = ({ topics, intact }: TopicsReport): ReportRows => {
   const copies = unique(compact(topics.map(({ saved }) => saved)))
-  const byGroup = groupBy(
+  const byGroup = Map.groupBy(
     topics.flatMap(({ groups }) => groups),
     ({ group }) => group,
   )

@@ -190,7 +190,7 @@ export const openRunSession = async (
   const { terminal, interruption } = invocation
   const approving = { ...pick(invocation, ['argv', 'terminal']), options: flags }
   const report = await openReport(plan, terminal)
-  if (!dryRun) await preloadAllModules()
+  if (!dryRun) preloadAllModules()
 
   const style = await loadTextStyle(terminal)
   // A dry run opens the notifier only to show whom a real run would call. `openOperator` opens that of a real run.

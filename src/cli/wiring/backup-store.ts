@@ -35,7 +35,6 @@ import { minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { registerPublicNames } from '../terminal.ts'
 import { buildConfigRequest, findConfiguredClusterName, getLabsFolder, hasClusterFlags } from './cluster-names.ts'
-import { addPreloadedPart } from './preload.ts'
 
 export interface ChosenStore {
   /** A folder's absolute path, or `s3://bucket/prefix`. */
@@ -45,21 +44,6 @@ export interface ChosenStore {
   readonly outage?: OutageOptions
   /** Reads the encryption keys. Call it only when a backup has to be encrypted or decrypted. */
   secrets(): BackupSecrets
-}
-
-const BUCKET_ADAPTERS = {
-  s3: () => import('../../adapters/s3/open-s3.ts'),
-  gs: () => import('../../adapters/gcs/open-gcs.ts'),
-  az: () => import('../../adapters/azure/open-azure.ts'),
-}
-
-/**
- * Marks the adapter of this store for loading before a run begins (see preload.ts). The cloud libraries are large, so
- * only the one that is needed is loaded.
- */
-const preloadAdapter = (where: string): void => {
-  const address = parseBucketLocation(where)
-  if (address !== null) addPreloadedPart(BUCKET_ADAPTERS[address.scheme])
 }
 
 /**
@@ -141,7 +125,6 @@ export const chooseBackupStore = (invocation: Invocation, backup?: string): Chos
 
   // Suggested commands contain these names, so they must never be hidden as a part of a secret.
   registerPublicNames([where, cluster])
-  preloadAdapter(where)
   return {
     where: addTimeToLocation(where, invocation.options.storeAsOf),
     settings,
@@ -196,7 +179,6 @@ export const chooseStoreByLocation = (invocation: Invocation, where: string): Ch
   }
 
   registerPublicNames([where])
-  preloadAdapter(where)
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const cluster = findStoreCluster(invocation, config)
@@ -244,15 +226,15 @@ const openStoreAdapter = async (
   switch (address.scheme) {
     case 's3': {
       const cloudOptions = toS3Options(forRuns ? { ...s3, storageClass: null, objectLock: null } : s3)
-      return (await BUCKET_ADAPTERS.s3()).openS3Store({ ...options, ...cloudOptions })
+      return (await import('../../adapters/s3/open-s3.ts')).openS3Store({ ...options, ...cloudOptions })
     }
     case 'gs': {
       const cloudOptions = omitUndefined({ ...gcs, storageClass: forRuns ? 'STANDARD' : gcs.storageClass })
-      return (await BUCKET_ADAPTERS.gs()).openGcsStore({ ...options, ...cloudOptions })
+      return (await import('../../adapters/gcs/open-gcs.ts')).openGcsStore({ ...options, ...cloudOptions })
     }
     case 'az': {
       const cloudOptions = omitUndefined({ ...azure, accessTier: forRuns ? undefined : azure.accessTier })
-      return (await BUCKET_ADAPTERS.az()).openAzureStore({ ...options, ...cloudOptions })
+      return (await import('../../adapters/azure/open-azure.ts')).openAzureStore({ ...options, ...cloudOptions })
     }
   }
 }

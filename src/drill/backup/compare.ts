@@ -19,7 +19,7 @@ import {
   readStoredSegment,
   type StoredPartition,
 } from '../../backup/restore/stored-partitions.ts'
-import { groupBy, sumBy, unique } from '../../collections.ts'
+import { sumBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
@@ -204,7 +204,7 @@ export const compareLabWithBackup = async (request: ComparisonRequest): Promise<
   const groupPositions = listGroupsWithOffsets(metadata).flatMap(({ group, protocolType, offsets }) =>
     offsets.filter(({ topic }) => chosen.has(topic)).map((row) => ({ ...row, group, protocolType })),
   )
-  const byPartition = groupBy(groupPositions, formatPartition)
+  const byPartition = Map.groupBy(groupPositions, formatPartition)
 
   const stored = listStoredPartitions(archives, topics)
   const parallel = Math.min(MAX_PARALLEL_PARTITIONS, computeCompareConcurrency(stored))
@@ -225,7 +225,7 @@ export const compareLabWithBackup = async (request: ComparisonRequest): Promise<
     const state = found === undefined ? 'has no offset' : `is at offset ${found}`
     return [`group ${position.group} ${state} in ${formatPartition(position)}, but its next record is at ${expected}`]
   }
-  const misplaced = [...groupBy(groupPositions, ({ group }) => group).values()].flatMap((ofGroup) =>
+  const misplaced = [...Map.groupBy(groupPositions, ({ group }) => group).values()].flatMap((ofGroup) =>
     ofGroup.flatMap(describeMisplaced).slice(0, 1),
   )
 

@@ -1,7 +1,7 @@
 // Compares the temporary changes of a journal with a survey: each item is still there, gone, or could not be checked.
 // It also finds the changes that kdr has marked on the platform's objects, which need no journal. All of it is pure.
 
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { hasLoadModeConfigs, listUnmanagedTopics, parseAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { type Known, known, mapKnown, unknown, valueForDisplay } from '../../model/known.ts'
 import {
@@ -300,7 +300,7 @@ export const checkLeftChanges = (changes: readonly TemporaryChange[], survey: Su
       return markUnchecked([change], 'kdr has read only one cluster of the pair')
     const test = CHECKS[change.kind].createTest(pair && change.side === 'source' ? pair.source : survey, pair)
     const judged = change.items.map((item) => ({ item, result: toState(test(item as never)) }))
-    return [...groupBy(judged, ({ result }) => result.state).values()].map(
+    return [...Map.groupBy(judged, ({ result }) => result.state).values()].map(
       (alike) => ({ ...change, items: alike.map(({ item }) => item), ...alike[0]?.result }) as LeftChange,
     )
   })

@@ -1,6 +1,5 @@
 // Reads from journals which temporary changes their runs have made, and have not taken back.
 
-import { groupBy } from '../../collections.ts'
 import { LEFT_KINDS, type LeftItem, type TemporaryChange } from '../../model/left-changes.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import { listCutOffSets } from '../cut-off-sets.ts'
@@ -65,7 +64,7 @@ export const readTemporaryChanges = (...journals: readonly (readonly JournalLine
   const entries = new Map<string, Entry>()
   for (const lines of journals) applyJournal(entries, lines)
 
-  const groups = groupBy([...entries.values()], ({ kind, side, run }) => `${kind} ${side} ${run}`)
+  const groups = Map.groupBy([...entries.values()], ({ kind, side, run }) => `${kind} ${side} ${run}`)
   return [...groups.values()]
     .map((group) => {
       const { item: _, ...change } = group[0] as Entry

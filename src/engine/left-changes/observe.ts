@@ -1,7 +1,6 @@
 // Reads the cluster to see which temporary changes are still there, within a short time. An ending or a diagnosis must
 // not wait for a cluster that is down.
 
-import { groupBy } from '../../collections.ts'
 import { errorMessage } from '../../errors.ts'
 import { type DescribedChange, LEFT_KINDS, listLeftItems, type TemporaryChange } from '../../model/left-changes.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
@@ -53,7 +52,7 @@ export const observeLeftChanges = async (
   }
 
   // Each group gets its own survey, so that brokers which hang do not hide the answer of the platform.
-  const groups = groupBy(changes, (change) => listLeftAspects([change]).join())
+  const groups = Map.groupBy(changes, (change) => listLeftAspects([change]).join())
   const described = await Promise.all([...groups.values()].map(describe))
   return described.flat().sort((a, b) => LEFT_KINDS.indexOf(a.kind) - LEFT_KINDS.indexOf(b.kind))
 }

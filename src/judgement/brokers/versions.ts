@@ -1,6 +1,5 @@
 // Detects that the brokers run different versions of Kafka, as in an upgrade that is under way or has stopped.
 
-import { groupBy } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { valueForDisplay } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -30,7 +29,7 @@ export const groupBrokersByVersion = ({ brokers }: Survey): readonly VersionGrou
     if (release === undefined) return []
     return [{ id, version: release === null ? AFTER_KNOWN_RELEASES : nameRelease(release) }]
   })
-  return [...groupBy(versions, ({ version }) => version)]
+  return [...Map.groupBy(versions, ({ version }) => version)]
     .map(([version, group]) => ({ version, brokers: group.map(({ id }) => id) }))
     .sort((a, b) => (a.version < b.version ? -1 : 1))
 }

@@ -1,7 +1,7 @@
 // Lists why nodes do not serve, for `kdr diagnose`. The causes come from the same functions that a recovery uses, so
 // the operator sees in advance what the recovery would find.
 
-import { compact, groupBy } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { omitDigits, stripLogTimestamp } from '../../model/formats/log-lines.ts'
@@ -201,7 +201,7 @@ export const describeNodeCauses = (
     return !isQuoted(because) && !(kind === 'blank-disk' && verdict === 'complete-loss')
   }
 
-  const groups = [...groupBy(causes.filter(isNotYetNamed), ({ because }) => omitDigits(because)).values()]
+  const groups = [...Map.groupBy(causes.filter(isNotYetNamed), ({ because }) => omitDigits(because)).values()]
   const clauses = groups
     .slice(0, MAX_DESCRIBED_CAUSES)
     .flatMap(([first, ...alike]) => (first === undefined ? [] : describeCause(first, alike)))

@@ -3,7 +3,7 @@
 //
 // `kdr diagnose` first judges the servers, and then adds these findings. No recovery depends on them. Only the kinds in
 // `VERDICT_SOURCES` change the verdict.
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { advise, joinAdvice, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
@@ -175,10 +175,9 @@ const adviseOffsetReset = (
 ): { readonly effect: string; readonly command: string } => {
   const side = classifyOffset(first)
   const toReset = positions.filter((each) => each.group === first.group && classifyOffset(each) === side)
-  const topics = [...groupBy(toReset.slice(0, MAX_RESET_PARTITIONS), ({ topic }) => topic)].flatMap(([topic, rows]) => [
-    '--topic',
-    `${topic}:${sortIds(rows.map(({ partition }) => partition)).join()}`,
-  ])
+  const topics = [...Map.groupBy(toReset.slice(0, MAX_RESET_PARTITIONS), ({ topic }) => topic)].flatMap(
+    ([topic, rows]) => ['--topic', `${topic}:${sortIds(rows.map(({ partition }) => partition)).join()}`],
+  )
   const effect =
     side === 'before-start'
       ? 'to the oldest record that is left'

@@ -1,7 +1,6 @@
 // Computes how a failure affects clients. It counts the partitions that have no leader, refuse writes with acks=all, or
 // lack replicas, and names their topics.
 
-import { groupBy } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
@@ -255,7 +254,7 @@ export const describeClientAccess = (survey: Survey): string => {
   const outOfService = listNotServing(survey, ids)
   const unconfirmed = new Set(ids.filter((id) => !isBrokerUp(survey, id) && !outOfService.has(id)))
   const table = survey.partitions.value
-  const rows = groupBy([...table.rows()], (row) => {
+  const rows = Map.groupBy([...table.rows()], (row) => {
     const problem = classifyPartition(row, table, outOfService, unconfirmed)
     if (problem === 'leaderless' || problem === 'refusingWrites') return 'failing'
     return problem === 'unknown' || row.isr.some((id) => unconfirmed.has(id)) ? 'unknown' : 'working'

@@ -1,6 +1,6 @@
 // Lists unusual facts without judging them: what the running servers keep logging, and nearly full disks. They are for
 // the outage that no rule knows, and change neither the verdict nor the exit code. tight-limits.ts adds limits and quotas.
-import { groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { joinTruncated, sumBy, unique } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { escapeControlChars } from '../../model/escaping.ts'
 import { maskNumberedWords } from '../../model/formats/log-lines.ts'
@@ -54,7 +54,7 @@ export const noticeRepeatedLines = (survey: Survey, quoted: string) => {
     const server = { name: `${broker ?? node.name}`, isBroker: broker !== undefined }
     return pickLines(node, quoted).map((line) => ({ ...line, ...server }))
   })
-  return [...groupBy(all, ({ text, isBroker }) => `${isBroker} ${maskNumberedWords(text)}`).values()]
+  return [...Map.groupBy(all, ({ text, isBroker }) => `${isBroker} ${maskNumberedWords(text)}`).values()]
     .flatMap((same) =>
       same.slice(0, 1).map((first) => ({
         ...first,

@@ -2,7 +2,6 @@
 // (the rule "holds"), no, or not known. Each recovery scenario has its own rules, and `table.ts` puts them in order.
 // The end of this file has helpers for the rules about dead brokers.
 
-import { groupBy } from '../../collections.ts'
 import { advise, asNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { Evidence } from '../../model/evidence.ts'
@@ -251,7 +250,7 @@ export const describeUnknownBrokers = (facts: DiagnosisFacts): string => {
   const { unknown, nodesWithoutId } = groupBrokersNotUp(facts)
   const getBecause = (id: number): string => facts.status.get(id)?.because ?? ''
   // The reason is the part of the text after its last colon.
-  const byReason = groupBy(unknown, (id) => getBecause(id).slice(getBecause(id).lastIndexOf(': ') + 2))
+  const byReason = Map.groupBy(unknown, (id) => getBecause(id).slice(getBecause(id).lastIndexOf(': ') + 2))
   // A reason that several brokers share, for example a time-out, appears only once.
   const text = [...byReason].flatMap(([reason, ids]) =>
     ids.length === 1 ? ids.map(getBecause) : `kdr cannot tell whether brokers ${joinTruncated(ids)} serve: ${reason}`,

@@ -5,7 +5,7 @@
 // - `tight-limit` is only noticed, because kdr cannot see whether the clients are set up for the value.
 //
 // A usual choice, such as a compacted topic, is no finding until a broker logs refusals. Usual quotas share one `quota`.
-import { compact, groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import {
@@ -105,7 +105,7 @@ const judgeBrokerLimits = (facts: LimitFacts): readonly LimitFinding[] => {
     const limit = findViolatedLimit(setting, brokerCount)
     return limit === undefined || (hasAllowList && limit.key === PER_ADDRESS_LIMIT_KEY) ? [] : [{ ...setting, limit }]
   })
-  return [...groupBy(violations, ({ key, value }) => `${key}=${value}`).values()].flatMap((same) =>
+  return [...Map.groupBy(violations, ({ key, value }) => `${key}=${value}`).values()].flatMap((same) =>
     same.slice(0, 1).map((first) => {
       const { key, value, limit } = first
       const isRefusing = limit.usable !== undefined && Number(value) < limit.usable
@@ -168,7 +168,7 @@ const mayBeWriteBlock = ({ survey, limits, blocksBySize }: LimitFacts, name: str
 
 const judgeBatchLimits = (facts: LimitFacts): readonly LimitFinding[] => {
   const tight = listTightTopics(valueForDisplay(facts.survey.partitions, null)?.topics ?? [])
-  const groups = groupBy(tight, ({ name, key, bytes }) => `${key}=${bytes} ${mayBeWriteBlock(facts, name, bytes)}`)
+  const groups = Map.groupBy(tight, ({ name, key, bytes }) => `${key}=${bytes} ${mayBeWriteBlock(facts, name, bytes)}`)
   return [...groups.values()].flatMap((same) =>
     same.slice(0, 1).map(({ name, key, bytes }): LimitFinding => {
       const names = same.map((each) => each.name)
@@ -259,7 +259,7 @@ const judgeLoggedRefusals = (facts: LimitFacts): readonly LimitFinding[] => {
   const refusals = listBrokerIds(facts.survey).flatMap((broker) =>
     (findBrokerNode(facts.survey, broker)?.refusals ?? []).map((refusal): BrokerRefusal => ({ ...refusal, broker })),
   )
-  return [...groupBy(refusals, ({ kind }) => kind).values()].flatMap((same) => {
+  return [...Map.groupBy(refusals, ({ kind }) => kind).values()].flatMap((same) => {
     const findings = compact<LimitFinding>(
       same.map((it) =>
         it.kind === 'connection' ? judgeRefusedConnections(facts, it) : judgeRefusedRecords(facts, it),
@@ -308,5 +308,5 @@ const judgeQuotas = ({ limits, commands }: LimitFacts): readonly LimitFinding[] 
 /** Returns one finding for each setting. Of several, that is the first that fails the cluster. */
 export const judgeLimits = (facts: LimitFacts): readonly Omit<LimitFinding, 'key'>[] => {
   const all = [judgeLoggedRefusals, judgeBatchLimits, judgeBrokerLimits, judgeQuotas].flatMap((judge) => judge(facts))
-  return [...groupBy(all, ({ key }) => key).values()].flatMap(pickWorst).map(({ key: _, ...finding }) => finding)
+  return [...Map.groupBy(all, ({ key }) => key).values()].flatMap(pickWorst).map(({ key: _, ...finding }) => finding)
 }

@@ -1,7 +1,7 @@
 // Builds the diagnosis `unknown`, which says why kdr cannot judge a cluster, and how to make the missing information
 // readable.
 
-import { compact, groupBy } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import { adviseLogin } from '../../model/acl-advice.ts'
 import {
   advise,
@@ -196,7 +196,7 @@ export const findControllerDoubt = (survey: Survey): string | null => {
 /** Lists the checks that the survey could not finish, each once with its first reason. */
 export const listUnfinishedChecks = (survey: Survey): readonly string[] => {
   const view = getZooKeeperView(survey)
-  const byQuestion = groupBy(survey.unfinishedChecks ?? [], ({ question }) => question)
+  const byQuestion = Map.groupBy(survey.unfinishedChecks ?? [], ({ question }) => question)
   return compact([
     findControllerDoubt(survey),
     view !== null &&

@@ -507,8 +507,7 @@ export const checkUncleanOff = (now: BrokerSurvey, target: BrokerTarget): GuardR
  * lost, as opposed to being unable to read it.
  */
 type DiskFitness =
-  | { readonly fit: true }
-  | { readonly fit: false; readonly because: string; readonly stateKnown: boolean }
+  { readonly fit: true } | { readonly fit: false; readonly because: string; readonly stateKnown: boolean }
 
 const unfitDisk = (because: string, stateKnown: boolean): DiskFitness => ({
   fit: false,

@@ -10,7 +10,7 @@
 // not read. Such a copy is `harmful` if the records that it lacks were probably acknowledged.
 //
 // Users know this guard as UNCLEAN. They can overrule it only by accepting the loss of each partition.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { listLoggedSegments } from '../../model/damaged-files/table.ts'
@@ -164,7 +164,7 @@ const adviseOnLaggingCopies = (
   if (found.some(({ whole }) => whole.length === 0))
     return 'no replica has every record: keep a copy of the folders of these partitions, then accept a loss'
 
-  const bySource = groupBy(found, ({ behind }) => behind.ahead.broker)
+  const bySource = Map.groupBy(found, ({ behind }) => behind.ahead.broker)
   if (now.partitions.known && [...bySource.keys()].some((id) => !starting.includes(id) && isOutOfService(now, id)))
     return advise`${kdrNext('recover', 'multi-broker')} first starts or copies the replicas that have the records`
 

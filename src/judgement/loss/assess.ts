@@ -5,7 +5,7 @@
 //
 // A partition's `cut` is the offset at which the records from before the loss end.
 import type { RolledBackOffsets } from '../../backup/resets/rolled-back-logs.ts'
-import { groupBy, sumBy, unique } from '../../collections.ts'
+import { sumBy, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { classifyOffset } from '../../model/group-progress.ts'
 import { compareInventories, selectMissing } from '../../model/inventory/compare.ts'
@@ -450,7 +450,7 @@ export const mergeAssessments = (
   return concludeAssessment({
     ...main,
     alsoAgainst: rest.map(({ against }) => against),
-    partitions: Array.from(groupBy(rows, formatPartition).values(), (same) =>
+    partitions: Array.from(Map.groupBy(rows, formatPartition).values(), (same) =>
       mergePartitionAssessments(same[0] as PartitionAssessment, same),
     ),
     groups: main.groups === null ? null : [...groups.values()],

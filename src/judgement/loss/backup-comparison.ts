@@ -2,7 +2,7 @@
 // snapshot, is consistent in itself: only a backup shows what it lacks. A log's `epoch` is the latest leader epoch that
 // it knows, and `epochStart` is the offset at which that epoch began.
 import type { BackedUpLog, BackedUpLogs } from '../../backup/choose/newest-logs.ts'
-import { groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { joinTruncated, sumBy, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -61,7 +61,7 @@ export const compareWithBackup = (
   logs: readonly ComparedLog[],
   isCompared: (backedUp: BackedUpLog) => boolean = () => true,
 ): BackupComparison => {
-  const byPartition = groupBy(logs, formatPartition)
+  const byPartition = Map.groupBy(logs, formatPartition)
   const backedUpLogs = new Map(backup.logs.map((backedUp) => [formatPartition(backedUp), backedUp]))
   const listCopies = (backedUp: BackedUpLog) =>
     (byPartition.get(formatPartition(backedUp)) ?? []).filter((log) => isSameLog(backedUp, log))

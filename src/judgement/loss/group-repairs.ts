@@ -6,7 +6,7 @@
 // - A group is certain to skip records if it has not committed since a certain finding, or if the leader proves it now
 //   for this very cut. An offset that a later loss has left beyond the end proves nothing about an earlier cut.
 // - Any other group beyond a cut is only suspected: it may have been set back by hand, and have read on from there.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { placeOldOffset } from '../../model/old-offsets.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -83,7 +83,7 @@ const mayBeSameTopic = (one: string | null, other: string | null): boolean =>
 
 /** Returns a function that finds the repair which has settled a finding, if there is one. */
 export const indexPastRepairs = (repairs: readonly PastRepair[]) => {
-  const byPartition = groupBy(repairs, toGroupPartitionKey)
+  const byPartition = Map.groupBy(repairs, toGroupPartitionKey)
   return (finding: GroupPartition & Pick<GroupFinding, 'at' | 'cut'>): PastRepair | undefined =>
     byPartition
       .get(toGroupPartitionKey(finding))
@@ -144,7 +144,7 @@ const judgeFinding = (finding: GroupFinding, now: PresentOffset, isRecent: boole
 
 /** After several losses of one partition, the group goes back to the lowest cut. */
 const selectLowestCuts = (repairs: readonly OffsetRepair[]): readonly OffsetRepair[] =>
-  Array.from(groupBy(repairs, formatPartition).values(), (same) =>
+  Array.from(Map.groupBy(repairs, formatPartition).values(), (same) =>
     same.reduce((lowest, each) => (each.cut < lowest.cut ? each : lowest)),
   )
 
@@ -167,7 +167,7 @@ export const planGroupRepairs = (
     return (now && judgeFinding(finding, now, newestAt - finding.at <= MAX_SUSPICION_AGE_MS)) ?? []
   })
   return Array.from(
-    groupBy(judged, ({ finding }) => finding.group),
+    Map.groupBy(judged, ({ finding }) => finding.group),
     ([group, all]): GroupRepair => {
       // Proof in one partition covers all that the same loss has cut, but not the cuts of another loss.
       const provenBy = new Set(all.filter(({ isCertain }) => isCertain).map(({ finding }) => finding.source))

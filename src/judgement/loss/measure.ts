@@ -7,7 +7,7 @@
 //    Comparing within one epoch keeps new records from hiding a loss.
 // 3. Add the records that already were on no disk, and those that a tiered log has lost at its start.
 // 4. Note a doubt wherever the evidence is incomplete.
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
@@ -184,7 +184,7 @@ const addDiskDoubt = (
  * someone else has made an unclean election, perhaps of a log that was still being copied.
  */
 const buildForeignElectionCheck = ({ elections = [], returned = [] }: LossFacts) => {
-  const [electionsByName, returnedNames] = [groupBy(elections, ({ name }) => name), new Set(returned)]
+  const [electionsByName, returnedNames] = [Map.groupBy(elections, ({ name }) => name), new Set(returned)]
   return (name: string, recorded: readonly PartitionBaseline[]): boolean =>
     !returnedNames.has(name) &&
     recorded.some(

@@ -47,14 +47,7 @@ export interface RestoredPartitionReport {
  * - `compacted`: the log is complete, except for older values of the same keys.
  */
 export type PartitionLossState =
-  | GoodNews<'intact'>
-  | 'truncated'
-  | 'recreated'
-  | 'missing'
-  | 'expired'
-  | 'compacted'
-  | 'offline'
-  | 'not-comparable'
+  GoodNews<'intact'> | 'truncated' | 'recreated' | 'missing' | 'expired' | 'compacted' | 'offline' | 'not-comparable'
 
 /** The longest period in which the lost records can have been written. */
 export interface LossWindow {

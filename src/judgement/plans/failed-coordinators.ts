@@ -5,7 +5,7 @@
 //    Only their log shows the failure. A log without INFO lines would not show a later load, so it proves nothing.
 //
 // Such a copy is a stall with the cause `unloadable`, and replica-repairs.ts plans its repair.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { advise, kdr, type Message, nameLoss } from '../../model/advice.ts'
 import { type CoordinatorKind, findCoordinatorKind, TOPIC_BY_COORDINATOR } from '../../model/coordinators.ts'
 import { listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
@@ -102,9 +102,9 @@ export const listUnloadableReplicas = (now: SurveyWith<'brokers' | 'partitions'>
   const refusals = listCoordinatorRefusals(now)
   const isRefusing = (failure: LoadFailure) => refusals.some((each) => toReplicaKey(each) === toReplicaKey(failure))
   const signs = [...refusals, ...listLoggedFailures(now).filter((each) => !each.mayBeOld || isRefusing(each))]
-  const stalls = [...groupBy(signs, ({ row }) => formatPartition(row))].flatMap(([name, ofPartition]) => {
+  const stalls = [...Map.groupBy(signs, ({ row }) => formatPartition(row))].flatMap(([name, ofPartition]) => {
     const brokers = unique(ofPartition.map(({ broker }) => broker))
-    return [...groupBy(ofPartition, ({ broker }) => broker).values()].flatMap((ofCopy): ReplicaStall[] => {
+    return [...Map.groupBy(ofPartition, ({ broker }) => broker).values()].flatMap((ofCopy): ReplicaStall[] => {
       // A copy may have both signs.
       const failure: LoadFailure = Object.assign({}, ...ofCopy)
       const { row, broker } = failure

@@ -13,7 +13,7 @@
 //
 // A copy that a coordinator could not load is deleted only after the new coordinator was seen to serve.
 
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { findCoordinatorKind } from '../../model/coordinators.ts'
 import { hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
@@ -187,7 +187,7 @@ const limitDeletions = (
 
   // The earlier deletions have all received records, so their links work. Any other link gets one deletion as a trial.
   const provenLinks = new Set(earlierRefetches.flatMap((refetch) => listLinks(now, refetch)).map(String))
-  const byLink = groupBy(possible, (refetch) => String(listLinks(now, refetch)))
+  const byLink = Map.groupBy(possible, (refetch) => String(listLinks(now, refetch)))
   const allowed = [...byLink].flatMap(([link, onLink]) => (provenLinks.has(link) ? onLink : onLink.slice(0, 1)))
   const refetches = earlierRefetches.length === 0 ? allowed.slice(0, 1) : allowed
   return { refetches, postponed: possible.length - refetches.length }
@@ -202,13 +202,13 @@ export const planReplicaRepairs = (
   const curable = stalls.filter(({ instead }) => instead === null)
   const lifted = new Set(earlier.flatMap(({ throttled }) => throttled))
   const throttled = unique(curable.flatMap(({ cause, row }) => (cause === 'throttle' ? [row.topic] : [])))
-  const stallsOf = groupBy(curable, ({ row }) => formatPartition(row))
-  const movesOf = groupBy(
+  const stallsOf = Map.groupBy(curable, ({ row }) => formatPartition(row))
+  const movesOf = Map.groupBy(
     earlier.flatMap(({ moves }) => moves),
     formatPartition,
   )
   const refetched = earlier.flatMap(({ refetches }) => refetches)
-  const refetchesOf = groupBy(refetched, formatPartition)
+  const refetchesOf = Map.groupBy(refetched, formatPartition)
   const repairs = compact(
     unique([...stallsOf.keys(), ...movesOf.keys()]).map((name) => {
       const row = findRow(now, parsePartition(name))

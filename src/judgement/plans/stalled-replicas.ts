@@ -7,7 +7,7 @@
 // A "copy" is the log of a partition on one broker. A "link" is the connection over which one follower fetches from one
 // leader.
 
-import { compact, groupBy, sumBy, unique } from '../../collections.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
 import type { StepProgress } from '../../engine/step.ts'
 import { advise, joinAdvice, kdr, type Message, nameLoss } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -250,7 +250,7 @@ export const indexStalledLinks = (now: Survey, lagging: readonly ReplicaStall[])
     valueOrSafeChoice(now.reassigning, []).flatMap((move) => move.adding.map((id) => `${formatPartition(move)} ${id}`)),
   )
   const isBeingFilled = (stall: ReplicaStall) => adding.has(toReplicaKey(stall)) && (stall.end ?? 0) > 0
-  const byLink = groupBy(
+  const byLink = Map.groupBy(
     lagging.filter((stall) => mayBeCutOff(stall) && !isBeingFilled(stall)),
     ({ broker, row }) => `${broker} ${row.leader}`,
   )
@@ -265,7 +265,7 @@ export const indexStalledLinks = (now: Survey, lagging: readonly ReplicaStall[])
 const withholdDeletions = (now: Survey, lagging: readonly ReplicaStall[]): readonly ReplicaStall[] => {
   const listStalledOnLink = indexStalledLinks(now, lagging)
   const isDeletable = ({ cause, instead }: ReplicaStall) => cause === 'failed-fetcher' && instead === null
-  const failed = groupBy(lagging.filter(isDeletable), ({ row }) => formatPartition(row))
+  const failed = Map.groupBy(lagging.filter(isDeletable), ({ row }) => formatPartition(row))
 
   return lagging.map((stall) => {
     if (!isDeletable(stall)) return stall
@@ -295,7 +295,7 @@ export const explainLaggingReplicas = (now: SurveyWith<'lagging' | 'partitions'>
   if (now.lagging.value.length === 0) return []
 
   const moving = listReassigningPartitions(now)
-  const lagging = [...groupBy(now.lagging.value, ({ broker }) => broker)].flatMap(([broker, replicas]) => {
+  const lagging = [...Map.groupBy(now.lagging.value, ({ broker }) => broker)].flatMap(([broker, replicas]) => {
     if (listFailedLogDirs(now, broker).length > 0) return []
     const events = new Map(
       listEvents(now, broker).flatMap((each) => (isFetcherEvent(each) ? [[each.partition, each]] : [])),
@@ -320,7 +320,7 @@ export const listUncleanableReplicas = (now: SurveyWith<'brokers' | 'partitions'
   )
   const moving = listReassigningPartitions(now)
 
-  return [...groupBy(uncleanable, ({ row }) => formatPartition(row))].flatMap(([name, copies]) => {
+  return [...Map.groupBy(uncleanable, ({ row }) => formatPartition(row))].flatMap(([name, copies]) => {
     const brokers = copies.map(({ broker }) => broker)
     return copies.map(({ broker, event, row }): ReplicaStall => {
       const isCurable = DAMAGE_PATTERN.test(event.error ?? '') && listOtherCopies(now, row, brokers).length > 0
@@ -412,7 +412,7 @@ const takeStallSample = ({ takenAt }: Survey, lagging: readonly LaggingReplica[]
   at: takenAt,
   ends: new Map(lagging.map(({ partition, broker, end }) => [`${partition} ${broker}`, end])),
   left: new Map(
-    [...groupBy(lagging, ({ broker }) => broker)].map(([id, own]) => [id, sumBy(own, ({ behind }) => behind ?? 0)]),
+    [...Map.groupBy(lagging, ({ broker }) => broker)].map(([id, own]) => [id, sumBy(own, ({ behind }) => behind ?? 0)]),
   ),
 })
 
@@ -543,7 +543,7 @@ export const planThrottleRemoval = (
   now: SurveyWith<'throttles' | 'reassigning'>,
   topics: readonly string[] | null,
 ): readonly ThrottleRemoval[] => {
-  const movesByTopic = groupBy(now.reassigning.value, ({ topic }) => topic)
+  const movesByTopic = Map.groupBy(now.reassigning.value, ({ topic }) => topic)
   const throttles = now.throttles.value
   const isChosen = (name: string) => topics === null || topics.includes(name)
   const topicThrottles = throttles.filter(({ type }) => type === 'topic')

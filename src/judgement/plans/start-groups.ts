@@ -1,6 +1,6 @@
 // Divides a start order into groups of brokers that start together. The brokers of a group arrive in any order, and
 // some may never arrive. So they may have only partitions whose records do not depend on which replica is back first.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { formatPartition, isUncleanOffWhereRead, type PartitionRow } from '../../model/partitions.ts'
@@ -162,7 +162,7 @@ export const listStartGroups = (
     if (start.after.some((id) => failed.includes(id) || deferred.some(({ broker }) => broker === id)))
       deferred.push(start)
   const others = order.filter((start) => !deferred.includes(start))
-  return [...groupBy(others, ({ group }) => group).values(), ...deferred.map((start) => [start])]
+  return [...Map.groupBy(others, ({ group }) => group).values(), ...deferred.map((start) => [start])]
 }
 
 /**

@@ -194,7 +194,7 @@ const buildOrderFrom = (
     elections.filter(({ fit }) => fit.includes(broker) && !fit.some((id) => order.includes(id))).length
   const countFit = (broker: number) => elections.filter(({ fit }) => fit.includes(broker)).length
 
-  for (let remaining = [...brokers].sort((a, b) => a - b); remaining.length > 0; ) {
+  for (let remaining = [...brokers].sort((a, b) => a - b); remaining.length > 0;) {
     const [next] = remaining
       .filter(
         (broker) =>

@@ -6,7 +6,7 @@
 // advice and commands for each setting. `apart` says whether the platform keeps nodes of one kind on different
 // machines.
 
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { toEvidence } from '../../model/evidence.ts'
@@ -66,7 +66,7 @@ const failWithRemedy = (
 /** Groups the nodes of one role by machine, and returns the groups that have more than one node. */
 const groupBySharedMachine = (nodes: readonly ClusterNode[], role: NodeRole): readonly (readonly ClusterNode[])[] => {
   const placed = nodes.filter(({ roles, machine }) => roles.includes(role) && machine.known && machine.value !== null)
-  return [...groupBy(placed, ({ machine }) => machine.known && machine.value).values()].filter(
+  return [...Map.groupBy(placed, ({ machine }) => machine.known && machine.value).values()].filter(
     (onMachine) => onMachine.length > 1,
   )
 }

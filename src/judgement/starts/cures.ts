@@ -1,7 +1,7 @@
 // Says what a person must change before a node can start, whatever its role is. Every run that ends at a failed start
 // advises this, so that its next command is never only the one that has just failed.
 
-import { compact, groupBy } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import { advise, joinAdvice, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
@@ -80,7 +80,7 @@ export const adviseCures = (now: Survey, nodes: readonly ClusterNode[], fallback
   const cures = nodes.flatMap((node) =>
     compact([findCure(now, node) ?? fallback]).map((cure) => ({ name: node.name, cure })),
   )
-  const lines = [...groupBy(cures, ({ cure }) => spellCommands(cure)).values()].map(
+  const lines = [...Map.groupBy(cures, ({ cure }) => spellCommands(cure)).values()].map(
     (same) => advise`on ${joinTruncated(same.map(({ name }) => name))}: ${same[0]?.cure}`,
   )
   return lines.length === 0 ? null : joinAdvice(lines.slice(0, MAX_CURES), '; ')
@@ -113,7 +113,7 @@ export const listLimitsToRaise = (now: Survey, brokers: readonly number[]): read
     const { kind, instead } = classifyFailure(now, id)
     return (kind === 'open-files' || kind === 'oom') && typeof instead === 'string' ? [{ id, instead }] : []
   })
-  return [...groupBy(limits, ({ instead }) => instead)].map(
+  return [...Map.groupBy(limits, ({ instead }) => instead)].map(
     ([advice, same]) => `on ${nameBrokers(same.map(({ id }) => id))}, ${advice}`,
   )
 }

@@ -1,6 +1,6 @@
 // Names the setting that points to a data folder. A typing error in its path looks like a disk that is empty, gone or
 // of another cluster, and kdr cannot tell the two apart. So the operator checks the path before any advice for a loss.
-import { groupBy, joinTruncated } from '../../collections.ts'
+import { joinTruncated } from '../../collections.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { lacksItsData } from '../../model/disks.ts'
 import { valueForDisplay } from '../../model/known.ts'
@@ -56,7 +56,7 @@ export const listFoldersOfOtherCluster = (now: Survey, clusterId: string | null)
 const MAX_NAMED_FOLDERS = 3
 
 const adviseCheck = (folders: readonly NodeFolder[]): string => {
-  const names = [...groupBy(folders, ({ key, path }) => `${key} (${path})`)].map(
+  const names = [...Map.groupBy(folders, ({ key, path }) => `${key} (${path})`)].map(
     ([setting, same]) => `${setting} of ${joinTruncated(same.map(({ node }) => node))}`,
   )
   return `first check ${joinTruncated(names, MAX_NAMED_FOLDERS)}: a wrong path looks like a lost disk`

@@ -1,6 +1,6 @@
 // Compares the settings by which nodes find their quorum. A difference in addresses is never proof, because one server
 // may have many names. So it explains a failure, and forbids no start. Only the ids of the voters can prove a fault.
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { parseZooKeeperConnect } from '../../model/formats/zookeeper-data.ts'
 import { isKnownAs, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
@@ -111,7 +111,7 @@ export const adviseOnMissingLeader = (now: Survey, brokers: readonly number[], r
 /** Groups the nodes whose setting is known by its value. */
 const groupBySetting = (nodes: readonly ClusterNode[]): readonly (readonly ClusterNode[])[] => {
   const read = nodes.filter((node) => getQuorumSetting(node) !== null)
-  return [...groupBy(read, (node) => getQuorumSetting(node)?.entries.join()).values()]
+  return [...Map.groupBy(read, (node) => getQuorumSetting(node)?.entries.join()).values()]
 }
 
 /** Says which of these nodes have which setting. The text is empty if kdr could read none. */

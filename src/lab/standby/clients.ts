@@ -7,7 +7,6 @@ import kafkajs, { type Consumer, type Kafka, type Producer, type ProducerBatch }
 import { loadKafkajs } from '../../adapters/kafka/connection/kafkajs.ts'
 import { createSocketFactory } from '../../adapters/kafka/connection/socket.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
-import { groupBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { LAB_LOGIN } from '../../model/lab.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -23,7 +22,7 @@ const NO_RETRIES = { retries: 0, restartOnFailure: async () => false }
 
 const toBatch = (messages: readonly DrillMessage[]): ProducerBatch => ({
   acks: -1,
-  topicMessages: [...groupBy(messages, ({ topic }) => topic)].map(([topic, ofTopic]) => ({
+  topicMessages: [...Map.groupBy(messages, ({ topic }) => topic)].map(([topic, ofTopic]) => ({
     topic,
     messages: [...ofTopic],
   })),
@@ -52,7 +51,7 @@ const createSender = (kafka: Kafka, transactional: boolean): DrillClients['send'
       const transaction = await current.transaction()
       // Send to one partition at a time. Otherwise, if one broker failed, kafkajs would repeat the requests that other
       // brokers have not answered yet, with new sequence numbers, and so write duplicates.
-      for (const part of groupBy(messages, formatPartition).values())
+      for (const part of Map.groupBy(messages, formatPartition).values())
         await transaction.sendBatch(toBatch(part)).catch(async (error: unknown) => {
           await transaction.abort().catch(() => {})
           throw error
@@ -100,7 +99,7 @@ const runGroupMember = async (
   })
 
   // Commit at every interval, and once more after the signal is aborted.
-  for (let isLastCommit = false; !isLastCommit && !hasCrashed; ) {
+  for (let isLastCommit = false; !isLastCommit && !hasCrashed;) {
     await systemClock.sleep(COMMIT_INTERVAL_MS, signal).catch(() => {})
     isLastCommit = signal.aborted
     if (positions.size > 0) await consumer.commitOffsets([...positions.values()])

@@ -53,7 +53,7 @@ const computeLz4MaxSize = (data: Buffer, from = 0, to = data.length): number => 
   const maxBlockBytes = 1 << (8 + 2 * ((data.readUInt8(from + 5) >> 4) & 7))
   const blockSumBytes = (flags & LZ4_FLAG.blockSums) === 0 ? 0 : 4
   let maxSize = 0
-  for (let at = from + computeLz4HeaderBytes(flags); at + 4 <= to; ) {
+  for (let at = from + computeLz4HeaderBytes(flags); at + 4 <= to;) {
     const size = data.readUInt32LE(at)
     if (size === 0) break
     const length = size & ~LZ4_UNCOMPRESSED_BIT
@@ -119,7 +119,7 @@ const findXerialBlockEnd = (data: Buffer, at: number, to: number): number => {
 const computeSnappySize = (data: Buffer, from: number, to: number): number => {
   if (!isXerialFrame(data, from, to)) return readSnappyLength(data, from, to)
   let size = 0
-  for (let at = from + XERIAL_HEADER_BYTES; at < to; ) {
+  for (let at = from + XERIAL_HEADER_BYTES; at < to;) {
     const end = findXerialBlockEnd(data, at, to)
     size += readSnappyLength(data, at + 4, end)
     at = end
@@ -130,7 +130,7 @@ const computeSnappySize = (data: Buffer, from: number, to: number): number => {
 const splitSnappyBlocks = (data: Buffer): readonly Buffer[] => {
   if (!isXerialFrame(data, 0, data.length)) return [data]
   const blocks: Buffer[] = []
-  for (let at = XERIAL_HEADER_BYTES; at < data.length; ) {
+  for (let at = XERIAL_HEADER_BYTES; at < data.length;) {
     const end = findXerialBlockEnd(data, at, data.length)
     blocks.push(data.subarray(at + 4, end))
     at = end

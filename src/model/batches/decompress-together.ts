@@ -131,7 +131,7 @@ const appendSnappyBlock = (source: Buffer, from: number, to: number, input: Join
 const appendSnappyData = (source: Buffer, { from, to }: DataRange, input: JoinedInput): number => {
   if (!isXerialFrame(source, from, to)) return appendSnappyBlock(source, from, to, input)
   let length = 0
-  for (let at = from + XERIAL_HEADER_BYTES; at < to; ) {
+  for (let at = from + XERIAL_HEADER_BYTES; at < to;) {
     const end = at + 4 + source.readUInt32BE(at)
     if (end > to) return Number.NaN
     length += appendSnappyBlock(source, at + 4, end, input)

@@ -401,7 +401,7 @@ export const encodeBatches = (
   options: { readonly codec: number; readonly maxBytes: number },
 ): EncodedBatch[] => {
   const batches: EncodedBatch[] = []
-  for (let at = 0; at < records.length; ) {
+  for (let at = 0; at < records.length;) {
     const encoded = encodeNextBatch(records, at, options)
     batches.push(encoded)
     at += encoded.count

@@ -1,5 +1,5 @@
-// The zstd library, for batches and for segments. kdr does not use Node's own zstd: it exists only since Node 22.15,
-// and that of Node 24.16 drops a second frame and accepts a truncated one, both without an error.
+// The zstd library, for batches and for segments. kdr does not use Node's own zstd: that of Node 26.0 drops a second
+// frame and accepts a truncated one, both without an error.
 // The library cannot stop at a size, so call `computeZstdMaxSize` before it decodes.
 import { KIB } from '../../units.ts'
 import { loadNativeLibrary } from './native-libraries.ts'
@@ -43,7 +43,7 @@ const computeHeaderBytes = (flags: number): number => {
  */
 export const computeZstdMaxSize = (data: Buffer, from = 0, to = data.length): number => {
   let maxSize = 0
-  for (let at = from; at < to; ) {
+  for (let at = from; at < to;) {
     const magic = at + 8 <= to ? data.readUInt32LE(at) : 0
     if ((magic & ~0xf) === SKIPPABLE_FRAME_MAGIC) {
       at += 8 + data.readUInt32LE(at + 4)
@@ -52,7 +52,7 @@ export const computeZstdMaxSize = (data: Buffer, from = 0, to = data.length): nu
     if (magic !== FRAME_MAGIC) throw new Error('this is not a zstd frame')
     const flags = data[at + 4] as number
     at += computeHeaderBytes(flags)
-    for (let isLastBlock = false; !isLastBlock; ) {
+    for (let isLastBlock = false; !isLastBlock;) {
       if (at + 3 > to) throw new Error('the zstd frame is incomplete')
       const header = data.readUIntLE(at, 3)
       const type = (header >> 1) & 3

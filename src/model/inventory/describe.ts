@@ -1,5 +1,5 @@
 // Puts the result of a comparison of inventories into words.
-import { groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { joinTruncated, sumBy, unique } from '../../collections.ts'
 import { plural } from '../../units.ts'
 import { describeAcl } from '../contents.ts'
 import { formatPartition } from '../partitions.ts'
@@ -53,7 +53,7 @@ export const sumMissingRecords = (items: readonly MissingItem[]): number =>
 /** Returns one text for each kind of these items, such as `SCRAM users alice, bob` or `30 records of orders-1`. */
 export const describeMissing = (items: readonly MissingItem[], limit = 3): readonly string[] =>
   Array.from(
-    groupBy(items, ({ kind }) => kind),
+    Map.groupBy(items, ({ kind }) => kind),
     ([kind, same]) => {
       const names = unique(same.map(nameItem))
       const count =
@@ -68,6 +68,6 @@ export const describeMissing = (items: readonly MissingItem[], limit = 3): reado
 /** Returns one text for each reason, such as `ACLs, quotas (a saved state does not have them)`. */
 export const describeUncompared = (parts: readonly UncomparedPart[]): readonly string[] =>
   Array.from(
-    groupBy(parts, ({ why }) => why),
+    Map.groupBy(parts, ({ why }) => why),
     ([why, same]) => `${unique(same.map(({ kind }) => `${NOUNS[kind]}s`)).join(', ')} (${why})`,
   )

@@ -9,7 +9,7 @@
 // 4. Raise the id counter with a placeholder, so that new schemas do not get ids that old records have.
 //
 // `planIdSkip` does only the last of these, for a topic that has gone back in time.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import {
   getSubjectContext,
   isIdPlaceholder,
@@ -74,8 +74,7 @@ const findPlaceholderId = (versions: readonly SchemaVersion[], context: string):
  * topic may have lost. The journals of an older kdr lack them.
  */
 export type SchemaIdsInUse =
-  | { readonly topic: string; readonly highestId: number }
-  | ({ readonly topic: string } & GivenSchemaIds)
+  { readonly topic: string; readonly highestId: number } | ({ readonly topic: string } & GivenSchemaIds)
 
 /**
  * Plans the placeholders that raise the id counter of every context far above the ids in use, and above those of
@@ -172,7 +171,7 @@ const relocateVersions = (
   all: readonly SchemaVersion[],
   newIds: ReadonlyMap<string, number>,
 ) =>
-  [...groupBy(displaced, ({ subject }) => subject)].flatMap(([subject, versions]) => {
+  [...Map.groupBy(displaced, ({ subject }) => subject)].flatMap(([subject, versions]) => {
     const highestVersion = all.reduce(
       (most, each) => (each.subject === subject ? Math.max(most, each.version) : most),
       0,
@@ -210,7 +209,7 @@ const encodeMoves = (moves: ReturnType<typeof relocateVersions>, staying: readon
  */
 const compareVersions = (live: readonly SchemaVersion[], saved: readonly SchemaVersion[]) => {
   const [liveByVersion, savedByVersion] = [indexByVersion(live), indexByVersion(saved)]
-  const savedById = groupBy(saved, toIdKey)
+  const savedById = Map.groupBy(saved, toIdKey)
   const newcomers = live.filter((each) => !isOwnSubject(each) && !isSame(each, savedByVersion.get(toVersionKey(each))))
   const clashes = newcomers.flatMap((each): readonly SchemaClash[] =>
     (savedById.get(toIdKey(each)) ?? [])
@@ -267,7 +266,7 @@ export const planSchemaMerge = (
   const inTheWay = newcomers.filter((each) => restoredByVersion.has(toVersionKey(each)) || newIds.has(toIdKey(each)))
   // All new versions of such a subject move, so that they keep their order.
   const crowdedSubjects = new Set(inTheWay.map(({ subject }) => subject))
-  const byFate = groupBy(newcomers, ({ subject }) => (crowdedSubjects.has(subject) ? 'moves' : 'stays'))
+  const byFate = Map.groupBy(newcomers, ({ subject }) => (crowdedSubjects.has(subject) ? 'moves' : 'stays'))
   const [keptSaved, all] = [saved.filter((each) => !withheld.has(each)), [...live, ...saved]]
   const moves = relocateVersions(byFate.get('moves') ?? [], keptSaved, all, newIds)
 

@@ -1,6 +1,5 @@
 // Finds what the unfinished and the abandoned runs of a cluster have left changed, for the diagnosis and the handover.
 
-import { groupBy } from '../../collections.ts'
 import { readAbandonAttempt } from '../../engine/abandonment.ts'
 import { MAX_INCIDENT_IDLE_MS } from '../../engine/incident.ts'
 import { findMarkedChanges, markUnchecked } from '../../engine/left-changes/check.ts'
@@ -110,7 +109,7 @@ export const findLeftChanges = async (
   )
   const sources = { ...request, ...ofRuns, ports: world.ports, observe: world.observe }
   const observed = await Promise.all(
-    Array.from(groupBy(current, ({ move }) => move?.kind).values(), (group) => {
+    Array.from(Map.groupBy(current, ({ move }) => move?.kind).values(), (group) => {
       const move = group[0]?.move
       return observeLeftChanges(
         group,

@@ -20,7 +20,7 @@ import {
   listUserTopics,
   sharesTopic,
 } from '../../backup/resets/states.ts'
-import { groupBy, sumBy, unique } from '../../collections.ts'
+import { sumBy, unique } from '../../collections.ts'
 import { countLostByPartition } from '../../engine/incident.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { errorMessage, onKdrError, unlessAborted } from '../../errors.ts'
@@ -284,7 +284,7 @@ const mayExceedCount = ({ note, lacking }: Truncation): boolean =>
 const countLostTopicRecords = (topics: readonly ShrunkenTopic[], isMinimum: boolean) => {
   if (!isMinimum) return { records: sumBy(topics, ({ lost, records }) => Math.min(lost, records?.had ?? lost)) }
   // Notes against different backups may count the same records, so only the largest loss of each topic is sure.
-  const counts = Array.from(groupBy(topics, ({ name }) => name).values(), (same) =>
+  const counts = Array.from(Map.groupBy(topics, ({ name }) => name).values(), (same) =>
     Math.max(...same.map(({ atLeast, records }) => atLeast ?? records?.gone ?? 0)),
   )
   // With 0, the metric of lost records would raise no alert.
@@ -345,7 +345,7 @@ const toSmallLoss = async (
   const names = unique(topics.map(({ name }) => name))
   const parts = [last, ...losses.toReversed()].flatMap((loss) => loss.backups.map((backup) => ({ ...loss, backup })))
   const sources = Array.from(
-    groupBy(parts, ({ backup }) => backup),
+    Map.groupBy(parts, ({ backup }) => backup),
     ([backup, own]) => ({
       backup,
       topics: unique(own.flatMap((loss) => [...loss.topics.map(({ name }) => name), ...loss.suspected])),

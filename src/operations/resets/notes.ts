@@ -19,7 +19,7 @@ import {
   selectStateBackups,
   sharesTopic,
 } from '../../backup/resets/states.ts'
-import { compact, groupBy, omitUndefined, pick, unique } from '../../collections.ts'
+import { compact, omitUndefined, pick, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { NO_DELETIONS, type TopicDeletions } from '../../judgement/deleted-topics.ts'
 import { kdr } from '../../model/advice.ts'
@@ -142,7 +142,7 @@ const listLoadNotes = (
   table: ResetContext['table'],
   at: Instant,
 ): readonly NewNote[] => {
-  const topics = [...groupBy(loaded?.partitions ?? [], ({ target }) => target)].flatMap(([name, partitions]) => {
+  const topics = [...Map.groupBy(loaded?.partitions ?? [], ({ target }) => target)].flatMap(([name, partitions]) => {
     const topic = table.topic(name)
     if (topic === undefined || !isUserTopic(name)) return []
     const former = loaded?.formers?.get(name)

@@ -92,14 +92,7 @@ export interface RecoveryLoopDeps<State extends DiagnosedState> {
  * - `dry-run`: kdr has shown the first recovery, and cannot know the state after it.
  */
 export type RecoveryEnd =
-  | 'healthy'
-  | 'by-hand'
-  | 'decision'
-  | 'unknown'
-  | 'locked'
-  | 'no-progress'
-  | 'run-stopped'
-  | 'dry-run'
+  'healthy' | 'by-hand' | 'decision' | 'unknown' | 'locked' | 'no-progress' | 'run-stopped' | 'dry-run'
 
 export interface RecoveryAttempt {
   readonly request: RecoveryRequest
@@ -200,7 +193,7 @@ const awaitsSessionEnd = ({ survey, diagnosis: { verdict, brokers } }: Diagnosed
 const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopDeps<State>): Promise<State> => {
   const began = deps.now()
   const seenStates = new Set<string>()
-  for (let changedAt = began; ; ) {
+  for (let changedAt = began; ;) {
     const state = await deps.diagnose()
     const [key, now] = [`${computeStateKey(state)} ${countMissingReplicas(state.survey)}`, deps.now()]
     if (!seenStates.has(key)) changedAt = now

@@ -6,7 +6,6 @@ import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { ABANDONED_COPY_CHAIN_PREFIX } from '../../backup/read/chain-ids.ts'
 import { listSavedEnds } from '../../backup/recover/client-writes.ts'
 import type { ArchiveSource, RestoreChain } from '../../backup/restore/options.ts'
-import { groupBy } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { hasCode, KdrError, onKdrError } from '../../errors.ts'
 import { isIdPlaceholder } from '../../model/schema-registry.ts'
@@ -153,7 +152,7 @@ const findCompleteCopies = async (
   const read = async (name: string) => {
     const chain = await source.open(name, createReadReporter(world), signal)
     const complete = chain.archives.flatMap(({ manifest }) => {
-      const rowsByTopic = groupBy(manifest.partitions, ({ topic }) => topic)
+      const rowsByTopic = Map.groupBy(manifest.partitions, ({ topic }) => topic)
       return topics.flatMap(({ topic, live }) => {
         const rows = (rowsByTopic.get(topic) ?? []).filter(({ topicId }) => topicId === live.shape.id)
         return !copies.has(topic) && countUnsaved(live, listSavedEnds(manifest, rows)) === 0 ? [topic] : []

@@ -5,7 +5,7 @@
 //
 // No task relies on the result of an earlier one. Each reads the cluster and the store, so a resume may begin anywhere.
 
-import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
+import { compact, joinTruncated, unique } from '../../collections.ts'
 import { type Guard, inspect, perform, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
@@ -166,7 +166,7 @@ const describeDeletion = (
     unsaved.length > 0 &&
       `${joinDeletedTopicNames(unsaved)}: empty, or only records of ${chosen?.name ?? 'the backup'}`,
     ...Array.from(
-      groupBy(saved, ({ copy }) => copy),
+      Map.groupBy(saved, ({ copy }) => copy),
       ([copy, same]) =>
         `${joinDeletedTopicNames(same)}: ${copy === null ? 'kdr saves the records first' : `saved as ${copy}`}`,
     ),
@@ -179,7 +179,7 @@ const describeDeletion = (
 }
 
 const describeStayingTopics = (topics: readonly RestoredTopic[]): readonly string[] =>
-  [...groupBy(topics, ({ stays }) => stays)].flatMap(([reason, same]) =>
+  [...Map.groupBy(topics, ({ stays }) => stays)].flatMap(([reason, same]) =>
     reason === null ? [] : `these topics stay, because ${REASONS_TO_STAY[reason]}: ${joinDeletedTopicNames(same)}`,
   )
 

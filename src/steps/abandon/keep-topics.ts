@@ -10,7 +10,7 @@ import {
   getRetentionMs,
   hasUnlimitedRetention,
 } from '../../backup/restore/topic-configs.ts'
-import { compact, groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
 import { KEEP_TOPICS_ID } from '../../engine/abandonment.ts'
 import { act, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
@@ -152,7 +152,7 @@ const findExpiries = async (
 ): Promise<readonly Expiry[]> => {
   const [defaults, signal] = [findBrokerDefaults(now.contents), world.clock.deadline(BUDGET.deadline)]
   const expiries: Expiry[] = []
-  for (const [retention, same] of groupBy(topics, ({ plan }) => getRetentionMs(plan.final, defaults))) {
+  for (const [retention, same] of Map.groupBy(topics, ({ plan }) => getRetentionMs(plan.final, defaults))) {
     const rows = listPlannedExtents(restore, same).filter(({ start, end }) => end > start)
     const read = (time: Instant) =>
       readFirstOffsetsSince(
@@ -166,7 +166,7 @@ const findExpiries = async (
       const orEnd = (offset = -1n) => (offset < 0n ? end : offset)
       return { ...plan, old: Number(orEnd(young[index]) - orEnd(oldest[index])) }
     })
-    const byTopic = groupBy(counted, ({ target }) => target)
+    const byTopic = Map.groupBy(counted, ({ target }) => target)
     for (const { topic, plan } of same) {
       // kdr does not know the size of a half-loaded partition, so any limit by size may delete records.
       const hasSizeLimit = getRetentionBytes(plan.final, defaults) !== null
@@ -189,7 +189,7 @@ const describeTopicsLackingRecords = (
   restore: AbandonedRestore,
   { present, absent }: RestoredTopics,
 ): readonly string[] => {
-  const plans = groupBy(restore.plan?.partitions ?? [], ({ target }) => target)
+  const plans = Map.groupBy(restore.plan?.partitions ?? [], ({ target }) => target)
   const countAll = (topic: string) => sumBy(plans.get(topic) ?? [], ({ records }) => records)
   const describe = (each: RestoredTopic): string | false => {
     const { topic, journalled, live, plan, stays } = each

@@ -6,7 +6,7 @@ import { formatRetentionCommand } from '../../backup/restore/options.ts'
 import { matchRunTopic } from '../../backup/restore/restore-run.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { hasUnlimitedRetention } from '../../backup/restore/topic-configs.ts'
-import { compact, groupBy, joinTruncated } from '../../collections.ts'
+import { compact, joinTruncated } from '../../collections.ts'
 import type { AbandonOptions } from '../../engine/abandonment.ts'
 import { inspect, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
@@ -50,7 +50,7 @@ const BUDGET = { expected: seconds(2), deadline: minutes(10) }
 
 const describeAbandonedTopics = (topics: readonly RestoredTopic[]): string =>
   Array.from(
-    groupBy(topics.filter(isChangedByRun), ({ stays }) => (stays === 'opened' ? 'open to clients' : 'unfinished')),
+    Map.groupBy(topics.filter(isChangedByRun), ({ stays }) => (stays === 'opened' ? 'open to clients' : 'unfinished')),
     ([state, same]) => `${state}: ${joinTruncated(listTopicNames(same), 10)}`,
   ).join('; ') || 'the cluster has no topic of the restore'
 
@@ -117,7 +117,7 @@ const adviseOnRemainingTopics = ({ options, chosen, kind }: AbandonedRestore, to
   const remaining = topics.filter(
     (each) => isChangedByRun(each) && (each.journalled.mayHaveRecords || each.stays === 'opened'),
   )
-  return [...groupBy(remaining, ({ stays }) => stays)].flatMap(([reason, same]): readonly FollowUp<Message>[] => {
+  return [...Map.groupBy(remaining, ({ stays }) => stays)].flatMap(([reason, same]): readonly FollowUp<Message>[] => {
     if (reason === null) return []
     const text = `kdr has not deleted these topics, because ${REASONS_TO_STAY[reason]}`
     const isSchemas = ({ topic }: RestoredTopic) => reason === 'registry' || topic === '_schemas'

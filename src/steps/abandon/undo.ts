@@ -1,6 +1,6 @@
 // Turns the task that takes a temporary change back into one that acts only if that is safe now. In a recovery, a
 // refusal ends the run. Here the change stays instead, and the ending says why.
-import { compact, groupBy } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import { describeRefusal, runGuards } from '../../engine/approval.ts'
 import { checkLeftChanges, listLeftAspects } from '../../engine/left-changes/check.ts'
 import { describeLeftChanges } from '../../engine/left-changes/describe.ts'
@@ -119,7 +119,7 @@ export const explainKeptChanges = ({ run, reasons }: UndoContext): Step =>
     budget: { expected: seconds(1) },
     brief: true,
     resolve: async ({ selection }) => {
-      const alike = groupBy([...reasons], ([{ action }, why]) => `${action} ${spellCommands(why)}`)
+      const alike = Map.groupBy([...reasons], ([{ action }, why]) => `${action} ${spellCommands(why)}`)
       const kept = [...alike.values()].map((all) =>
         spellCommands(
           describeKept(

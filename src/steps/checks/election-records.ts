@@ -1,6 +1,6 @@
 // Finds out what has become of the partitions whose in-sync replicas had all lost their disks. The journals say which
 // unclean elections kdr has made. A planned election counts for nothing: the operator may have declined it.
-import { compact, groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
 import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
 import { listLostIsr } from '../../judgement/loss/disk-loss.ts'
 import { isElectedSince } from '../../judgement/loss/measure.ts'
@@ -90,7 +90,7 @@ export const listReturnedReplicas = async (
   baselines: readonly RecordLossBaseline[],
   elections: readonly JournalledElection[],
 ): Promise<readonly string[]> => {
-  const electionsByName = groupBy(elections, ({ name }) => name)
+  const electionsByName = Map.groupBy(elections, ({ name }) => name)
   const awaited = baselines.flatMap(({ ends, takenAt }) =>
     Object.entries(ends).flatMap(([name, baseline]) =>
       electionsByName.get(name)?.some((election) => isElectedSince(baseline, election))
@@ -99,7 +99,7 @@ export const listReturnedReplicas = async (
     ),
   )
   const returned: string[] = []
-  for (const [broker, partitions] of groupBy(awaited, (each) => each.broker)) {
+  for (const [broker, partitions] of Map.groupBy(awaited, (each) => each.broker)) {
     const node = findBrokerNode(now, broker)
     if (node === undefined) continue
     // A disk that kdr cannot read leaves the loss in doubt.

@@ -1,7 +1,6 @@
 // The check that follows the last change of a recovery, which is the election of the preferred leaders. It counts the
 // old records that any election has taken, be it kdr's or Kafka's own. It also names the running replicas whose
 // election would do that later.
-import { groupBy } from '../../collections.ts'
 import { inspect, nothingUnless, type Step } from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { findStopRefusal } from '../../judgement/diagnosis/at-risk.ts'
@@ -87,7 +86,7 @@ export const findTrimmedBrokers = async (reader: LogStartReader, now: Survey, st
     repair: adviseBrokerReplicaRepair(now, reader.platform.commands, broker, replicas),
   })
   if (found.known && found.value.length === 0) return null
-  return mapKnown(found, (all) => [...groupBy(all, ({ broker }) => broker)].map(toBroker))
+  return mapKnown(found, (all) => [...Map.groupBy(all, ({ broker }) => broker)].map(toBroker))
 }
 
 const summarizeOldRecordLoss = ({ lost, trimmed }: OldRecordsCheck): string =>
@@ -119,7 +118,7 @@ export const checkOldRecords = (disks: ReplicaDisks, through: () => readonly num
       const lost = disks.leaderStarts.countLost(baselines)
       const followers = await disks.leaderStarts.findRunning(world, now, listFollowers(now, through()))
       const trimmed = followers.known ? followers.value : []
-      const followUps = [...groupBy(trimmed, ({ broker }) => broker)].map(([broker, onBroker]) =>
+      const followUps = [...Map.groupBy(trimmed, ({ broker }) => broker)].map(([broker, onBroker]) =>
         adviseBrokerReplicaRepair(now, world.platform.commands, broker, onBroker),
       )
 

@@ -8,7 +8,7 @@ import { withTopicLoads } from '../../backup/recover/topic-loads.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { RestoreArchive } from '../../backup/restore/options.ts'
 import { FIND_JUMPS_STEP_ID } from '../../backup/restore/step-ids.ts'
-import { groupBy, joinTruncated, joinTruncatedBy, sumBy } from '../../collections.ts'
+import { joinTruncated, joinTruncatedBy, sumBy } from '../../collections.ts'
 import { type Decision, decide, type Step } from '../../engine/step.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
 import type { Message } from '../../model/advice.ts'
@@ -77,7 +77,7 @@ const listJumpedGroups = async (
   const { groups: set, left, shareGroups } = groups.value()
   const planned = new Map([...set, ...left].map(({ group, offsets }) => [group, offsets]))
   const jumped: JumpedGroup[] = []
-  for (const [group, own] of groupBy(jumps, (jump) => jump.group)) {
+  for (const [group, own] of Map.groupBy(jumps, (jump) => jump.group)) {
     const offsets: JumpedOffset[] = []
     for (const { partition, seenAt, isCertain, ...jump } of own.toSorted((a, b) => a.partition - b.partition)) {
       const present = planned.get(group)?.find((row) => row.topic === topic && row.partition === partition)
@@ -101,7 +101,7 @@ const listAllJumpedGroups = async (
   const jumped: JumpedGroup[] = []
   for (const topic of sources.listTopics())
     if (topic.sources.purged !== null) jumped.push(...(await listJumpedGroups(restore, topic, sources, world, signal)))
-  return Array.from(groupBy(jumped, ({ group }) => group).values(), (same) => ({
+  return Array.from(Map.groupBy(jumped, ({ group }) => group).values(), (same) => ({
     ...(same[0] as JumpedGroup),
     offsets: same.flatMap(({ offsets }) => offsets),
   }))

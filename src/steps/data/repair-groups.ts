@@ -1,7 +1,7 @@
 // The steps of `kdr recover offsets --after-loss` that set the chosen groups back, read their offsets again and report.
 // They leave an offset alone that its group has changed since the plan, so that a resume sets no group back twice.
 import { getBackupStatus } from '../../backup/format/manifest.ts'
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
 import { act, decide, type Step, type StepProgress, verify } from '../../engine/step.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
@@ -34,7 +34,7 @@ const refreshOffsetRepairs = (now: Survey, offsets: readonly OffsetRepair[]): re
 
 const selectUnset = (offsets: readonly OffsetRepair[]) => offsets.filter(({ before, offset }) => before !== offset)
 
-const byGroup = (offsets: readonly OffsetRepair[]) => [...groupBy(offsets, ({ group }) => group)]
+const byGroup = (offsets: readonly OffsetRepair[]) => [...Map.groupBy(offsets, ({ group }) => group)]
 
 const describeRepair = ({ group, repeats }: PlannedRepair, offsets: readonly OffsetRepair[]): string =>
   `${group} reads ${plural(repeats, 'record')} again: ` +

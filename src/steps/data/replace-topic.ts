@@ -8,7 +8,7 @@ import { createBackup } from '../../backup/create/create-backup.ts'
 import type { BackupEventListener, CreateBackupOptions } from '../../backup/create/options.ts'
 import { maxOffset } from '../../backup/offsets.ts'
 import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/chain-ids.ts'
-import { compact, groupBy, inChunks, joinTruncated, sumBy } from '../../collections.ts'
+import { compact, inChunks, joinTruncated, sumBy } from '../../collections.ts'
 import { act, type Guard, perform, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
@@ -222,7 +222,7 @@ const readTopicExtents = async ({ backup, kafka }: WriteWorld, names: readonly s
     own.map((_, partition) => ({ topic: name, partition })),
   )
   const read = async (kind: 'log-start' | 'high-watermark') =>
-    groupBy(partitions.length === 0 ? [] : await kafka.offsets({ kind }, partitions, signal), ({ topic }) => topic)
+    Map.groupBy(partitions.length === 0 ? [] : await kafka.offsets({ kind }, partitions, signal), ({ topic }) => topic)
   const answers = [await read('log-start'), await read('high-watermark')]
   return new Map(
     topics.map(({ name, id, partitions: { length } }) => {

@@ -1,7 +1,7 @@
 // Finds the retention limit that would free the most space on a full disk. kdr only prints it, because the records
 // would be lost for good. It is a limit of size: one record with a future timestamp stops every limit of time.
 
-import { compact, groupBy, sumBy } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { isTopicTiered } from '../../judgement/loss/tiering.ts'
 import { sumTopicSizes, type TopicSize } from '../../model/disk-usage.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
@@ -110,7 +110,7 @@ export const suggestShorterRetention = async (
     }
   }
 
-  const byTopic = groupBy(partitions, ({ topic }) => topic)
+  const byTopic = Map.groupBy(partitions, ({ topic }) => topic)
   const plans = topics.map((each) => {
     const sizes = (byTopic.get(each.topic) ?? []).map(({ bytes }) => bytes)
     const plan = isTopicTiered(now, each.topic) === true ? null : planSizeLimit(sizes, each.segmentBytes, each.present)

@@ -1,7 +1,7 @@
 // The part of the check of a stopped broker's files (damaged-files.ts) that needs the leaders: which replicas lack
 // their oldest segments, and whether the disk has room to fetch them again beside the old folders.
 import { posix } from 'node:path'
-import { groupBy, sumBy, unique } from '../../collections.ts'
+import { sumBy, unique } from '../../collections.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import type { DamageFinding } from '../../judgement/damaged-files.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -59,7 +59,7 @@ export const findTrimmedReplicas = async (
 /** Measures these partitions on their leaders, by name. Those of a leader whose disk kdr cannot read are left out. */
 const measureOnLeaders = async ({ platform, clock }: ReadWorld, now: Survey, trimmed: readonly TrimmedReplica[]) => {
   const sizes = new Map<string, number>()
-  for (const [leader, led] of groupBy(trimmed, (replica) => replica.leader)) {
+  for (const [leader, led] of Map.groupBy(trimmed, (replica) => replica.leader)) {
     const [node, names] = [findBrokerNode(now, leader), new Set(led.map(formatPartition))]
     const { disks } = platform
     if (node === undefined || disks === undefined) continue
@@ -94,7 +94,7 @@ export const checkRoomForRefetch = async (
 
   const notes = [lacking]
   const found = findings.filter(({ damaged }) => names.includes(damaged))
-  for (const [dir, inDir] of groupBy(found, (finding) => finding.dir)) {
+  for (const [dir, inDir] of Map.groupBy(found, (finding) => finding.dir)) {
     const volume = volumes.findLast(({ path }) => !posix.relative(path, dir).startsWith('..'))
     const needed = sumBy(inDir, ({ damaged }) => sizes.get(damaged) ?? 0)
     const isMeasured = inDir.every(({ damaged }) => sizes.has(damaged))

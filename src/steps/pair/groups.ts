@@ -9,7 +9,7 @@
 // In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
 // `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -243,7 +243,7 @@ const commitUntilSettled = async (
   signal: AbortSignal,
 ) => {
   const { clock, backup, change } = world
-  const byGroup = groupBy(positions, ({ group }) => group)
+  const byGroup = Map.groupBy(positions, ({ group }) => group)
   const stopSignal = createSharedSignal(signal, world.interruptSignal)
   for (
     let groupsToCommit = [...byGroup.keys()], lastCommitAt = 0;

@@ -11,7 +11,7 @@ import { captureClusterMetadata } from '../../backup/create/cluster-metadata.ts'
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { act, type Step, waitFor } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -375,7 +375,7 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
     }),
     act: async ({ change: { restore } }, { changes, created }, signal) => {
       const byTopic = Array.from(
-        groupBy(changes, ({ topic }) => topic),
+        Map.groupBy(changes, ({ topic }) => topic),
         ([topic, rows]) => [topic, Object.fromEntries(rows.map(({ key, value }) => [key, value]))] as const,
       )
       const refused = [

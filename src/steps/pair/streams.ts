@@ -5,7 +5,7 @@
 // The clients move from the `source` cluster to the cluster `to`, and the `incoming` mirror copies in that direction.
 // `now` is a survey of the cluster that they move to.
 import { isChangelogTopic, isRepartitionTopic } from '../../backup/topic-selection.ts'
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { advise } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -44,7 +44,7 @@ export const listInexactApplications = (now: Survey, groups: readonly Pick<Rerea
   // One group's name may be a prefix of another's, so a topic belongs to the longest name that matches.
   const longestNameFirst = candidates.toSorted((a, b) => b.group.length - a.group.length)
 
-  return [...groupBy(streamsTopics, (topic) => longestNameFirst.find(({ group }) => topic.startsWith(`${group}-`)))]
+  return [...Map.groupBy(streamsTopics, (topic) => longestNameFirst.find(({ group }) => topic.startsWith(`${group}-`)))]
     .filter(([owner, topics]) => !isMoveExact || (owner?.reread ?? 0) > 0 || !topics.every(isFullyMirrored))
     .map(([owner, topics]) => ({
       what: `the Kafka Streams application ${owner?.group ?? `of ${topics.join(', ')}`}`,

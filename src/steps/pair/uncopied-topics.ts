@@ -2,7 +2,7 @@
 // are part of the loss. kdr creates them empty on the standby, so that their clients can work.
 import { openBackupChain } from '../../backup/read/chain.ts'
 import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
-import { groupBy, joinTruncated, sumBy } from '../../collections.ts'
+import { joinTruncated, sumBy } from '../../collections.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { getPair, hasSwitched, listTopicsOf } from '../../judgement/pair.ts'
 import { kdrOn, type Message } from '../../model/advice.ts'
@@ -78,7 +78,7 @@ const countInBackup = async (
   const archives = await openBackupChain(store, name, keyring, signal)
   const backedUpAt = Math.max(...archives.map(({ manifest }) => parseInstant(manifest.backup_date)))
   const names = items.map(({ topic }) => topic)
-  const stored = groupBy(listStoredPartitions(archives, names), ({ topic }) => topic)
+  const stored = Map.groupBy(listStoredPartitions(archives, names), ({ topic }) => topic)
   return items.map((item) => {
     const lacking = (stored.get(item.topic) ?? []).filter(({ partition }) => partition >= getFirstLacking(item))
     const times = lacking.flatMap(({ segments }) => segments.map(({ segment }) => segment.minTimestamp))
@@ -99,7 +99,7 @@ const countUncopied = async (
   signal: AbortSignal,
 ): Promise<readonly UncopiedTopic[]> => {
   if (backupOf === undefined) return Promise.all(items.map((item) => countOnSource(move, now, item, signal)))
-  const byBackup = [...groupBy(items, ({ topic }) => backupOf.get(topic))]
+  const byBackup = [...Map.groupBy(items, ({ topic }) => backupOf.get(topic))]
   return (await Promise.all(byBackup.map(([name, same]) => countInBackup(move, name, same, signal)))).flat()
 }
 
@@ -126,7 +126,7 @@ export const findUncopiedTopics = (move: PairMove, read: SourceSettingsReader): 
 
 /** A failback appends these records to their own topics, so a restore into those topics would double them. */
 export const adviseOnUncopiedRecords = (cluster: string, { topics }: UncopiedTopics): readonly FollowUp<Message>[] =>
-  [...groupBy(topics, ({ backup }) => backup?.name).values()].flatMap((same) => {
+  [...Map.groupBy(topics, ({ backup }) => backup?.name).values()].flatMap((same) => {
     const [backup, names] = [same[0]?.backup, same.flatMap(({ topic, records }) => (records ? topic : []))]
     if (!backup || names.length === 0) return []
     const flags = [...names.flatMap((name) => ['--topic', name]), '--topic-prefix', 'restored.', '--no-groups']

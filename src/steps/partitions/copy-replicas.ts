@@ -5,7 +5,7 @@
 // the cause, and the operator can force that start.
 //
 // `disks` has what the run has read of the replicas on the brokers' disks (see replica-disks.ts).
-import { compact, compareNames, groupBy, sumBy, unique } from '../../collections.ts'
+import { compact, compareNames, sumBy, unique } from '../../collections.ts'
 import { forEach, type Guard, nothingUnless, perform, type RunbookPart, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { findMissedFact, hasQuorum } from '../../judgement/brokers/status.ts'
@@ -59,8 +59,8 @@ const toFolder = ({ name, from, to }: PlannedReplicaCopy): ReplicaFolder => ({
 const groupIntoRoutes = (now: Survey, copies: readonly PlannedReplicaCopy[]): readonly CopyRoute[] => {
   const locate = (broker: number) => ({ broker, member: findBrokerNode(now, broker)?.name ?? '' })
   const sorted = copies.toSorted((a, b) => compareNames(a.name, b.name))
-  return [...groupBy(sorted, ({ to }) => to.broker)].flatMap(([target, incoming]) =>
-    [...groupBy(incoming, ({ from }) => from.broker)].map(([source, routeCopies]) => ({
+  return [...Map.groupBy(sorted, ({ to }) => to.broker)].flatMap(([target, incoming]) =>
+    [...Map.groupBy(incoming, ({ from }) => from.broker)].map(([source, routeCopies]) => ({
       from: locate(source),
       to: locate(target),
       folders: routeCopies.map(toFolder),
@@ -118,7 +118,7 @@ const copyFolders = async (world: WriteWorld, disks: ReplicaDisks, { routes }: C
   }
 
   disks.recordCopyFailures(failures)
-  const causes = [...groupBy(failures, ({ why }) => why)]
+  const causes = [...Map.groupBy(failures, ({ why }) => why)]
   return compact([
     failures.length < total &&
       `copied ${plural(total - failures.length, 'folder')}; the replaced ones are in ${joinTruncated(replaced, 3)}`,

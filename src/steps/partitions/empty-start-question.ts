@@ -1,7 +1,7 @@
 // Words what kdr says about lost partitions: the question before they start empty, the work that is left afterwards,
 // and the advice for those that kdr does not start.
 
-import { compact, groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
 import { formatPartitionRanges } from '../../engine/accepted-loss.ts'
 import type { PossibleLosses, PreviewText } from '../../engine/step.ts'
 import { sortIds } from '../../judgement/findings.ts'
@@ -71,7 +71,9 @@ export const previewEmptyStarts = ({ starts, postponed }: EmptyStartTarget): Pre
 }
 
 const groupByBackup = (starts: readonly OfferedEmptyStart[]) =>
-  [...groupBy(starts, ({ backup }) => backup)].flatMap(([backup, saved]) => (backup === null ? [] : { backup, saved }))
+  [...Map.groupBy(starts, ({ backup }) => backup)].flatMap(([backup, saved]) =>
+    backup === null ? [] : { backup, saved },
+  )
 
 const describeBackups = ({ starts, storeProblem }: EmptyStartTarget): readonly string[] => {
   const unsaved = starts.filter(({ topic, backup }) => backup === null && !KAFKA_STATE_TOPICS.has(topic))
@@ -169,7 +171,7 @@ const PROTECTED_TOPICS: Readonly<
 type VerdictOf<Can> = LostPartitionVerdict & { readonly can: Can }
 
 const adviseOnProtectedTopics = (verdicts: readonly VerdictOf<'advise'>[], commands: PlatformCommands) =>
-  [...groupBy(verdicts, ({ kind }) => kind)].map(([kind, group]) => {
+  [...Map.groupBy(verdicts, ({ kind }) => kind)].map(([kind, group]) => {
     const starts = group.map(({ start }) => start)
     const { risk, after } = PROTECTED_TOPICS[kind]()
     const [reassign, elect] = formatEmptyStartCommands(commands, starts).map(shellLine)
@@ -198,7 +200,7 @@ const adviseWithoutOldDisks = (
   commands: PlatformCommands,
 ): Message => {
   const unnamed = listBlockingBrokers(verdicts, 'unnamed')
-  const waiting = groupBy(
+  const waiting = Map.groupBy(
     verdicts.filter((each) => each.can === 'not-yet'),
     ({ because }) => because,
   )

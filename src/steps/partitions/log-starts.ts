@@ -1,6 +1,6 @@
 // Asks running brokers where their logs begin, to find replicas and leaders whose oldest segments were removed.
 // judgement/loss/removed-segments.ts has the rules.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
 import {
@@ -43,7 +43,7 @@ const readStarts = async (
   const starts = new Map<BrokerReplica, Known<bigint> | undefined>()
   await Promise.all(
     Array.from(
-      groupBy(replicas, ({ broker }) => broker),
+      Map.groupBy(replicas, ({ broker }) => broker),
       async ([broker, hosted]) => {
         const answers = await callWithin(clock, readTimeout, (signal) =>
           kafka.offsets({ kind: 'local-start', broker }, hosted, signal),
@@ -111,7 +111,7 @@ const applyRetention = async (
   // Without a trace, a size limit explains any start: each replica has its own segments, and deletes them by itself.
   const unexplained = replicas.filter((replica) => replica.hasTrace || !getRetention(replica).hasSizeLimit)
   const trimmed: TrimmedReplica[] = []
-  for (const [time, alike] of groupBy(unexplained, (replica) => getRetention(replica).keepsSince)) {
+  for (const [time, alike] of Map.groupBy(unexplained, (replica) => getRetention(replica).keepsSince)) {
     // A request may name a partition only once.
     const partitions = [...new Map(alike.map((replica) => [formatPartition(replica), replica])).values()]
     const answers = await callWithin(clock, readTimeout, (signal) =>

@@ -340,7 +340,7 @@ const findDoubtAboutLeader = async (world: ReadWorld, at: TopicPartition): Promi
   }
   try {
     const [start, end] = [await readOffset('log-start'), await readOffset('high-watermark')]
-    for (let offset = start; offset < end; ) {
+    for (let offset = start; offset < end;) {
       const measure = { done: Number(offset - start), total: Number(end - start), unit: 'records' }
       world.reportProgress({ detail: `checking the leader's copy of ${formatPartition(at)}`, measure })
       const result = await call((signal) => checkLeaderRecords(world.backup, at, offset, signal))

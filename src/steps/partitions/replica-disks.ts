@@ -170,7 +170,7 @@ export const readLeaderEpochEndOffsets = async (
   let left = queries
 
   const askUntilUnanswered = async (): Promise<void> => {
-    for (let isRoundAnswered = true; isRoundAnswered && left.length > 0; ) {
+    for (let isRoundAnswered = true; isRoundAnswered && left.length > 0;) {
       // A request can ask about only one epoch per partition, so further epochs need further rounds.
       const round = new Map(left.map((query) => [formatPartition(query), query]))
       const request = (signal: AbortSignal) => kafka.endOfEpoch([...round.values()], signal)

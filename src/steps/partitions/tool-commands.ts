@@ -1,6 +1,5 @@
 // Formats the commands of Kafka's own tools that steps show to the operator, and Kafka's refusals for error messages.
 
-import { groupBy } from '../../collections.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
@@ -45,7 +44,7 @@ export const formatResetOffsetsCommand = (
     offsets,
   }: { readonly group: string; readonly offsets: readonly (TopicPartition & { readonly offset: bigint })[] },
 ): string => {
-  const calls = [...groupBy(offsets, ({ topic, offset }) => `${topic} ${offset}`).values()].flatMap((alike) => {
+  const calls = [...Map.groupBy(offsets, ({ topic, offset }) => `${topic} ${offset}`).values()].flatMap((alike) => {
     const [first] = alike
     if (first === undefined) return []
     const partitions = `${first.topic}:${alike.map(({ partition }) => partition).join(',')}`

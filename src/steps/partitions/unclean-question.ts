@@ -1,7 +1,7 @@
 // Words the one question before the unclean elections of a run: what kdr will do, and what that loses. The question has
 // one row for each topic, and names partitions only as examples. The facts about each partition go into its `details`.
 
-import { compact, groupBy, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
+import { compact, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import type { PossibleLosses, PreviewText } from '../../engine/step.ts'
 import { joinTruncated, sortIds } from '../../judgement/findings.ts'
 import type { RecordCountRange } from '../../judgement/loss/election-loss.ts'
@@ -62,7 +62,7 @@ export const describeUncleanElection = (election: UncleanElection): string => {
 
 /** Lists the most frequent reasons for the elections, each with the partitions that it applies to. */
 const listReasons = (elections: Elections): readonly string[] => {
-  const reasons = [...groupBy(elections, explainNoElection)].sort(([, a], [, b]) => b.length - a.length)
+  const reasons = [...Map.groupBy(elections, explainNoElection)].sort(([, a], [, b]) => b.length - a.length)
   if (reasons.length === 1) return reasons.map(([reason]) => reason)
   const others = reasons.slice(MAX_EXAMPLES).flatMap(([, group]) => group)
   return compact([
@@ -141,7 +141,7 @@ type PartitionLoss = Pick<UncleanElection, 'topic' | 'acknowledged' | 'unacknowl
  * acknowledged records come last, next to the question, and get the header again.
  */
 export const formatLossTable = (losses: readonly PartitionLoss[]): readonly string[] => {
-  const topics = [...groupBy(losses, ({ topic }) => topic)]
+  const topics = [...Map.groupBy(losses, ({ topic }) => topic)]
     .map(([topic, group]) => ({ topic, group, lost: sumAcknowledgedLoss(group) }))
     .sort((a, b) => a.lost.atLeast - b.lost.atLeast || Number(b.lost.atMost === 0) - Number(a.lost.atMost === 0))
   const header = ['Topic', 'Partitions', 'Lost with acks=all', 'Other lost records'] as const
@@ -180,7 +180,7 @@ const listLossNotes = (elections: readonly OfferedElection[]): readonly string[]
   )
   const unproven = elections.filter(({ lacksProof }) => lacksProof)
   const outranked = elections.filter(({ longer }) => longer.length > 0)
-  const tiered = groupBy(
+  const tiered = Map.groupBy(
     elections.filter(({ remoteLoss }) => remoteLoss !== null),
     ({ remoteLoss }) => remoteLoss,
   )

@@ -6,7 +6,7 @@
 // An application's `savedReplicas` field is the number of instances that it had when kdr stopped it. A "pattern"
 // is an entry of the configuration that selects several applications.
 
-import { groupBy, pick, unique } from '../../collections.ts'
+import { pick, unique } from '../../collections.ts'
 import { act, type Decision, decide, doneWith, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
@@ -492,7 +492,7 @@ const groupByPattern = (
   now: ApplicationSurvey,
 ): StartApplicationsTarget['groups'] => {
   const getPattern = (name: string) => findSurveyedApplication(now, name)?.selectedBy?.pattern
-  return [...groupBy(applications.map(({ name }) => name).filter(getPattern), getPattern).values()]
+  return [...Map.groupBy(applications.map(({ name }) => name).filter(getPattern), getPattern).values()]
 }
 
 interface EarlyStart {

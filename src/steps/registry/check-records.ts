@@ -1,6 +1,6 @@
 // Checks a Schema Registry against real records. kdr asks the registry for every schema id in a sample of each topic,
 // and decodes one record of each id. Recoveries, verifications, restores and failovers all use this check.
-import { groupBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import { act, type Step } from '../../engine/step.ts'
 import { errorMessage, onCode, unlessAborted } from '../../errors.ts'
 import { joinTruncatedIds } from '../../judgement/findings.ts'
@@ -136,11 +136,11 @@ export const checkRecordSchemas = async (
   }
 
   const judged = await mapConcurrently(uses, 4, async (use) => ({ ...use, result: await judge(use) }))
-  const byResult = groupBy(judged, ({ result }) => result)
+  const byResult = Map.groupBy(judged, ({ result }) => result)
   const listTopics = (result: 'decoded' | 'undecoded') => unique(byResult.get(result)?.map(({ topic }) => topic) ?? [])
 
   const describe = (result: 'unknown' | 'changed' | 'misfit', why: string) =>
-    [...groupBy(byResult.get(result) ?? [], ({ topic }) => topic)].map(
+    [...Map.groupBy(byResult.get(result) ?? [], ({ topic }) => topic)].map(
       ([topic, all]) => `records of ${topic} do not decode: ${why} id ${joinTruncatedIds(all)}`,
     )
 

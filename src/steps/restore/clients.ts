@@ -6,7 +6,7 @@
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, type Guard } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import {
@@ -124,7 +124,7 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
       /** Whether the topic still has the temporary settings of an earlier restore that did not finish. */
       const isLoading = (topic: string) => hasLoadModeConfigs(findTopicOverrides(now, topic) ?? new Map())
       const isReplaced = (topic: string) => plans.get(topic)?.was === 'replace'
-      const partitions = groupBy(restore.plan.value().partitions, ({ target }) => target)
+      const partitions = Map.groupBy(restore.plan.value().partitions, ({ target }) => target)
       const getPartitions = (topic: string) => partitions.get(topic) ?? []
 
       const loaded = [...partitions.keys()].filter(
@@ -185,7 +185,7 @@ export const findEarlyReaders = (
   )
 
   return Array.from(
-    groupBy([...committed, ...running], ({ group }) => group),
+    Map.groupBy([...committed, ...running], ({ group }) => group),
     ([group, rows]) => ({
       group,
       what: `group ${group}`,

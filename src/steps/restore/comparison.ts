@@ -2,7 +2,7 @@
 // missing makes the run incomplete, but does not stop it. differences.ts has the rules.
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { type Decision, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
@@ -59,7 +59,7 @@ const MISSING_REASON = 'missing in the cluster after the restore'
 /** Whether only a rebuild restores this kind. The login of another restore need not be able to read it. */
 const isRebuiltOnly = ({ kind }: { readonly kind: MissingKind }) => kind === 'user' || kind === 'broker-setting'
 
-const groupByKind = (items: readonly MissingItem[] = []) => [...groupBy(items, ({ kind }) => kind)]
+const groupByKind = (items: readonly MissingItem[] = []) => [...Map.groupBy(items, ({ kind }) => kind)]
 
 const listReportItems = ({ options, now }: RestoreFacts, items: readonly MissingItem[] | undefined, reason: string) =>
   groupByKind(items).flatMap(([kind, same]): readonly NotRestoredItem[] => {

@@ -8,7 +8,6 @@ import type { PartitionRestorePlan, RestorePlan } from '../../backup/restore/pla
 import { decodeOmittedSettings, decodeRefusedSettings } from '../../backup/restore/refused-settings.ts'
 import type { RestoreRun } from '../../backup/restore/restore-run.ts'
 import { restoresNoTopic } from '../../backup/topic-selection.ts'
-import { groupBy } from '../../collections.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { type ClientAccess, findBrokerDefaults, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import {
@@ -89,7 +88,7 @@ const coversSetting = (plan: RestorePlan, { topic, key, value }: MissingOfKind<'
 const createTopicRule = (facts: RestoreFacts, expected: ExpectedState, found: Inventory) => {
   const { plan, opened, now, findOpener } = facts
   const schemasTopic = getBackupSchemasTopic(facts.metadata)
-  const omitted = groupBy(decodeOmittedSettings(facts.announced), ({ topic }) => topic)
+  const omitted = Map.groupBy(decodeOmittedSettings(facts.announced), ({ topic }) => topic)
   return (item: TopicItem): boolean => {
     const { topic } = item
     const [isPlanned, live] = [indexTopicPlans(plan).has(topic), found.topics.get(topic)]
@@ -116,7 +115,7 @@ const createTopicRule = (facts: RestoreFacts, expected: ExpectedState, found: In
 /** Returns the test for whether the lack of a group's offsets is explained. */
 const createGroupRule = ({ groups, opened, plan, findOpener }: RestoreFacts) => {
   const reported = new Set([...groups.behind, ...groups.shareGroups])
-  const planned = groupBy([...groups.groups, ...groups.running], ({ group }) => group)
+  const planned = Map.groupBy([...groups.groups, ...groups.running], ({ group }) => group)
   return ({ group, offsets }: MissingOfKind<'group'>): boolean => {
     const committed = new PartitionMap(
       planned.get(group)?.flatMap((each) => each.offsets.map((row) => [row, true] as const)),
@@ -216,8 +215,8 @@ export const findRestoreDifferences = (facts: RestoreFacts) => {
   // The run reports an incomplete backup by itself.
   const unread = uncompared.filter(({ side }) => side === 'later')
   return {
-    items: groupBy(missing, classify),
-    uncompared: groupBy(unread, ({ kind }) =>
+    items: Map.groupBy(missing, classify),
+    uncompared: Map.groupBy(unread, ({ kind }) =>
       classifyKind(facts, expected, kind, metadata.acls.some(expected.isAclOwed)),
     ),
     loaded: expected.loaded,

@@ -1,6 +1,6 @@
 // Describes the offsets that groups have committed while a run was stopped, and that its resume replaces with lower
 // ones. kdr keeps to its plan, because it cannot tell whether such a group has read the records in between.
-import { groupBy, joinTruncatedBy } from '../../collections.ts'
+import { joinTruncatedBy } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { FollowUp } from '../../model/verdict.ts'
@@ -23,7 +23,7 @@ const describeOffsetMove = ({ committed, offset, ...at }: LateCommit): string =>
 /** Returns one sentence for each group. */
 export const describeLateCommits = (commits: readonly LateCommit[]): readonly string[] =>
   Array.from(
-    groupBy(commits, ({ group }) => group),
+    Map.groupBy(commits, ({ group }) => group),
     ([group, own]) =>
       `group ${group} has committed offsets meanwhile, and kdr sets it back: ${joinTruncatedBy(own, describeOffsetMove)}`,
   )

@@ -15,7 +15,7 @@ import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import type { BacklogFinder } from '../../backup/restore/share-backlog.ts'
 import type { LoadSpaceWatch } from '../../backup/restore/space-watch.ts'
 import { splitIntoShards } from '../../backup/shards/balance.ts'
-import { compact, groupBy, sumBy, unique } from '../../collections.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, joinAdvice, kdrNext, type Message } from '../../model/advice.ts'
 import { PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
@@ -168,7 +168,7 @@ export const waitForHighWatermarks = async (
 
     const leaders = await readLeaders(world, plans, signal)
     // Ask each leader for its own log end offset, which includes the records that its followers lack.
-    const byLeader = [...groupBy(plans.map(toTargetPartition), (at) => leaders.get(at) ?? -1)].filter(
+    const byLeader = [...Map.groupBy(plans.map(toTargetPartition), (at) => leaders.get(at) ?? -1)].filter(
       ([broker]) => broker >= 0,
     )
     const ends = await Promise.all(

@@ -1,7 +1,7 @@
 // Gives the commands that mend what a closing comparison has found missing.
 import { formatRestoreOfTopics, type NotRestoredItem, type RestoreOptions } from '../../backup/restore/options.ts'
 import { buildKafkaAclsArgs } from '../../backup/restore/permissions.ts'
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { kdr, type Message, spellCommands } from '../../model/advice.ts'
 import type { AclBinding } from '../../model/contents.ts'
 import { type MissingItem, selectMissing } from '../../model/inventory/compare.ts'
@@ -126,8 +126,8 @@ export const listMendingFollowUps = <Item extends MissingItem>(
   items: readonly Item[],
   mend: (item: Item) => Message | null,
 ): readonly FollowUp<Message>[] =>
-  [...groupBy(items, ({ kind }) => kind)].flatMap(([missing, ofKind]) => {
-    const batches = [...groupBy(ofKind, (item) => spellCommands(mend(item), undefined)).values()]
+  [...Map.groupBy(items, ({ kind }) => kind)].flatMap(([missing, ofKind]) => {
+    const batches = [...Map.groupBy(ofKind, (item) => spellCommands(mend(item), undefined)).values()]
     const verb = missing === 'user' ? 'create' : 'bring back'
     const withCosts = (text: string, batch: readonly Item[]) =>
       [text, ...unique(compact(batch.map(describeCost)))].join('. ')
@@ -148,7 +148,7 @@ export const listMendingFollowUps = <Item extends MissingItem>(
 
 /** Returns a report item for each missing user. */
 export const listUserItems = (items: readonly MissingItem[]): readonly NotRestoredItem[] =>
-  [...groupBy(selectMissing(items, 'user'), ({ user }) => user)].map(([user, logins]) => {
+  [...Map.groupBy(selectMissing(items, 'user'), ({ user }) => user)].map(([user, logins]) => {
     const mechanisms = logins.map(({ mechanism, iterations }) => `${mechanism}, ${iterations} iterations`).join('; ')
     return { what: `user ${user}`, why: `Kafka does not reveal passwords: set the password again (${mechanisms})` }
   })

@@ -2,7 +2,6 @@
 // Backups include them like any topic, so without the note, deleting a trial would make the next restore incomplete.
 import { describeLoadedLogs } from '../../backup/resets/loaded-topics.ts'
 import { writeResetNote } from '../../backup/resets/notes.ts'
-import { groupBy } from '../../collections.ts'
 import { createReceipt, nothingUnless, perform, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { explainUnread, findTopicId, hasFacts } from '../../model/facts.ts'
@@ -42,7 +41,7 @@ export const noteCopiedTopics = (restore: RestoreContext, openStore: StoreOpener
       if (!hasFacts(now, 'contents', 'clusterId'))
         return nothingUnless(explainUnread(now, 'contents', 'clusterId'), NO_IDS)
       const { topics: planned, partitions } = restore.plan.value()
-      const loaded = groupBy(partitions, ({ target }) => target)
+      const loaded = Map.groupBy(partitions, ({ target }) => target)
       const originalIds = new Map((await readChosenMetadata(restore, world)).topics.map(({ name, id }) => [name, id]))
       const topics = planned.flatMap(({ topic, target: name }) => {
         const id = findTopicId(now, name)

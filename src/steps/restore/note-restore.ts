@@ -12,7 +12,7 @@ import {
   type RestoreTopicOptions,
   selectTopicsToRestore,
 } from '../../backup/topic-selection.ts'
-import { compact, groupBy, joinTruncated } from '../../collections.ts'
+import { compact, joinTruncated } from '../../collections.ts'
 import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
@@ -90,7 +90,7 @@ const resolveFinishedRestore = async (
   })
   if (isShort) return { nothing: 'the restore is not finished' }
 
-  const partitions = groupBy(plan.partitions, ({ target }) => target)
+  const partitions = Map.groupBy(plan.partitions, ({ target }) => target)
   const metadata = await readChosenMetadata(restore, world)
   // The plan lacks some of these, such as the topics that an earlier run has opened to clients.
   const listNames = (choice: RestoreTopicOptions) =>

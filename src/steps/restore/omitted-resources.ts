@@ -2,7 +2,7 @@
 // bring them back.
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
-import { groupBy, joinTruncated } from '../../collections.ts'
+import { joinTruncated } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -42,7 +42,7 @@ export const listOmittedResources = async (
   if (typeof lacking === 'object' && lacking !== null) {
     const relevant = lacking.filter(({ topic }) => topic === undefined || planned.has(topic))
     return Array.from(
-      groupBy(relevant, ({ kind }) => kind),
+      Map.groupBy(relevant, ({ kind }) => kind),
       ([kind, all]) => ({ what: nameObjects(kind, all), why: CONSEQUENCES[kind] ?? '' }),
     )
   }
@@ -50,7 +50,7 @@ export const listOmittedResources = async (
   const unchecked = objects.filter(({ name }) => isWhole || planned.has(name))
   if (unchecked.length === 0) return []
   const names = Array.from(
-    groupBy(unchecked, ({ kind }) => kind),
+    Map.groupBy(unchecked, ({ kind }) => kind),
     ([kind, all]) => nameObjects(kind, all),
   )
   const reason = lacking ?? 'it sees no Strimzi cluster here'

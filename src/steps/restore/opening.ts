@@ -8,7 +8,7 @@
 // - `waitingGroups` has the groups that started before they had their offsets.
 
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
-import { compact, groupBy, joinTruncated } from '../../collections.ts'
+import { compact, joinTruncated } from '../../collections.ts'
 import { inspect, perform, type Step, waitFor } from '../../engine/step.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
 import { type ClientScope, describeRunningClients, listRunningReaders } from '../../judgement/guards/clients.ts'
@@ -203,7 +203,7 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
       }
 
       const reasons = Array.from(
-        groupBy(topics, explainUnrestored),
+        Map.groupBy(topics, explainUnrestored),
         ([why, same]) => `${joinTruncated(same, MAX_NAMED_OPENED_TOPICS)} (${why})`,
       )
       const readers = await describeReaders(world, now, { topics, groups: waitingGroups })

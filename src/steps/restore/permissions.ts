@@ -15,7 +15,7 @@ import {
 } from '../../backup/restore/permissions.ts'
 import type { PartitionRestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
-import { compact, groupBy } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import type { NoOptionalFields } from '../../engine/journal-values.ts'
 import {
   act,
@@ -376,7 +376,7 @@ const findTopicWork = (
 
 const listTopicWork = (restore: RestoreContext, now: Survey): readonly TopicWork[] => {
   const { topics, partitions } = restore.plan.value()
-  const byTopic = groupBy(partitions, ({ target }) => target)
+  const byTopic = Map.groupBy(partitions, ({ target }) => target)
   return topics.map((topic) => findTopicWork(restore, now, topic, byTopic.get(topic.target) ?? []))
 }
 

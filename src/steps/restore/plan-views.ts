@@ -3,7 +3,7 @@
 // view as they would on the whole plan.
 
 import type { RestorePlan } from '../../backup/restore/plan.ts'
-import { groupBy, sumBy, unique } from '../../collections.ts'
+import { sumBy, unique } from '../../collections.ts'
 import { type Decision, UndecidedError } from '../../engine/step.ts'
 import { advise, spellCommands } from '../../model/advice.ts'
 import type { GroupOffsetsToRestore, GroupRestorePlan } from './consumer-groups.ts'
@@ -111,6 +111,6 @@ export const joinGroupPlans = (plans: readonly GroupRestorePlan[]): GroupRestore
 /** Merges the offsets of each group into one entry. */
 export const joinGroupOffsets = (groups: GroupOffsetsToRestore): GroupOffsetsToRestore =>
   Array.from(
-    groupBy(groups, ({ group }) => group),
+    Map.groupBy(groups, ({ group }) => group),
     ([group, same]) => ({ group, offsets: same.flatMap(({ offsets }) => offsets) }),
   )

@@ -4,7 +4,7 @@ import { describeBorrowedParts, describeParts } from '../../backup/moment/descri
 import { countExpiringRecords } from '../../backup/restore/expiry.ts'
 import type { NotRestoredItem, RestoreChain } from '../../backup/restore/options.ts'
 import { pickPortableConfigs } from '../../backup/restore/topic-configs.ts'
-import { compact, groupBy, joinTruncated, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
+import { compact, joinTruncated, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { findBrokerDefaults } from '../../model/contents.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -49,7 +49,7 @@ export const findExpiring = async (restore: RestoreContext, world: ReadWorld, no
   if (partitions.length === 0) return { records: 0, notRestored: [] }
   const [stored, byTopic] = [
     await openStoredPartitions(restore, world, signal),
-    groupBy(partitions, ({ target }) => target),
+    Map.groupBy(partitions, ({ target }) => target),
   ]
   const loaded = topics.map(({ target, final }) => {
     const [current, plans] = [findTopicOverrides(now, target), byTopic.get(target) ?? []]

@@ -48,8 +48,7 @@ import { type RestoreContext, readChosenMetadata } from './context.ts'
  * - `fixed`: the change was refused, or could not be undone.
  */
 export type SettingVerdict =
-  | { readonly kind: 'changeable' | 'default' | 'ignored' }
-  | { readonly kind: 'fixed'; readonly why: string }
+  { readonly kind: 'changeable' | 'default' | 'ignored' } | { readonly kind: 'fixed'; readonly why: string }
 
 export interface TrialFindings {
   /** The verdicts by key, then by value. The value null stands for the removal of the setting. */

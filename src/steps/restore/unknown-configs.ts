@@ -5,7 +5,7 @@ import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { getUnknownConfigs } from '../../backup/restore/plan.ts'
 import { pickUnknownConfigs } from '../../backup/restore/topic-configs.ts'
 import type { TopicToRestore } from '../../backup/topic-selection.ts'
-import { groupBy, joinTruncated, unique } from '../../collections.ts'
+import { joinTruncated, unique } from '../../collections.ts'
 import { perform, type Step } from '../../engine/step.ts'
 import { mapKnown } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -45,7 +45,7 @@ const describeSetting = ({ topic, key, value }: TopicSetting): string => `${topi
  */
 const alterAndWait = async (world: WriteWorld, settings: readonly TopicSetting[], signal: AbortSignal) => {
   const changes = Array.from(
-    groupBy(settings, ({ topic }) => topic),
+    Map.groupBy(settings, ({ topic }) => topic),
     ([topic, own]) => [topic, Object.fromEntries(own.map(({ key, value }) => [key, value]))] as const,
   )
   const refused = await world.change.restore.alterTopics(new Map(changes), signal)
@@ -68,7 +68,7 @@ export const trySettings = async (world: WriteWorld, settings: readonly TopicSet
   // One bad setting fails all of its topic, so each gets an attempt of its own.
   const left = settings.filter(({ topic }) => refusedTopics.has(topic))
   const refusals: string[] = []
-  for (const same of groupBy(left, ({ key }) => key).values()) {
+  for (const same of Map.groupBy(left, ({ key }) => key).values()) {
     const refused = await alterAndWait(world, same, signal)
     for (const setting of same.filter(({ topic }) => refused.has(topic)))
       refusals.push(`${describeSetting(setting)} (${refused.get(setting.topic)})`)
@@ -97,7 +97,7 @@ export const restoreUnknownConfigs = (restore: RestoreContext): Step =>
     preview: ({ settings }) => ({
       sentence: `restore ${plural(settings.length, 'topic setting')} that kdr does not know`,
       changes: Array.from(
-        groupBy(settings, ({ key, value }) => `${key}=${value}`),
+        Map.groupBy(settings, ({ key, value }) => `${key}=${value}`),
         ([setting, same]) => `${joinTruncated(same.map(({ topic }) => topic))}: ${setting}`,
       ),
     }),

@@ -5,7 +5,7 @@ import { isGapBackupFault } from '../../backup/format/manifest.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { listSavedEnds } from '../../backup/recover/client-writes.ts'
 import { adviseOnCopy } from '../../backup/recover/saved-copies.ts'
-import { groupBy, joinTruncated } from '../../collections.ts'
+import { joinTruncated } from '../../collections.ts'
 import { createReceipt, perform, type Receipt, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
@@ -55,7 +55,7 @@ const saveUnknownRecords = (
       const { manifest } = await loadManifestPair((await openStore()).store, name, signal)
       if (manifest.partitions.some(({ gaps }) => gaps.some(isGapBackupFault)))
         throw new KdrError(`the copy ${name} lacks records, so kdr deletes nothing`, { code: 'records-unsaved' })
-      const byTopic = [...groupBy(manifest.partitions, ({ topic }) => topic)]
+      const byTopic = [...Map.groupBy(manifest.partitions, ({ topic }) => topic)]
       return { name, records, topics: byTopic.map(([topic, rows]) => ({ topic, ends: listSavedEnds(manifest, rows) })) }
     },
     followUps: ({ topics }) =>

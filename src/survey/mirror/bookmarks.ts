@@ -7,7 +7,7 @@
 // which may be split into several records (`parts`) and counts only if all of them are there. Consecutive rounds form a
 // `series`. Round 0 of a series has every partition. Later rounds have only the partitions that have changed, and only
 // their new anchors. Each record's value is JSON, with `version` 1.
-import { groupBy, inChunksBySize } from '../../collections.ts'
+import { inChunksBySize } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import {
@@ -74,7 +74,7 @@ export const readSourcePositions = async ({ source, route, settings, clock }: Mi
   const mirrored = new Set(
     names.filter((name) => isTopicMirrored(route, settings, name) || toOriginalTopic(route, name) !== null),
   )
-  const rows = [...groupBy(commits, formatPartition).values()].flatMap((partitionCommits) =>
+  const rows = [...Map.groupBy(commits, formatPartition).values()].flatMap((partitionCommits) =>
     partitionCommits[0] !== undefined && ids.has(partitionCommits[0].topic)
       ? { topic: partitionCommits[0].topic, partition: partitionCommits[0].partition, same: partitionCommits }
       : [],
@@ -260,8 +260,8 @@ export interface BookmarkHistory extends BookmarkRound {
  */
 const foldBookmarkParts = (parts: readonly DecodedBookmarkPart[]): BookmarkHistory | null => {
   let newest: Omit<BookmarkHistory, 'ends' | 'earlier'> | null = null
-  for (const series of groupBy(parts, (part) => part.series).values()) {
-    const rounds = groupBy(series, ({ round }) => round)
+  for (const series of Map.groupBy(parts, (part) => part.series).values()) {
+    const rounds = Map.groupBy(series, ({ round }) => round)
     const state = new PartitionMap<PartitionBookmarks>()
     let lastComplete: BookmarkRoundLabel | null = null
     for (let round = 0; ; round += 1) {
@@ -284,7 +284,7 @@ const readBookmarkLog = async (side: MirrorSide, log: MirrorLog, historyBytes: n
   let parts: DecodedBookmarkPart[] = []
   let history: BookmarkHistory | null = null
   let [bytes, count] = [0, 0]
-  for (let to = log.end; to > log.start && (history === null || bytes < historyBytes); ) {
+  for (let to = log.end; to > log.start && (history === null || bytes < historyBytes);) {
     // Twice as many records each time, but at most about 8 MiB.
     const span = BigInt(Math.max(32, Math.min(count, Math.floor((8 * MIB * count) / Math.max(bytes, 1)))))
     const from = clampOffset(to - span, log)

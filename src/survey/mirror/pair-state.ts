@@ -3,7 +3,7 @@
 //
 // In this file, the "source" is the active cluster, which the mirror (MirrorMaker 2) reads, and the "target" is the
 // other one. The pair's "record" is the state that kdr keeps on both clusters about failovers.
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { omitFenceAcls } from '../../model/fence-acls.ts'
 import { type Known, listKnownValues, mapKnown, toKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
@@ -255,7 +255,7 @@ const readGroupGaps = async (link: MirrorLink, bookmarks: Known<BookmarkHistory>
   const bookmarked = (valueOrSafeChoice(bookmarks, null)?.partitions ?? []).flatMap(({ topic, groups }) =>
     groups.map(({ group }) => ({ group, topic: toTargetTopic(route, topic) })),
   )
-  const placed = groupBy([...bookmarked, ...checkpoints], ({ group }) => group)
+  const placed = Map.groupBy([...bookmarked, ...checkpoints], ({ group }) => group)
   const groups = all
     .filter(({ offsets }) => offsets.some(({ topic }) => !topic.startsWith('__')))
     .filter(({ group }) => !group.startsWith('console-consumer-'))

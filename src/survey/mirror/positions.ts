@@ -8,7 +8,7 @@
 //
 // When in doubt, a group reads records again rather than skip them. So any sign that a group's offset was set back
 // ("rewound") lowers its position.
-import { compact, groupBy, sumBy } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { known, valueOrSafeChoice } from '../../model/known.ts'
 import { isTopicMirrored, toOriginalTopic, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
@@ -238,7 +238,7 @@ const placeGroupsOfPartition = async (
   const sorted = [...anchors.values()].sort((a, b) => Number(b.offset - a.offset))
   const compacted = log.compacted || savedRounds.some((row) => row.compacted)
   const search = createLogSearch(link, { ...log, compacted }, sorted, signal)
-  const pastBookmarks = groupBy(
+  const pastBookmarks = Map.groupBy(
     savedRounds.flatMap(({ groups }) => groups),
     ({ group }) => group,
   )
@@ -287,7 +287,7 @@ const collectSources = (
   commits: KnownCommits,
   existing: readonly TopicPartition[],
 ) => {
-  const partitions = groupBy(existing, ({ topic }) => topic)
+  const partitions = Map.groupBy(existing, ({ topic }) => topic)
   const sources = new Map<string, PositionSources>()
   const missing = new Map<string, GroupPlacement['missing'][number]>()
   const mirrored = new Map<string, boolean>()
@@ -323,14 +323,14 @@ const collectSources = (
       for (const row of offsets) applyGroupRewind(add(group, row), row.offset, at, history?.at ?? 0)
     // MirrorMaker writes no checkpoint for a partition in which the group is far behind. So give each group a position
     // in all partitions of the topics that it reads.
-    for (const [first] of groupBy(sources.values(), ({ group, topic }) => `${topic} ${group}`).values())
+    for (const [first] of Map.groupBy(sources.values(), ({ group, topic }) => `${topic} ${group}`).values())
       for (const { topic, partition } of partitions.get(first?.topic ?? '') ?? [])
         add(first?.group ?? '', {
           topic: toSourceTopic(route, topic) ?? toTargetTopic({ ...route, source: route.target }, topic),
           partition,
         })
   }
-  return { byPartition: groupBy(sources.values(), formatPartition), missing: [...missing.values()] }
+  return { byPartition: Map.groupBy(sources.values(), formatPartition), missing: [...missing.values()] }
 }
 
 /**
@@ -371,9 +371,9 @@ export const findGroupPositions = async (
 
   const toTargetName = ({ topic, partition }: TopicPartition) =>
     formatPartition({ topic: toOriginalTopic(route, topic) ?? toTargetTopic(route, topic), partition })
-  const earlier = groupBy(history?.earlier ?? [], toTargetName)
+  const earlier = Map.groupBy(history?.earlier ?? [], toTargetName)
   const topicIds = new Map(history?.partitions.map((row) => [toTargetName(row), row.topicId]))
-  const plannedEnds = groupBy(history?.ends ?? [], toTargetName)
+  const plannedEnds = Map.groupBy(history?.ends ?? [], toTargetName)
   const copiedEnds = new PartitionMap(ends.map((row) => [row, row.offset]))
   const positions = await mapConcurrently(needed, MIRROR_READ_CONCURRENCY, (at) => {
     const [log, name] = [requireMirrorLog(logs, at), formatPartition(at)]
@@ -414,7 +414,7 @@ export const findGroupPositions = async (
 /** Returns one row for each group, with the least exact method among its partitions. */
 export const summarizeGroupPositions = (positions: readonly GroupPosition[]): RereadForecast[] =>
   Array.from(
-    groupBy(positions, ({ group }) => group),
+    Map.groupBy(positions, ({ group }) => group),
     ([group, rows]) => {
       // A partition without records says nothing about the method.
       const relevant = rows.filter(({ method, reread }) => method !== 'log-start' || reread > 0)

@@ -1,7 +1,6 @@
 // Reduces the requests when kdr searches a cluster's logs for the positions of thousands of consumer groups. It sends
 // one ListOffsets for all partitions that are searched for the same timestamp, and one fetch for all searches near the
 // same offset.
-import { groupBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { createSerialQueue } from '../../ports/async.ts'
@@ -26,7 +25,7 @@ const shareTimeQueries = ({ kafka }: MirrorSide): MirrorSide['kafka']['offsets']
   const askWaiting = (signal: AbortSignal) =>
     Promise.allSettled(
       Array.from(
-        groupBy(waiting.splice(0), ({ time }) => time),
+        Map.groupBy(waiting.splice(0), ({ time }) => time),
         ([time, questions]) => {
           const places = questions.map(({ topic, partition }) => ({ topic, partition }))
           const rows = kafka.offsets({ kind: 'since', time }, places, signal)

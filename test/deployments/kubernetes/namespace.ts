@@ -3,7 +3,6 @@
 import { execSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { groupBy } from '../../../src/collections.ts'
 import { parsePodOrdinal } from '../../../src/model/node.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { KUBECONFIG, KUBECTL, kubectl, runOnMachine } from '../../kubernetes/harness.ts'
@@ -154,7 +153,7 @@ const openNamespace = (setup: NamespaceSetup) => {
     // Only a scale-down keeps a pod away, so these are the last pods of their StatefulSets.
     kill: async (nodes) => {
       for (const name of nodes) await freeze(name)
-      for (const [statefulSet, pods] of groupBy(nodes, getStatefulSetName))
+      for (const [statefulSet, pods] of Map.groupBy(nodes, getStatefulSetName))
         run('scale', 'statefulset', statefulSet, `--replicas=${Math.min(...pods.map(parsePodOrdinal))}`)
       await deletePods(nodes)
     },

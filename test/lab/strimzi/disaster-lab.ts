@@ -84,7 +84,7 @@ const readAllValues = async (client: StrimziLabClient): Promise<ReadonlySet<stri
     const [start] = await client.offsets({ kind: 'log-start' }, [at], newDeadline())
     const [end] = await client.offsets({ kind: 'high-watermark' }, [at], newDeadline())
     if (!start?.offset.known || !end?.offset.known) throw new Error(`${at.topic}-${at.partition} has no offsets`)
-    for (let offset = start.offset.value; offset < end.offset.value; ) {
+    for (let offset = start.offset.value; offset < end.offset.value;) {
       const { records, next } = await client.fetch(at, offset, { maxBytes: 1 << 20, maxWait: 100 }, newDeadline())
       for (const { value } of records) values.add(String(value))
       offset = next

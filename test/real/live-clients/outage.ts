@@ -2,7 +2,6 @@
 // rising numbers to a plain and to a compacted topic, and reads the plain one. A second consumer starts in the outage;
 // its group has a backlog in the topic `archive`, which has no producer.
 import { expect } from 'vitest'
-import { groupBy } from '../../../src/collections.ts'
 import { toAclKey } from '../../../src/model/contents.ts'
 import { valueOr } from '../../helpers/facts.ts'
 import { parseAcl } from '../../simulated/authorizer.ts'
@@ -107,7 +106,7 @@ export const beginOutage = async (node: LosableNode, acls: readonly string[]) =>
           topic.endsWith('-state') && stored.some((later) => later > one && later % 10 === one % 10)
         const lost = owed.filter((one) => !stored.includes(one) && !isCompacted(one))
         expect(lost, `lost in ${topic}`).toEqual([])
-        for (const [key, values] of groupBy(stored, (one) => one % 10))
+        for (const [key, values] of Map.groupBy(stored, (one) => one % 10))
           expect(values, `key-${key} of ${topic}`).toEqual(values.toSorted((a, b) => a - b))
       }
       expect(await node.readNumbers('archive')).toEqual(ARCHIVE)

@@ -1,5 +1,4 @@
 // Words the findings of a search for a failing test.
-import { groupBy } from '../../../src/collections.ts'
 import { isExcused } from './exceptions.ts'
 import type { Finding } from './search.ts'
 
@@ -8,7 +7,7 @@ export const nameFinding = ({ subject, fact }: Finding): string => `${subject} w
 /** Gives one example for each subject and kind of fact that no exception covers. */
 export const describeUnexcused = (findings: readonly Finding[]): readonly string[] =>
   [
-    ...groupBy(
+    ...Map.groupBy(
       findings.filter((each) => !isExcused(each)),
       nameFinding,
     ),

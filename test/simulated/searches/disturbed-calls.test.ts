@@ -1,7 +1,6 @@
 // A sample of the disturbed calls. test/long/disturbed-calls.test.ts plays all of them.
 
 import { expect, it } from 'vitest'
-import { groupBy } from '../../../src/collections.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { StepResolution } from '../../../src/engine/step.ts'
 import { act, decide, nothingUnless, type Step } from '../../../src/engine/step.ts'
@@ -19,7 +18,7 @@ const disturbedNames = new Set<string>()
 
 /** Chooses one disturbance for each rare call of each task, and for each common call one in all scenarios. */
 const sampleCalls = (cases: readonly DisturbedCall[]): readonly DisturbedCall[] =>
-  [...groupBy(cases, ({ index }) => index).values()].flatMap((ways, at) => {
+  [...Map.groupBy(cases, ({ index }) => index).values()].flatMap((ways, at) => {
     const call = ways[(at + SEED) % ways.length]!
     const isChosen = call.tasks <= RARE_TASKS || !disturbedNames.has(call.name)
     disturbedNames.add(call.name)

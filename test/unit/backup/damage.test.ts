@@ -1,6 +1,6 @@
 // Damages the bytes of a backup in many ways: kdr backup verify must find all damage, and kdr must not return damaged
 // entries.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { openVerifiedChain } from '../../../src/backup/read/chain.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
@@ -127,7 +127,7 @@ describe('detecting damage in a backup', () => {
     await writeSampleArchive({ store, payload: 200_000 })
     const length = store.objects.get(TAR)!.length
     await fc.assert(
-      fc.asyncProperty(fc.nat(length - 1), fc.integer({ min: 1, max: 255 }), async (at, bits) => {
+      fc.property(fc.nat(length - 1), fc.integer({ min: 1, max: 255 }), async (at, bits) => {
         expect(await problemsOf(changed(store, TAR, flipped(at, bits)))).not.toEqual([])
       }),
       { numRuns: 40 },
@@ -175,7 +175,7 @@ describe('reading a malformed archive', () => {
     await writeSampleArchive({ store })
     const length = store.objects.get(TAR)!.length
     await fc.assert(
-      fc.asyncProperty(fc.nat(length - 1), async (end) => {
+      fc.property(fc.nat(length - 1), async (end) => {
         const cut = changed(store, TAR, (bytes) => bytes.subarray(0, end))
         expect(await problemsOf(cut)).toContainEqual({
           where: TAR,

@@ -1,7 +1,7 @@
 // kdr's own parsers for archives and copies of disks, with damage that no checksum shows: they must return a value or
 // an error with a code, quickly and with little memory.
 import { gzipSync } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { parseBackupManifest } from '../../../src/backup/format/backup-manifest.ts'
 import { buildTarHeader, computeTarPadding } from '../../../src/backup/format/layout.ts'
@@ -252,7 +252,7 @@ describe('fuzzing a kdr archive whose checksums are valid', () => {
     const count = JSON.stringify(good).split(/[:,[]/).length
     await read(good)
     await fc.assert(
-      fc.asyncProperty(fc.nat(count), fc.constantFrom(...ODD), async (place, odd) => {
+      fc.property(fc.nat(count), fc.constantFrom(...ODD), async (place, odd) => {
         await read(withOdd(good, place, odd)).catch((error: unknown) => {
           if (!own(error)) throw error
         })

@@ -1,5 +1,5 @@
 // Finds the last survey before a loss in a few steps. The result must be the same as after reading all surveys.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { SavedSurveyFile } from '../../../src/backup/saved-surveys.ts'
 import { findLastSurveyBeforeLoss, type LostTopicIdentity } from '../../../src/backup/survey-history.ts'
@@ -43,7 +43,7 @@ const life = fc.record({ from: fc.nat(COUNT - 1), length: fc.integer({ min: 1, m
 
 it('kdr finds, for every lost topic, the last saved cluster state that still has the topic, and ignores the states of other clusters', async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(life, { minLength: 1, maxLength: 4 }),
       fc.uniqueArray(fc.nat(COUNT - 1)),
       async (drawn, foreign) => {

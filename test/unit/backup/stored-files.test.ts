@@ -2,7 +2,7 @@
 // value.
 import { readFileSync, writeFileSync } from 'node:fs'
 import { gzipSync } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import type { CreateBackupOptions, CreateBackupPorts } from '../../../src/backup/create/options.ts'
 import { parseSchemaManifest, serializeSchemaManifest } from '../../../src/backup/format/schema-manifest.ts'
@@ -255,13 +255,10 @@ describe.each(Object.entries({ ...DOCUMENTS, ...NOTES }))('reading %s', (_, open
   it('returns the original value or a clear error after random damage', async () => {
     const { good, read } = await open()
     const value = await read(good)
-    const property = fc.asyncProperty(
-      fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)),
-      async (bytes) => {
-        const outcome = await outcomeOf(() => read(bytes))
-        if (!(outcome instanceof KdrError)) expect(outcome).toEqual(value)
-      },
-    )
+    const property = fc.property(fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)), async (bytes) => {
+      const outcome = await outcomeOf(() => read(bytes))
+      if (!(outcome instanceof KdrError)) expect(outcome).toEqual(value)
+    })
     await fc.assert(property, { numRuns: Math.ceil(FUZZ_RUNS / 4), seed: FUZZ_SEED })
   })
 })
@@ -332,24 +329,21 @@ describe('finalizing shards that an older kdr wrote without checksums', () => {
     'gives either a clear error or a backup that verifies, after damage to %s',
     async (file) => {
       const good = older().objects.get(`${name}.${file}`) as Buffer
-      const property = fc.asyncProperty(
-        fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)),
-        async (bytes) => {
-          const store = older(file, () => bytes)
-          if ((await outcomeOf(() => sealedContent(store))) instanceof KdrError)
-            return void expect(store.objects.has(`${name}.manifest.json`)).toBe(false)
-          const task = {
-            store,
-            opener: null,
-            level: 'record',
-            share: SINGLE_VERIFY_SHARD,
-            line: { update: QUIET },
-            signal: NO_ABORT,
-          } as const
-          const { files, broken, contents } = await checkBackupChain(task, await readChainLinks(store, name, NO_ABORT))
-          expect([...files, ...broken, ...contents.flat().flatMap(({ problems }) => problems)]).toEqual([])
-        },
-      )
+      const property = fc.property(fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)), async (bytes) => {
+        const store = older(file, () => bytes)
+        if ((await outcomeOf(() => sealedContent(store))) instanceof KdrError)
+          return void expect(store.objects.has(`${name}.manifest.json`)).toBe(false)
+        const task = {
+          store,
+          opener: null,
+          level: 'record',
+          share: SINGLE_VERIFY_SHARD,
+          line: { update: QUIET },
+          signal: NO_ABORT,
+        } as const
+        const { files, broken, contents } = await checkBackupChain(task, await readChainLinks(store, name, NO_ABORT))
+        expect([...files, ...broken, ...contents.flat().flatMap(({ problems }) => problems)]).toEqual([])
+      })
       await fc.assert(property, { numRuns: Math.ceil(FUZZ_RUNS / 10), seed: FUZZ_SEED })
     },
   )

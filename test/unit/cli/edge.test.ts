@@ -265,7 +265,7 @@ describe('kdr doctor', () => {
 })
 
 describe('the kdr executable', () => {
-  it.each(['18.20.4', '20.18.3', '22.12.0', '23.11.0'])(
+  it.each(['18.20.4', '24.24.0', '25.9.0'])(
     'exits with 2 on Node %s, and names the version that it needs',
     (version) => {
       const script = fileURLToPath(new URL('../../../bin/kdr.js', import.meta.url))
@@ -278,7 +278,7 @@ describe('the kdr executable', () => {
         },
       )
       expect(status).toBe(2)
-      expect(stderr).toMatch(/needs Node 20\.19 .*this is Node /)
+      expect(stderr).toMatch(/needs Node 26 .*this is Node /)
     },
   )
 })

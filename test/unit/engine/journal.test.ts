@@ -1,5 +1,5 @@
 // The journal: what it says is what was durable, edits are evident, and targets keep their bigints.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { Journal, readJournal } from '../../../src/engine/journal.ts'
 import { decodeJournalValue, encodeJournalValue, isSameTarget } from '../../../src/engine/journal-values.ts'
@@ -21,11 +21,11 @@ describe('the journal', () => {
     expect(reading.lines.map(({ seq }) => seq)).toEqual([0, 1, 2, 3, 4])
   })
 
-  it('detects any line that was changed, removed or moved', () => {
+  it('detects any line that was changed, removed or moved', async () => {
     const folder = written(6)
     const { lines } = folder.read()
     const tamper = fc.record({ at: fc.integer({ min: 0, max: 4 }), kind: fc.constantFrom('change', 'remove', 'swap') })
-    fc.assert(
+    await fc.assert(
       fc.property(tamper, ({ at, kind }) => {
         const copy = [...lines]
         if (kind === 'change') copy[at] = (copy[at] ?? '').replace('note ', 'noted')
@@ -51,12 +51,12 @@ describe('the journal', () => {
     })
   })
 
-  it('encodes and decodes the data of any step without loss, including bigints', () => {
+  it('encodes and decodes the data of any step without loss, including bigints', async () => {
     const target = fc.dictionary(
       fc.string(),
       fc.oneof(fc.bigInt(), fc.integer(), fc.string(), fc.boolean(), fc.constant(null), fc.array(fc.bigInt())),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(target, (value) => {
         expect(isSameTarget(decodeJournalValue(JSON.parse(JSON.stringify(encodeJournalValue(value)))), value)).toBe(
           true,

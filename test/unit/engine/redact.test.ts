@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { mapStrings } from '../../../src/engine/journal-values.ts'
 import { createRedactor, findEnvSecrets, REDACTED } from '../../../src/engine/redact.ts'
@@ -27,12 +27,12 @@ describe('the redaction of known secrets', () => {
     expect(redact('xabcdefghijy')).toBe(`x${REDACTED}y`)
   })
 
-  it('leaves nothing of a registered secret, in any surrounding text', () => {
+  it('leaves nothing of a registered secret, in any surrounding text', async () => {
     const value = fc
       .string({ minLength: 4, maxLength: 24 })
       .filter((text) => text.trim().length >= 4 && !REDACTED.includes(text.trim()) && !/[‹›]/.test(text))
     const piece = fc.string({ maxLength: 12 })
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(value, { minLength: 1, maxLength: 4 }),
         fc.array(piece, { minLength: 2, maxLength: 6 }),
@@ -56,9 +56,9 @@ describe('the redaction of known secrets', () => {
     )
   })
 
-  it('does not change text that contains no secret', () => {
+  it('does not change text that contains no secret', async () => {
     const redact = createRedactor(['zzzz-zzzz'])
-    fc.assert(fc.property(fc.stringMatching(/^[a-m ]{0,40}$/), (text) => redact(text) === text))
+    await fc.assert(fc.property(fc.stringMatching(/^[a-m ]{0,40}$/), (text) => redact(text) === text))
   })
 })
 
@@ -267,13 +267,13 @@ describe('cluster names and advised commands', () => {
     'kubectl -n streaming delete secret kafka-0',
   ].join('\n')
 
-  it('are not redacted if an unrelated secret variable happens to equal a part of them', () => {
+  it('are not redacted if an unrelated secret variable happens to equal a part of them', async () => {
     const words = [...names, ...commands.split(/[\s:,]/)]
     const part = fc
       .tuple(fc.constantFrom(...words), fc.nat(6), fc.nat(40))
       .map(([word, from, length]) => word.slice(from, from + length))
     const variable = fc.stringMatching(/^[A-Z]{1,6}_(TOKEN|SECRET|PASSWORD|CREDENTIALS)$/)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.dictionary(variable, fc.oneof(part, fc.uuid())), (environment) => {
         expect(createRedactor([], { guesses: findEnvSecrets(environment), names })(commands)).toBe(commands)
       }),

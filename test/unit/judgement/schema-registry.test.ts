@@ -1,5 +1,5 @@
 // What is judged of a schema registry: the row of the table, what a restart depends on, and what nothing licenses.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   noMemoryOnlySchemasGuard,
@@ -290,8 +290,8 @@ const keys = fc.uniqueArray(
 )
 
 describe('a Schema Registry with random state', () => {
-  it('has a serving instance restarted only if every instance serves but none leads', () => {
-    fc.assert(
+  it('has a serving instance restarted only if every instance serves but none leads', async () => {
+    await fc.assert(
       fc.property(reads, reads, fc.boolean(), (first, second, leads) => {
         const survey = makeRegistrySurvey({
           instances: [makeRegistryInstance(1, { reads: first }), makeRegistryInstance(2, { reads: second })],
@@ -305,8 +305,8 @@ describe('a Schema Registry with random state', () => {
     )
   })
 
-  it('refuses a restore if the schemas topic has a schema that the schema export lacks, and allows it otherwise', () => {
-    fc.assert(
+  it('refuses a restore if the schemas topic has a schema that the schema export lacks, and allows it otherwise', async () => {
+    await fc.assert(
       fc.property(keys, keys, (stored, wanted) => {
         const survey = makeRegistrySurvey({
           stored: asKnown({ records: stored.length, keys: stored, configs: {}, modes: {} }),
@@ -321,8 +321,8 @@ describe('a Schema Registry with random state', () => {
     )
   })
 
-  it('is healthy only if every instance has exactly the stored schemas, and those include all expected ones', () => {
-    fc.assert(
+  it('is healthy only if every instance has exactly the stored schemas, and those include all expected ones', async () => {
+    await fc.assert(
       fc.property(keys, keys, keys, (stored, held, expected) => {
         const survey = makeRegistrySurvey({
           instances: [makeRegistryInstance(1, { held: asKnown(held) })],

@@ -1,5 +1,5 @@
 // Foreign text stays text: checked with the parser of a real Markdown renderer, not against a list of characters.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { marked } from 'marked'
 import { describe, expect, it } from 'vitest'
 import { escapeControlChars, escapeHtml, escapeMarkdown } from '../../../src/model/escaping.ts'
@@ -50,7 +50,7 @@ describe('escapeMarkdown', () => {
     expect(readOf(escapeMarkdown(text).trim()).marks).toEqual([])
   })
 
-  it('keeps any text inside its table cell', () => {
+  it('keeps any text inside its table cell', async () => {
     const letters = fc.constantFrom(...'ab1 \\`*_{}[]<>()#+-.!|~&;:/@="\'\n\r\u001b')
     const property = fc.property(fc.string({ unit: letters, maxLength: 20 }), (text) => {
       const [table] = marked.lexer(`| a | b |\n| --- | --- |\n| ${escapeMarkdown(text)} | end |\n`, { gfm: true })
@@ -61,7 +61,7 @@ describe('escapeMarkdown', () => {
       expect(cell?.tokens.filter(({ type }) => type !== 'text' && type !== 'escape')).toEqual([])
       expect(cell?.tokens.map((token) => token.text).join('')).toBe(escapeControlChars(text).trim())
     })
-    fc.assert(property, { numRuns: 3000 })
+    await fc.assert(property, { numRuns: 3000 })
   })
 })
 

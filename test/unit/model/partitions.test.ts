@@ -1,5 +1,5 @@
 // The columns give back what was put into them, and the ISR on record is what KIP-966 makes of it.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   getLastKnownIsr,
@@ -38,8 +38,8 @@ const topicsOf = (rows: readonly PartitionRow[]) =>
   [...new Set(rows.map((one) => one.topic))].map((name) => makeTopic(name))
 
 describe('PartitionTable', () => {
-  it('returns every row, sorted by topic and partition', () => {
-    fc.assert(
+  it('returns every row, sorted by topic and partition', async () => {
+    await fc.assert(
       fc.property(rowsOf, (rows) => {
         const table = PartitionTable.of(topicsOf(rows), rows)
         expect(table.size).toBe(rows.length)
@@ -49,8 +49,8 @@ describe('PartitionTable', () => {
     )
   })
 
-  it('finds each partition, the rows of each topic, and every broker with a replica', () => {
-    fc.assert(
+  it('finds each partition, the rows of each topic, and every broker with a replica', async () => {
+    await fc.assert(
       fc.property(rowsOf, (rows) => {
         const table = PartitionTable.of([...topicsOf(rows), makeTopic('a topic without partitions')], rows)
         for (const one of rows) {

@@ -1,5 +1,5 @@
 // Every row of the diagnosis table, on clusters of all three kinds, and that not seeing is never health.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { kdr, spellCommands } from '../../../src/model/advice.ts'
 import { unknown, unknownBecause } from '../../../src/model/known.ts'
@@ -651,9 +651,9 @@ describe('a diagnosis with missing values', () => {
     },
   )
 
-  it('never calls three brokers healthy if one has failed, whichever values are missing', () => {
+  it('never calls three brokers healthy if one has failed, whichever values are missing', async () => {
     const change = fc.constantFrom('up', 'killed', 'dead', 'paused', 'silent', 'wiped')
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom(...KINDS),
         fc.tuple(change, change, change),

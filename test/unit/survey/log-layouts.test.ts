@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { pickPlatformReader } from '../../../src/cli/wiring/port-halves.ts'
 import { unfoldLogLine } from '../../../src/model/formats/log-lines.ts'
@@ -48,8 +48,8 @@ describe('a broker log in JSON', () => {
     (line) => expect(unfoldLogLine(line)).toEqual([line]),
   )
 
-  it('keeps the message whatever the other fields contain', () =>
-    fc.assert(
+  it('keeps the message whatever the other fields contain', async () =>
+    await fc.assert(
       fc.property(fc.jsonValue(), (any) => {
         expect(
           unfoldLogLine(JSON.stringify({ message, time: any, level: any, logger: any, thrown: any }))[0],

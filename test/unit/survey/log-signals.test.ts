@@ -1,6 +1,6 @@
 // Lines of real brokers (3.5.2 with ZooKeeper, 4.3.1 with KRaft) that were made to fail on purpose; shortened.
 import { readFileSync } from 'node:fs'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { LogSignal } from '../../../src/model/node.ts'
 import { parseLogSignals } from '../../../src/survey/log-signals.ts'
@@ -124,12 +124,12 @@ describe('a single log line', () => {
 })
 
 describe('parseLogSignals on arbitrary text', () => {
-  it('never throws, returns at most one match for each line, and shortens long lines', () => {
+  it('never throws, returns at most one match for each line, and shortens long lines', async () => {
     const noise = fc.oneof(
       fc.string({ unit: 'binary', maxLength: 600 }),
       fc.constantFrom(...read('3.5.2-nodeexists'), ...read('4.3.1-port')),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(noise, { maxLength: 80 }), (lines) => {
         const signals = parseLogSignals(lines)
         expect(signals.length).toBeLessThanOrEqual(lines.length)

@@ -2,7 +2,7 @@
 // such as its command line, settings file and disks, and lets `identifyNeighbours` decide. The evidence is cached for
 // each start of a container, because a recovery reads the cluster's state every second.
 
-import { compact, groupBy } from '../../../collections.ts'
+import { compact } from '../../../collections.ts'
 import { mapKnown, unknown } from '../../../model/known.ts'
 import { NODE_ROLES, type SavedNode, type ServiceRoles } from '../../../model/node.ts'
 import { raceAbort } from '../../../ports/async.ts'
@@ -307,7 +307,7 @@ export const findKafkaProjects = async (
   const all = await listComposeContainers(engine, signal)
   const countNodes = (some: readonly DockerContainer[]) => some.filter(({ roles }) => hasKafkaRole(roles)).length
   const projects = Array.from(
-    groupBy(all, ({ labels }) => labels[COMPOSE_PROJECT_LABEL] ?? ''),
+    Map.groupBy(all, ({ labels }) => labels[COMPOSE_PROJECT_LABEL] ?? ''),
     async ([project, own]) => {
       // The slow identification is needed only if the variables show no Kafka node.
       if (countNodes(own) > 0) return { project, containers: countNodes(own) }

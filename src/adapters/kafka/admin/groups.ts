@@ -1,7 +1,7 @@
 // Consumer groups: lists and describes them, reads their committed offsets (completely or not at all), and commits
 // offsets for a group without members.
 import { randomUUID } from 'node:crypto'
-import { groupBy, inChunks, omitUndefined } from '../../../collections.ts'
+import { inChunks, omitUndefined } from '../../../collections.ts'
 import { KdrError, onCode } from '../../../errors.ts'
 import { type GroupDescription, OFFSETS_TOPIC, SHARE_GROUP_PROTOCOL } from '../../../model/contents.ts'
 import { COORDINATOR_LIMIT_MS } from '../../../model/coordinators.ts'
@@ -164,7 +164,7 @@ const assignToCoordinators = async (
         `cannot find the coordinator of group ${group.id}: ${getKafkaErrorName(coordinator.error)}`,
       )
   }
-  return groupBy(coordinators.keys(), (group) => coordinators.get(group) as string)
+  return Map.groupBy(coordinators.keys(), (group) => coordinators.get(group) as string)
 }
 
 /** Takes the partitions whose leaders refuse their groups in one attempt. Throws if a refusal has lasted. */
@@ -238,7 +238,7 @@ const locateNamedGroups = async (
   const listed = new Map([...lists.values()].flat().map((group) => [group.id, group]))
   const coordinators = new Map(names.map((id, at) => [id, endpoints[at] as string]))
   const groups = names.map((id) => listed.get(id) ?? buildDeadGroup(id))
-  return groupBy(groups, ({ id }) => coordinators.get(id) as string)
+  return Map.groupBy(groups, ({ id }) => coordinators.get(id) as string)
 }
 
 /** Makes one attempt to read the offsets, in which it asks each coordinator once. */

@@ -87,7 +87,7 @@ export class MetadataLogReader {
    */
   async #catchUp({ endpoint, epoch }: RaftLeaderAddress, signal: AbortSignal): Promise<void> {
     // The high watermark is -1 until a response with records has reported it.
-    for (let highWatermark = -1n; highWatermark < 0n || this.#offset < highWatermark; ) {
+    for (let highWatermark = -1n; highWatermark < 0n || this.#offset < highWatermark;) {
       const request = {
         leaderEpoch: epoch,
         offset: this.#offset,
@@ -128,7 +128,7 @@ export class MetadataLogReader {
     const parts: Buffer[] = []
     let position = 0n
     // Each response reports the snapshot's size. The 1 only lets the first request go out.
-    for (let size = 1n; position < size; ) {
+    for (let size = 1n; position < size;) {
       const answer = await this.#cluster.request(
         endpoint,
         'fetch',

@@ -1,7 +1,7 @@
 // Reads and changes ACLs, client quotas and SCRAM users, and reads the permissions of kdr's own principal.
 
 import { randomBytes } from 'node:crypto'
-import { groupBy, inChunks } from '../../../collections.ts'
+import { inChunks } from '../../../collections.ts'
 import { errorMessage, KdrError, unlessAborted } from '../../../errors.ts'
 import { ANONYMOUS_PRINCIPAL } from '../../../model/acl-advice.ts'
 import type { AclBinding, ClientQuota } from '../../../model/contents.ts'
@@ -110,7 +110,7 @@ const groupByCoordinator = async (
   const endpoints = new Map(
     routes.map((route, at) => [groups[at], 'endpoint' in route ? route.endpoint : fallbackEndpoint]),
   )
-  return groupBy(groups, (group) => endpoints.get(group) ?? fallbackEndpoint)
+  return Map.groupBy(groups, (group) => endpoints.get(group) ?? fallbackEndpoint)
 }
 
 const readClusterOperations = (
@@ -289,7 +289,7 @@ export const alterClientQuotas = async (
 ): Promise<void> => {
   const controller = openControllerChannel(cluster)
   // Kafka refuses a request that names an entity twice.
-  const merged = Array.from(groupBy(quotas, ({ entity }) => JSON.stringify(entity)).values(), (same) =>
+  const merged = Array.from(Map.groupBy(quotas, ({ entity }) => JSON.stringify(entity)).values(), (same) =>
     same.reduce((one, other) => ({ entity: one.entity, values: { ...one.values, ...other.values } })),
   )
   for (const chunk of inChunks(merged, ENTRIES_PER_REQUEST)) {

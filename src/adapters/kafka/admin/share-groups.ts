@@ -1,5 +1,5 @@
 // Reads and sets the start offsets of share groups. They commit no offsets, so OffsetFetch shows nothing of them.
-import { groupBy, inChunks } from '../../../collections.ts'
+import { inChunks } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
 import { SHARE_STATE_TOPIC } from '../../../model/client-view.ts'
 import { computeCoordinatorPartition, SHARE_GROUP_PROTOCOL } from '../../../model/contents.ts'
@@ -129,7 +129,7 @@ const readStateTail = async (reader: StateReader, partition: number, signal: Abo
   const [start, end] = await Promise.all([readOffset('log-start'), readOffset('high-watermark')])
 
   const states: ShareStateRecord[] = []
-  for (let position = end - start > STATE_TAIL_RECORDS ? end - STATE_TAIL_RECORDS : start; position < end; ) {
+  for (let position = end - start > STATE_TAIL_RECORDS ? end - STATE_TAIL_RECORDS : start; position < end;) {
     const { records, next } = await reader.fetch(statePartition, position, { maxBytes: MIB, maxWait: 100 }, signal)
     if (next <= position) throw new Error(`${formatPartition(statePartition)} ends before ${end}`)
     for (const record of records) states.push(parseShareStateRecord(record))
@@ -154,10 +154,10 @@ const advanceStarts = async (
   const partitionCount = answer.topics.find(({ name }) => name === SHARE_STATE_TOPIC)?.count ?? 0
   if (partitionCount === 0) return advanced
 
-  const byPartition = groupBy(starts, ({ key }) => computeCoordinatorPartition(key, partitionCount))
+  const byPartition = Map.groupBy(starts, ({ key }) => computeCoordinatorPartition(key, partitionCount))
   await mapConcurrently([...byPartition], PARALLEL_STATE_READS, async ([partition, partitionStarts]) => {
     const tail = readStateTail(reader, partition, systemClock.deadline(STATE_TIMEOUT_MS, signal))
-    const byKey = groupBy(await tail.catch(unlessAborted(signal, () => [])), ({ key }) => key)
+    const byKey = Map.groupBy(await tail.catch(unlessAborted(signal, () => [])), ({ key }) => key)
     for (const { key, offset } of partitionStarts) advanced.set(key, skipDoneRecords(offset, byKey.get(key) ?? []))
   })
   return advanced

@@ -146,7 +146,7 @@ export const createKafkajsConnection = (
 
 /**
  * Patches kafkajs so that it sets no timer while no request waits. It would set one after every response, mostly with a
- * negative delay, about which Node 24 warns (kafkajs#1751).
+ * negative delay, about which Node warns (kafkajs#1751).
  */
 const suppressIdleTimer = (prototype: KafkajsRequestQueue): void => {
   const schedule = prototype.scheduleCheckPendingRequests

@@ -82,8 +82,6 @@ const createCredentialsProvider = async (
   region: string,
   env: SaslEnvironment['env'],
 ): Promise<() => Promise<AwsCredentials>> => {
-  // Set this before the first client is created. With any other value, the SDK prints a warning about Node 20.
-  process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
   const stsRegion = role?.stsRegion ?? region
   const httpsAgent: AgentOptions = { secureContext: getAwsSecureContext(await readAwsSettings(profile)) }
   const requestHandler = {

@@ -140,7 +140,7 @@ export class ResponseFrameReader implements ReceiveBuffer {
 
   /** Takes data that did not come through `buffer`. */
   take(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (this.#slab === null) at += this.#readLength(chunk, at)
       else {
         const copied = chunk.copy(

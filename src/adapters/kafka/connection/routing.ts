@@ -1,7 +1,7 @@
 // Sends each request to the broker that can answer it: a partition's leader, the controller, or a group's coordinator.
 
 import { isDeepStrictEqual } from 'node:util'
-import { groupBy, inChunks } from '../../../collections.ts'
+import { inChunks } from '../../../collections.ts'
 import { errorMessage, KdrError, unlessAborted } from '../../../errors.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../../model/contents.ts'
 import { buildProbeIds } from '../../../model/coordinators.ts'
@@ -69,7 +69,7 @@ export const groupByRoute = <Row>(
   rows: readonly Row[],
   routes: readonly BrokerRoute[],
 ): readonly (readonly [string, readonly Row[]])[] => {
-  const indexes = groupBy(rows.keys(), (at) => (routes[at] as { readonly endpoint?: string } | undefined)?.endpoint)
+  const indexes = Map.groupBy(rows.keys(), (at) => (routes[at] as { readonly endpoint?: string } | undefined)?.endpoint)
   return [...indexes].flatMap(([endpoint, rowIndexes]) =>
     endpoint === undefined ? [] : [[endpoint, rowIndexes.map((at) => rows[at] as Row)] as const],
   )

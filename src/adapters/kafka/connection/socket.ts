@@ -1,7 +1,7 @@
 // Opens the socket to a broker, with TLS if needed, and classifies connection errors by what they prove about the
 // broker.
 import type { Duplex } from 'node:stream'
-import { compact, groupBy } from '../../../collections.ts'
+import { compact } from '../../../collections.ts'
 import type { ErrorCode } from '../../../error-codes.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { adviseLongerTimeout, type Message } from '../../../model/advice.ts'
@@ -57,7 +57,7 @@ const formatFailures = (failures: readonly EndpointFailure[]): string => {
     return text.startsWith(by) ? text.slice(by.length) : `: ${text}`
   }
   return Array.from(
-    groupBy(failures, getReason),
+    Map.groupBy(failures, getReason),
     ([reason, same]) => `${same.map(({ by }) => by).join(', ')}${reason}`,
   ).join('; ')
 }

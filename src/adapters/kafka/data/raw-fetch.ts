@@ -1,7 +1,6 @@
 // Fetches record batches exactly as they are stored, from the partition's leader or from a follower in kdr's rack. A
 // broker answers one request of a connection at a time, so kdr opens more than one connection to each broker.
 
-import { groupBy } from '../../../collections.ts'
 import type { ErrorCode } from '../../../error-codes.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { advise, kdrNext } from '../../../model/advice.ts'
@@ -196,7 +195,9 @@ export class RawFetcher {
       release()
     }
     // The fetch of a single partition meets the same failure, and then retries and reports it.
-    await Promise.allSettled([...groupBy(routed, (row) => `${row.endpoint} ${row.rack}`).values()].map(fetchFromBroker))
+    await Promise.allSettled(
+      [...Map.groupBy(routed, (row) => `${row.endpoint} ${row.rack}`).values()].map(fetchFromBroker),
+    )
     signal.throwIfAborted()
     return results
   }

@@ -1,7 +1,6 @@
 // Sends record batches unchanged to their leaders, with acks=all. It repeats nothing: when an answer is
 // missing, the caller must find out whether the batch was stored. Requests leave in the order of the
 // calls, because a partition accepts a producer's batches only in sequence.
-import { groupBy } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import { createSerialQueue } from '../../../ports/async.ts'
@@ -143,7 +142,7 @@ export class RawProducer {
 
   /** Sends one request to each leader. It does so synchronously, so that no later call can get in between. */
   #send(rows: readonly RawProduceBatch[], signal: AbortSignal): readonly Promise<readonly RawProduceResult[]>[] {
-    const byLeader = groupBy(rows, (row) => this.#leaders.getCached(row)?.endpoint)
+    const byLeader = Map.groupBy(rows, (row) => this.#leaders.getCached(row)?.endpoint)
     const leaderless = (byLeader.get(undefined) ?? []).map((row) =>
       buildFailedResult(row, 'LEADER_NOT_AVAILABLE', 'the partition has no leader; nothing was sent'),
     )

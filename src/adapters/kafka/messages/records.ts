@@ -1,5 +1,4 @@
 // Messages about the log of a partition: its offsets and its records.
-import { groupBy } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import type { AbortedTransaction } from '../../../ports/kafka-backup.ts'
@@ -173,7 +172,7 @@ export const FetchTogether: WireMessage<FetchTogetherRequest, FetchTogetherRespo
     writer.i32(CONSUMER_REPLICA_ID).i32(maxWait).i32(1) // 1 is min_bytes
     writer.i32(maxBytes * rows.length).i8(uncommitted === true ? READ_UNCOMMITTED : READ_COMMITTED)
     writer.i32(0).i32(-1) // no fetch session
-    writer.oldArray([...groupBy(rows, ({ topic }) => topic)], (each, [topic, partitions]) =>
+    writer.oldArray([...Map.groupBy(rows, ({ topic }) => topic)], (each, [topic, partitions]) =>
       each.oldString(topic).oldArray(partitions, (list, { partition, leaderEpoch, offset }) =>
         list
           .i32(partition)

@@ -2,7 +2,6 @@
 // encoder and the decoder.
 //
 // For example, `struct({ name: str, count: i32 })` writes and reads `{ name: 'orders', count: 3 }`.
-import { groupBy } from '../../../collections.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import type { WireReader, WireWriter } from './wire.ts'
 
@@ -186,7 +185,9 @@ export const throttled = <Out>(layout: WireLayout<never, Out>) =>
 
 type TopicRow = Pick<TopicPartition, 'topic'>
 
-export const groupRowsByTopic = <Row extends TopicRow>(rows: readonly Row[]) => [...groupBy(rows, ({ topic }) => topic)]
+export const groupRowsByTopic = <Row extends TopicRow>(rows: readonly Row[]) => [
+  ...Map.groupBy(rows, ({ topic }) => topic),
+]
 
 /** One struct for each partition. On the wire they are grouped by topic; in kdr each row names its topic. */
 export const partitionRows = <Fields extends LayoutFields>(fields: Fields) => {

@@ -172,7 +172,7 @@ const waitForRunning = async (
     pod === null ||
     hasPodEnded(pod) ||
     (purpose !== 'place-copy' && (await isDiskPodStuck(client, pod, signal).catch(() => false)))
-  for (let waited = 0; ; ) {
+  for (let waited = 0; ;) {
     const last = await pollPod(client, name, isOver, {
       every: DISK_POD_POLL_INTERVAL_MS,
       timeout: STUCK_DISK_POD_TIMEOUT_MS,

@@ -153,7 +153,7 @@ const checkBudget = (pod: V1Pod, budget: V1PodDisruptionBudget): string | null =
 
   if (status === undefined || (status.observedGeneration ?? 0) < (metadata?.generation ?? 0))
     return `${name} is not up to date yet: its controller has not processed the last change`
-  if (status.disruptionsAllowed > 0) return null
+  if ((status.disruptionsAllowed ?? 0) > 0) return null
   return `${name} allows no disruption now: ${numbers}`
 }
 

@@ -1,7 +1,7 @@
 // Detects several Kafka clusters in one namespace, so that kdr does not treat them as one. The nodes' ids and settings
 // count more than their labels, because one cluster may consist of several Helm releases, such as one for each zone and
 // one for ZooKeeper.
-import { compact, groupBy, unique } from '../../../collections.ts'
+import { compact, unique } from '../../../collections.ts'
 import { usageError } from '../../../errors.ts'
 import { listKnownValues, valueOrSafeChoice } from '../../../model/known.ts'
 import type { ClusterNode } from '../../../model/node.ts'
@@ -79,7 +79,7 @@ const areSeparate = (a: NodeGroup, b: NodeGroup): boolean => {
 export const requireOneCluster = (roster: readonly ExpectedPod[], nodes: readonly ReadNode[]): void => {
   const stateful = roster.filter(({ roles }) => hasStatefulRole(roles))
   const groups = Array.from(
-    groupBy(stateful, (entry) => getRelease(entry) ?? getReleaseWorkloadName(entry) ?? ''),
+    Map.groupBy(stateful, (entry) => getRelease(entry) ?? getReleaseWorkloadName(entry) ?? ''),
     ([name, entries]) => toNodeGroup(name, entries, nodes),
   )
 

@@ -135,8 +135,8 @@ const splitJsonDocuments = (text: string): readonly string[] => {
  * not quote it, because it may contain a secret.
  *
  * kubectl's YAML is neither version 1.1 nor 1.2: `0755` is octal, `no` is false and `<<` merges, but dates and `1:30`
- * stay text (see go-yaml v2). The parser is js-yaml, because it accepts the same loose indentation as kubectl, which
- * the package `yaml` refuses.
+ * stay text (see go-yaml v2). The parser is js-yaml 4, because it accepts the same loose indentation as kubectl, which
+ * js-yaml 5 and the package `yaml` refuse.
  */
 export const parseKubectlYaml = (bytes: Buffer): readonly unknown[] => {
   // Files that were joined with `---` each keep their byte order mark.

@@ -1,7 +1,6 @@
 // Lists the Connect and MirrorMaker 2 clusters that Strimzi runs, as applications of the Kafka cluster. kdr cannot
 // scale them itself: their pods belong to a StrimziPodSet, which follows only their custom resource.
 import type { V1Pod } from '@kubernetes/client-node'
-import { groupBy } from '../../../collections.ts'
 import { onCode } from '../../../errors.ts'
 import { known } from '../../../model/known.ts'
 import type { KafkaApplication } from '../../../model/rebuild.ts'
@@ -43,7 +42,7 @@ const findWorkerTools = async (client: KubeClient, pod: V1Pod, pause: string, si
 export const listStrimziApplications = (client: KubeClient, pods: readonly V1Pod[], signal: AbortSignal) =>
   Promise.all(
     Array.from(
-      groupBy(pods.filter(isWorker), (pod) => `${getKind(pod)}/${pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL]}`),
+      Map.groupBy(pods.filter(isWorker), (pod) => `${getKind(pod)}/${pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL]}`),
       async ([name, workers]): Promise<KafkaApplication> => {
         const scaleDown = formatClientKubectl(client, `scale ${name} --replicas=0`)
         const pause = `${scaleDown}; afterwards scale it back to ${workers.length}`

@@ -2,7 +2,6 @@
 // alone during a restore. Each change of a KafkaTopic starts a reconciliation of it, and the operator writes the
 // resource's condition only after it has changed the topic (BatchingTopicController).
 
-import { groupBy } from '../../../collections.ts'
 import type { DeclaredTopic } from '../../../model/contents.ts'
 import type { Millis } from '../../../units.ts'
 import { isPauseRequested } from './pause.ts'
@@ -70,7 +69,7 @@ const toDeclaredTopic = (resources: readonly KafkaTopicResource[]): DeclaredTopi
 /** Returns the declared topics by name, without those that the user has paused or made unmanaged. */
 export const toDeclaredTopics = (resources: readonly KafkaTopicResource[]): ReadonlyMap<string, DeclaredTopic> => {
   const followed = resources.filter((resource) => !isLeftAlone(resource))
-  const byTopic = groupBy(followed, ({ spec, metadata }) => spec?.topicName ?? metadata.name)
+  const byTopic = Map.groupBy(followed, ({ spec, metadata }) => spec?.topicName ?? metadata.name)
   return new Map([...byTopic].map(([topic, all]) => [topic, toDeclaredTopic(all)]))
 }
 

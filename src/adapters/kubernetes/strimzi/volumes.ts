@@ -1,7 +1,6 @@
 // Handles the "kept" volumes that have outlived a deleted Strimzi cluster. It finds them, checks that they are all of
 // the cluster's volumes, and prepares them for new volume claims. Nothing here deletes or formats a volume.
 import type { V1PersistentVolume, V1PersistentVolumeClaim } from '@kubernetes/client-node'
-import { groupBy } from '../../../collections.ts'
 import { advise, kdr, type Message } from '../../../model/advice.ts'
 import { known } from '../../../model/known.ts'
 import type { KeptVolumes, UnusedVolume } from '../../../model/rebuild.ts'
@@ -96,7 +95,7 @@ export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
     'to restore the backup and lose the records after it, ' +
     (bound.length === 0 ? `add ${formatGone(kept)}` : `release ${bound.join(', ')} and add ${formatGone(kept)}`)
 
-  const byClaim = groupBy(kept, getVolumeClaim)
+  const byClaim = Map.groupBy(kept, getVolumeClaim)
   const unmatched = wanted.filter((claim) => !byClaim.has(claim))
   if (unmatched.length > 0)
     return refuse(

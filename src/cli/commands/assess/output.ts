@@ -2,7 +2,7 @@
 // since an earlier backup or snapshot (`against`).
 
 import { isStreamsInternalTopic } from '../../../backup/topic-selection.ts'
-import { compact, groupBy, joinTruncated, sumBy, unique } from '../../../collections.ts'
+import { compact, joinTruncated, sumBy, unique } from '../../../collections.ts'
 import { formatIdRanges } from '../../../engine/accepted-loss.ts'
 import type { BaselineLabel, GroupAssessment, LossAssessment } from '../../../judgement/loss/assess.ts'
 import type { PartitionAssessment, PartitionLossState } from '../../../judgement/loss/partition.ts'
@@ -108,7 +108,10 @@ interface LossRow {
 
 /** Groups the partitions of a topic with the same state; the greatest loss comes first. */
 const groupLossRows = (partitions: readonly PartitionAssessment[]): readonly LossRow[] => {
-  const rows = groupBy(partitions, ({ topic, state, lost }) => `${topic} ${state} ${lost === null ? '?' : lost > 0}`)
+  const rows = Map.groupBy(
+    partitions,
+    ({ topic, state, lost }) => `${topic} ${state} ${lost === null ? '?' : lost > 0}`,
+  )
   // An unknown loss counts as half a record, so that it sorts after a counted loss and before no loss.
   const lostIn = (row: readonly PartitionAssessment[]): number => sumBy(row, ({ lost }) => lost ?? 0.5)
   return [...rows.values()]
@@ -221,7 +224,7 @@ const formatHeadline = (
 }
 
 const formatStateCounts = (partitions: readonly PartitionAssessment[]): string => {
-  const byState = groupBy(partitions, ({ state, offsets, lost }) =>
+  const byState = Map.groupBy(partitions, ({ state, offsets, lost }) =>
     offsets === 0 && lost === 0 ? 'without records' : state,
   )
   const largestFirst = [...byState].sort(([, a], [, b]) => b.length - a.length)
@@ -264,7 +267,7 @@ const summarizeSections = (
   groups: readonly GroupAssessment[],
   missing: readonly MissingItem[],
 ): readonly Fact[] => {
-  const topics = [...groupBy(rows, ({ topic }) => topic)].map(
+  const topics = [...Map.groupBy(rows, ({ topic }) => topic)].map(
     ([topic, own]) => `${topic} (${formatTotalLoss(own.flatMap(({ partitions }) => partitions))})`,
   )
   const groupNames = joinTruncated(unique(groups.map(({ group }) => group)), MAX_NAMES)
@@ -280,7 +283,7 @@ const summarizeSections = (
 
 /** Formats facts in `rows` lines. Those with the same label are joined, and the longest are cut. */
 const fitFacts = (facts: readonly Fact[], rows: number, { columns, style }: AssessmentLayout): readonly string[] => {
-  const byLabel = [...groupBy(facts, ([label]) => label)]
+  const byLabel = [...Map.groupBy(facts, ([label]) => label)]
   const texts = byLabel.map(([, same]) => same.map(([, text]) => text).join('; '))
   return fitTexts(texts, rows, columns - LABEL_COLUMNS, style.busy).flatMap((lines, at) =>
     lines.map((line, row) => `  ${row === 0 ? byLabel[at]?.[0] : ''}`.padEnd(LABEL_COLUMNS) + line),

@@ -19,7 +19,7 @@ import { openBackupChain } from '../../../backup/read/chain.ts'
 import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
 import { listStoredPartitions } from '../../../backup/restore/stored-partitions.ts'
 import { readChainLinks } from '../../../backup/verify/check-chain.ts'
-import { compact, groupBy, omitUndefined, sumBy } from '../../../collections.ts'
+import { compact, omitUndefined, sumBy } from '../../../collections.ts'
 import { type ExitName, KdrError, onKdrError, usageError } from '../../../errors.ts'
 import { type DeploymentSummary, summarizeDeployment } from '../../../model/rebuild.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
@@ -59,7 +59,7 @@ const findEarliestTimestamp = (rows: readonly Pick<PartitionBackup, 'minTimestam
 
 const sumByTopic = (partitions: readonly PartitionBackup[]) =>
   Array.from(
-    groupBy(partitions, ({ topic }) => topic),
+    Map.groupBy(partitions, ({ topic }) => topic),
     ([topic, rows]) => ({
       topic,
       partitions: rows.length,

@@ -1,6 +1,6 @@
 // Lays out the findings about Kafka's clients, such as a stuck consumer group, on the screen of `kdr diagnose`. Each
 // finding has a text, and may have advice and a command. So have the facts that kdr has only noticed.
-import { compact, groupBy, sumBy } from '../../../collections.ts'
+import { compact, sumBy } from '../../../collections.ts'
 import type { ClientFinding } from '../../../judgement/diagnosis/client-findings.ts'
 import { NOTICE_SUBJECTS, type NoticeKind } from '../../../judgement/diagnosis/notices.ts'
 import type { Spelt } from '../../../model/advice.ts'
@@ -37,7 +37,7 @@ export const layOutNotices = (
   if (rows === Number.POSITIVE_INFINITY)
     return noticed.map((each) => ['Noticed:', [...wrapText(each.text, width), ...formatAdvice(each, width)]])
 
-  const subjects = [...groupBy(noticed, ({ kind }) => NOTICE_SUBJECTS[kind as NoticeKind]).values()]
+  const subjects = [...Map.groupBy(noticed, ({ kind }) => NOTICE_SUBJECTS[kind as NoticeKind]).values()]
   const count = (same: readonly unknown[]) => Math.min(same.length, MAX_NOTICES_PER_SUBJECT)
   const perSubject = sumBy(subjects, count) * MIN_ROWS_PER_NOTICE <= rows ? MAX_NOTICES_PER_SUBJECT : 1
   const shown = subjects.slice(0, Math.max(0, rows)).flatMap((same) => {

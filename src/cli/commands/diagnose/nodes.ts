@@ -1,5 +1,5 @@
 // Describes each node for kdr diagnose: its roles, id, listeners and data folders, and where kdr has learnt them.
-import { compact, groupBy } from '../../../collections.ts'
+import { compact } from '../../../collections.ts'
 import { valueForDisplay } from '../../../model/known.ts'
 import type { Survey } from '../../../model/survey.ts'
 
@@ -15,7 +15,7 @@ export const listIdentifiedNodes = ({ members }: Survey) =>
       roles,
       id: valueForDisplay(id, null),
       // On Kubernetes, one listener has several DNS names. Show only the first.
-      listeners: [...groupBy(addresses, (address) => address.replace(/\..*:/, ':')).values()].flatMap((same) =>
+      listeners: [...Map.groupBy(addresses, (address) => address.replace(/\..*:/, ':')).values()].flatMap((same) =>
         same.slice(0, 1),
       ),
       folders: volumes.map(({ path }) => path),
@@ -34,7 +34,7 @@ export const describeIdentifiedNodes = (survey: Survey): readonly string[] =>
       folders.length > 0 && { text: `data in ${folders.join(', ')}`, by: sources.folders ?? 'its mounts' },
     ])
     const parts = Array.from(
-      groupBy(facts, ({ by }) => by),
+      Map.groupBy(facts, ({ by }) => by),
       ([by, same]) => `${same.map(({ text }) => text).join(', ')} [${by}]`,
     )
     return `${name}: ${compact([...parts, doubt]).join('; ')}`

@@ -58,17 +58,13 @@ export type DoctorCheck = ReturnType<typeof defineDoctorCheck>
 const LAB_MEMORY_BYTES = 1.5 * GIB
 const LAB_DISK_BYTES = 2 * GIB
 
-const checkNodeJsVersion = (): DoctorFinding => {
-  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number)
-  const supported = major >= 24 || (major === 22 && minor >= 13) || (major === 20 && minor >= 19)
-  const fix = 'install Node 24, or at least 22.13 or 20.19'
-  return defineDoctorCheck('node', 'Node.js', 'required').passIf(
-    supported,
+const checkNodeJsVersion = (): DoctorFinding =>
+  defineDoctorCheck('node', 'Node.js', 'required').passIf(
+    Number.parseInt(process.versions.node, 10) >= 26,
     'version',
     `Node ${process.versions.node}`,
-    fix,
+    'install Node 26 or later',
   )
-}
 
 const checkNativeLibraries = (): DoctorFinding => {
   const check = defineDoctorCheck('libraries', 'Libraries for compression and checksums', 'required')

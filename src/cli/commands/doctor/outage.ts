@@ -1,6 +1,6 @@
 // The checks of `kdr doctor` that try what only a full outage needs: with all brokers down, kdr must read their disks,
 // and ask the voters directly. The checks change nothing, and their findings are only warnings.
-import { compact, groupBy } from '../../../collections.ts'
+import { compact } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError, unlessAborted } from '../../../errors.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import type { Message } from '../../../model/advice.ts'
@@ -62,7 +62,7 @@ const toAttemptsFinding = (
   const joinNames = (some: readonly Attempt[]) => joinTruncated(some.map(({ name }) => name))
   if (failed.length === 0) return check.pass(toEvidence(attempts.length, 'node'), `${success} ${joinNames(attempts)}`)
   const reasons = Array.from(
-    groupBy(failed, ({ why }) => why),
+    Map.groupBy(failed, ({ why }) => why),
     ([why, same]) => `${joinNames(same)}: ${why}`,
   )
   return check.fail(reasons.join('; '), failed[0]?.hint ?? fix)
@@ -75,7 +75,7 @@ const checkDiskPods = async (context: OutageContext): Promise<DoctorFinding | nu
   const nodes = (['broker', 'controller', 'zookeeper'] as const)
     .flatMap((role) => listNodesWithRole(context.survey, role))
     .filter(({ volumes }) => volumes.some(({ backing }) => backing !== null))
-  const samples = [...groupBy(nodes, ({ name }) => name.replace(/-\d+$/, '')).values()].flatMap((same) =>
+  const samples = [...Map.groupBy(nodes, ({ name }) => name.replace(/-\d+$/, '')).values()].flatMap((same) =>
     same.slice(0, 1),
   )
   if (samples.length === 0) return DISK_POD.skip('kdr sees no node with a volume claim')

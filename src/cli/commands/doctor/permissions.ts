@@ -14,7 +14,7 @@ import {
   type RequiredPermission,
 } from '../../../backup/restore/permissions.ts'
 import { isSelectedForBackup } from '../../../backup/topic-selection.ts'
-import { compact, groupBy, unique } from '../../../collections.ts'
+import { compact, unique } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'
 import { isSharedPrincipal } from '../../../model/acl-advice.ts'
@@ -161,7 +161,7 @@ const expandAcl = (
   }))
 
 const groupByScope = (acls: readonly RequiredAcl[]) =>
-  [...groupBy(acls, ([, scope]) => scope)].map(([scope, group]) => ({
+  [...Map.groupBy(acls, ([, scope]) => scope)].map(([scope, group]) => ({
     scope,
     operations: group.map(([operation]) => operation),
   }))

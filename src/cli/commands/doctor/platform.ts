@@ -1,7 +1,7 @@
 // The checks of `kdr doctor` that depend on what runs the cluster. On hosts with systemd, they try each kind of access
 // that a recovery needs, such as the ssh login and stopping services. On Kubernetes, they check the version of the
 // operator, such as Strimzi.
-import { groupBy, unique } from '../../../collections.ts'
+import { unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import { kdr } from '../../../model/advice.ts'
@@ -28,7 +28,7 @@ const toAccessFinding = (need: AccessCheck['need'], checks: readonly AccessCheck
   const noun = need === 'login' ? 'host' : 'node'
   if (failed.length === 0) return pass(toEvidence(checks.length, noun), `checked on ${plural(checks.length, noun)}`)
   const details = Array.from(
-    groupBy(failed, ({ text }) => text),
+    Map.groupBy(failed, ({ text }) => text),
     ([text, same]) => `${joinTruncated(same.map(({ subject }) => subject))}: ${text}`,
   )
   // Print each line of advice once, even if several nodes have it.
@@ -43,7 +43,7 @@ export const checkPlatformAccess = async (
 ): Promise<readonly DoctorFinding[]> =>
   checkAccess?.(signal)
     .then((checks) =>
-      Array.from(groupBy(checks, ({ need }) => need)).map(([need, same]) => toAccessFinding(need, same)),
+      Array.from(Map.groupBy(checks, ({ need }) => need)).map(([need, same]) => toAccessFinding(need, same)),
     )
     .catch(
       unlessAborted(signal, (error) => [CHECKS_BY_NEED.login.unknown(errorMessage(error), kdr('diagnose', '-v'))]),

@@ -153,7 +153,7 @@ const runDrillOn = async (
     onPhase,
     // With --protect, `kdr protect` makes the backups, so this replaces the `save` above.
     ...(protect && { save: protect.save }),
-  }).finally(protect?.stop)
+  }).finally(() => protect?.stop())
   session.close()
 
   // The cluster has a `store` only if the journal is temporary, and `coordination` only if it has ZooKeeper.

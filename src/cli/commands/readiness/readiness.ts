@@ -10,7 +10,7 @@ import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'
 import { PROTECT_NAME_PATTERN } from '../../../backup/format/layout.ts'
 import { findMergedInto } from '../../../backup/read/links.ts'
 import { listVerifications } from '../../../backup/verify/results.ts'
-import { compact, groupBy } from '../../../collections.ts'
+import { compact } from '../../../collections.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'
 import { isFailedOrUnknown } from '../../../judgement/findings.ts'
@@ -345,7 +345,7 @@ const getSeverityColour = (style: TextStyle, { result, severity }: Spelt<Readine
  * once.
  */
 const groupByCause = (problems: readonly Spelt<ReadinessResult>[]) => [
-  ...groupBy(problems, ({ result, evidence, id }) => (result === 'UNKNOWN' ? evidence : id)).values(),
+  ...Map.groupBy(problems, ({ result, evidence, id }) => (result === 'UNKNOWN' ? evidence : id)).values(),
 ]
 
 const formatFindingGroup = (
@@ -374,7 +374,7 @@ const formatFindingGroup = (
 
 /** Names the findings for which the screen has no room, with one entry for each severity. */
 const formatFindingIds = (findings: readonly Spelt<ReadinessResult>[], style: TextStyle, columns: number) =>
-  [...groupBy(findings, formatSeverity)].flatMap(([word, group]) => {
+  [...Map.groupBy(findings, formatSeverity)].flatMap(([word, group]) => {
     const paint = group[0] === undefined ? style.dim : getSeverityColour(style, group[0])
     return wrapText(group.map(({ id }) => id).join(', '), columns, paint(word), INDENT)
   })

@@ -1,6 +1,6 @@
 // Small decisions of the Kafka adapter: which Metadata answer is fresher, which topic names cover all ACLs, how far a
 // voter lags behind, which names canary topics may have.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { toQuorumVoters } from '../../../../src/adapters/kafka/admin/controller.ts'
 import { buildAclSampleNames } from '../../../../src/adapters/kafka/admin/metadata.ts'
@@ -56,9 +56,9 @@ describe('choosing the fresher of two Metadata responses', () => {
     expect([isFresher(formerController, broker), isFresher(broker, formerController)]).toEqual([false, true])
   })
 
-  test('gives a consistent result whichever response is passed first', () => {
+  test('gives a consistent result whichever response is passed first', async () => {
     const topics = fc.dictionary(fc.constantFrom('a', 'b', 'c'), fc.array(fc.nat(9), { maxLength: 3 }))
-    fc.assert(
+    await fc.assert(
       fc.property(topics, topics, (a, b) => {
         expect(
           Math.sign(compareFreshness(answer(a), answer(b))) + Math.sign(compareFreshness(answer(b), answer(a))),
@@ -79,9 +79,9 @@ describe('the sample topic names with which kdr tests its permissions', () => {
       .sort()
       .join()
 
-  test('cover every possible topic: for each topic, some sample name matches the same ACL patterns', () => {
+  test('cover every possible topic: for each topic, some sample name matches the same ACL patterns', async () => {
     const word = fc.string({ unit: fc.constantFrom('a', 'b', '*'), minLength: 1, maxLength: 4 })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.record({ name: word, prefixed: fc.boolean() })), word, (patterns, topic) => {
         const sampled = buildAclSampleNames(patterns, '0123').map((name) => deciding(patterns, name))
         expect(sampled).toContain(deciding(patterns, topic === '*' ? 'a' : topic))

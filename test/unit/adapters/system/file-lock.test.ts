@@ -6,7 +6,7 @@ import { promisify } from 'node:util'
 import { beforeEach, expect, it } from 'vitest'
 import { createFileLock } from '../../../../src/adapters/system/file-lock.ts'
 import type { TargetIdentity } from '../../../../src/model/node.ts'
-import { FROM_SOURCE_FLAGS, getSourceUrl } from '../../../helpers/from-source.ts'
+import { getSourceUrl } from '../../../helpers/from-source.ts'
 import { createTestFolder } from '../../../helpers/temp-folder.ts'
 
 const TARGET: TargetIdentity = { platform: 'process', cluster: 'lab', identity: '/labs/lab#1' }
@@ -20,14 +20,7 @@ beforeEach(() => {
   root = createTestFolder('lock')
 })
 
-const taking = (run: string): readonly string[] => [
-  ...FROM_SOURCE_FLAGS,
-  '-e',
-  TAKE,
-  getSourceUrl('adapters/system/file-lock.ts'),
-  root,
-  run,
-]
+const taking = (run: string): readonly string[] => ['-e', TAKE, getSourceUrl('adapters/system/file-lock.ts'), root, run]
 /** Takes the lock in a separate process, which exits without releasing it. */
 const crashWith = (run: string): string => spawnSync(process.execPath, taking(run), { encoding: 'utf8' }).stdout.trim()
 

@@ -37,7 +37,7 @@ const DATA = `00000002 6869 ${'0000000000000009'.repeat(4)} 00000000`.replaceAll
 const zooKeeper = (answer: (xid: number, op: number, socket: Socket) => void) => (socket: Socket) => {
   let open = false
   let rest: Buffer = Buffer.alloc(0)
-  socket.on('data', (chunk) => {
+  socket.on('data', (chunk: Buffer) => {
     rest = Buffer.concat([rest, chunk])
     while (rest.length >= 4 && rest.length >= 4 + rest.readInt32BE(0)) {
       const body = rest.subarray(4, 4 + rest.readInt32BE(0))

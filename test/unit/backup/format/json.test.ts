@@ -1,5 +1,5 @@
 // JSON in pieces of any size must give the same as JSON.parse, or be rejected.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { ArchiveDamageError } from '../../../../src/backup/format/errors.ts'
 import { StreamingJsonParser } from '../../../../src/backup/format/json.ts'
@@ -45,8 +45,8 @@ const documents = fc.record({
   entries: rows,
 })
 
-it('parses a JSON document in chunks to the same value as JSON.parse', () => {
-  fc.assert(
+it('parses a JSON document in chunks to the same value as JSON.parse', async () => {
+  await fc.assert(
     fc.property(documents, fc.integer({ min: 1, max: 50 }), ({ before, ...lists }, size) => {
       const document = { ...before, ...lists }
       expect(read(JSON.stringify(document), size)).toEqual(JSON.parse(JSON.stringify(document)))

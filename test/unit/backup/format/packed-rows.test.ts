@@ -1,5 +1,5 @@
 // Packed rows must give back what they got, in memory or from the temporary file.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { ArchiveSegment, PartitionBackup } from '../../../../src/backup/format/manifest.ts'
 import {
@@ -74,8 +74,8 @@ const anyRow: fc.Arbitrary<Row> = fc.record({
 })
 
 describe('a table of rows packed into binary pages', () => {
-  it('returns every row unchanged, whatever the order of writing', () => {
-    fc.assert(
+  it('returns every row unchanged, whatever the order of writing', async () => {
+    await fc.assert(
       fc.property(fc.uniqueArray(fc.tuple(fc.nat(3000), anyRow), { selector: ([at]) => at, maxLength: 50 }), (all) => {
         const rows = rowsIn(new ScratchMemory(2 * SCRATCH_PAGE_BYTES))
         for (const [at, row] of all) rows.set(at, row)

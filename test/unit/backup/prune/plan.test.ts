@@ -1,6 +1,6 @@
 // With any rules, a plan keeps the last usable copy and the last complete copy of every partition. It never deletes the
 // parent of a kept backup, or an unreadable backup.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { ArchiveManifest, BackupManifest } from '../../../../src/backup/format/manifest.ts'
 import { GAP_REASONS } from '../../../../src/backup/format/stored-reasons.ts'
@@ -593,8 +593,8 @@ const restorable = (backups: readonly InventoriedBackup[]): ReadonlySet<string> 
   return found
 }
 
-it('pruning never deletes a backup that is needed to restore some topic, or that cannot be read, for random stores and retention rules', () => {
-  fc.assert(
+it('pruning never deletes a backup that is needed to restore some topic, or that cannot be read, for random stores and retention rules', async () => {
+  await fc.assert(
     fc.property(anyStore, anyPolicy, (backups, policy) => {
       const made = plan(backups, policy)
       const deleted = new Set(

@@ -1,5 +1,5 @@
 // Brokers whose StatefulSet was scaled to 0: what kdr can tell without their disks, and which nodes start together.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../../../src/judgement/guards/platform.ts'
 import { outageStartGuards } from '../../../../src/judgement/guards/start-stop.ts'
@@ -130,9 +130,9 @@ describe('the other pods that start when kdr scales a StatefulSet up for one pod
     })
   })
 
-  it('are exactly the pods that the wider range of ordinals adds', () => {
+  it('are exactly the pods that the wider range of ordinals adds', async () => {
     const ordinals = fc.nat({ max: 9 })
-    fc.assert(
+    await fc.assert(
       fc.property(ordinals, fc.integer({ min: 0, max: 5 }), ordinals, (first, replicas, wanted) => {
         const set = { ...SET, first, replicas }
         const all = Array.from({ length: 10 }, (_, at) => pod(at, { workload: asKnown(set), restartPolicy: 'never' }))

@@ -1,5 +1,5 @@
 // G1, G2 and G5 by table and by property: missing information never permits anything.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { formatRefusalHint } from '../../../../src/engine/approval.ts'
 import type { Guard, GuardRefusal } from '../../../../src/engine/step.ts'
@@ -247,7 +247,7 @@ describe('the min ISR safety check (G1) before a broker is stopped', () => {
     expect(refused(G1.check(both, { broker: 2 })).force).toBeNull()
   })
 
-  it('never allows a stop that takes an ISR below min ISR', () => {
+  it('never allows a stop that takes an ISR below min ISR', async () => {
     const subset = fc.subarray([1, 2, 3, 4], { minLength: 1 })
     const arbitrary = fc.record({
       replicas: subset,
@@ -255,7 +255,7 @@ describe('the min ISR safety check (G1) before a broker is stopped', () => {
       minIsr: fc.integer({ min: 0, max: 4 }),
       broker: fc.constantFrom(1, 2, 3, 4),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(arbitrary, { minLength: 1, maxLength: 4 }), fc.constantFrom(1, 2, 3, 4), (specs, broker) => {
         const topics = specs.map((spec, at) => makeTopic(`t${at}`, { minIsr: asKnown(spec.minIsr) }))
         const rows = specs.map((spec, at) =>
@@ -657,8 +657,8 @@ describe('the safety checks for stopping and starting brokers', () => {
   const state = fc.constantFrom('up' as const, 'killed' as const, 'dead' as const, 'paused' as const, 'silent' as const)
   const volumes = fc.constantFrom('intact' as const, 'blank' as const, 'gone' as const)
   const isrs = fc.array(fc.subarray([1, 2, 3]), { minLength: 9, maxLength: 9 })
-  it('never allow an action that they would otherwise refuse just because a value cannot be read', () => {
-    fc.assert(
+  it('never allow an action that they would otherwise refuse just because a value cannot be read', async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom('zookeeper' as const, 'kraft' as const, 'combined' as const),
         fc.tuple(state, state, state),

@@ -1,5 +1,5 @@
 // Start order, unclean candidates and reassignments: what they promise, by table and by property.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { listHangingTransactions } from '../../../../src/judgement/diagnosis/hanging-transactions.ts'
 import type { ElectionEvidence } from '../../../../src/judgement/loss/election-loss.ts'
@@ -66,8 +66,8 @@ describe('the start order of stopped brokers', () => {
   })
 
   const ids = fc.uniqueArray(fc.constantFrom(1, 2, 3), { minLength: 1 })
-  it('starts a broker of the last known ISR for every leaderless partition', () => {
-    fc.assert(
+  it('starts a broker of the last known ISR for every leaderless partition', async () => {
+    await fc.assert(
       fc.property(fc.array(ids, { minLength: 1, maxLength: 6 }), (records) => {
         const survey = withRows(
           twoDead(),
@@ -162,10 +162,10 @@ describe('the unclean election for a partition whose last known ISR is lost', ()
     })
   })
 
-  it('moves the best replica to the front and keeps the same replicas, for any logs and assignment', () => {
+  it('moves the best replica to the front and keeps the same replicas, for any logs and assignment', async () => {
     const copy = fc.record({ end: fc.integer({ min: 1, max: 9 }), epoch: fc.integer({ min: 0, max: 3 }) })
     const order = fc.shuffledSubarray([1, 2, 3], { minLength: 3 })
-    fc.assert(
+    await fc.assert(
       fc.property(order, copy, copy, (assigned, one, two) => {
         const found = judged(lost(ends({ broker: 1, ...one }, { broker: 2, ...two }), [leaderless(0, assigned, [3])]))
         if (found?.can !== 'unclean') throw new Error(`not judged: ${JSON.stringify(found)}`)
@@ -218,13 +218,13 @@ describe('the unclean election for a partition whose last known ISR is lost', ()
     })
   })
 
-  it('ranks the candidates by leader epoch, and then by log length', () => {
+  it('ranks the candidates by leader epoch, and then by log length', async () => {
     const candidate = fc.record({
       broker: fc.integer({ min: 1, max: 9 }),
       end: fc.integer({ min: 0, max: 99 }),
       epoch: fc.option(fc.integer({ min: 0, max: 9 })),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(candidate, { minLength: 1 }), (all) => {
         const [best] = rankCandidates(all)
         for (const { epoch, end } of all)
@@ -239,9 +239,9 @@ describe('the unclean election for a partition whose last known ISR is lost', ()
 describe('the reassignment away from a lost broker', () => {
   const five = (): Survey => withDeadBroker(makeHealthySurvey('zookeeper', 5), 5)
 
-  it('never goes below min ISR, and never assigns a replica to a lost broker or twice to the same broker', () => {
+  it('never goes below min ISR, and never assigns a replica to a lost broker or twice to the same broker', async () => {
     const replicas = fc.uniqueArray(fc.constantFrom(1, 2, 3, 4, 5), { minLength: 1, maxLength: 4 })
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(replicas, { minLength: 1, maxLength: 8 }),
         fc.integer({ min: 1, max: 3 }),

@@ -1,6 +1,6 @@
 // Whether older metadata may be restored next to the brokers' disks: never if it would elect a replica that lacks
 // committed records, in no start order that would do so, and not at all if the disks have changed since.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   parseZooKeeperMetadata,
@@ -117,10 +117,10 @@ describe('the restore of a ZooKeeper snapshot', () => {
     expect(planSnapshotRestore(record([[1]]), new Map([[1, []]]))).toMatchObject({ problems: [], revived: ['orders'] })
   })
 
-  it('starts no broker that could be elected without committed records, for any contents of the disks', () => {
+  it('starts no broker that could be elected without committed records, for any contents of the disks', async () => {
     const ends = fc.array(fc.array(fc.nat(4), { minLength: 3, maxLength: 3 }), { minLength: 3, maxLength: 3 })
     const isrs = fc.array(fc.subarray([1, 2, 3], { minLength: 1 }), { minLength: 3, maxLength: 3 })
-    fc.assert(
+    await fc.assert(
       fc.property(ends, isrs, (of, isr) => {
         const { problems, order } = planSnapshotRestore(record(isr), disks(...of))
         if (problems.length > 0) return

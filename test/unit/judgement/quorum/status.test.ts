@@ -1,6 +1,6 @@
 // The rules for quorum nodes, in every state: no start may let empty disks elect each other, kdr never stops a second
 // node, and values that could not be read never count as good news.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { listCoStartedPods, quorumStartGuards, quorumStopGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import { findClusterMismatch } from '../../../../src/judgement/quorum/identity.ts'
@@ -67,8 +67,8 @@ const mayStop = (now: Survey, member: string) =>
   quorumStopGuards().every((guard) => guard.check(now, target(member)).length === 0)
 
 describe('starting a quorum node', () => {
-  it('never creates a majority without data, for any set of running nodes', () => {
-    fc.assert(
+  it('never creates a majority without data, for any set of running nodes', async () => {
+    await fc.assert(
       fc.property(fc.array(one, { minLength: 3, maxLength: 3 }), fc.constantFrom(...NAMES), (specs, name) => {
         const own = specs[NAMES.indexOf(name)]
         fc.pre(own?.state === 'stopped' && own.disk !== 'intact')
@@ -84,8 +84,8 @@ describe('starting a quorum node', () => {
     )
   })
 
-  it('is allowed for a node that has its data, unless two nodes with empty disks are already running', () => {
-    fc.assert(
+  it('is allowed for a node that has its data, unless two nodes with empty disks are already running', async () => {
+    await fc.assert(
       fc.property(fc.array(one, { minLength: 3, maxLength: 3 }), fc.constantFrom(...NAMES), (specs, name) => {
         fc.pre(specs[NAMES.indexOf(name)]?.disk === 'intact')
         // Two empty specs that run may elect each other before it is up.
@@ -219,9 +219,9 @@ describe('stopping a quorum node', () => {
 })
 
 describe('restored cluster metadata', () => {
-  it('is stale exactly for the partitions whose leader epoch is missing or lower than the brokers had', () => {
-    const epochs = fc.dictionary(fc.constantFrom('orders-0', 'orders-1', 'a-b-2'), fc.nat(5))
-    fc.assert(
+  it('is stale exactly for the partitions whose leader epoch is missing or lower than the brokers had', async () => {
+    const epochs = fc.dictionary(fc.constantFrom<string[]>('orders-0', 'orders-1', 'a-b-2'), fc.nat(5))
+    await fc.assert(
       fc.property(epochs, epochs, (before, after) => {
         const old = listStaleEpochs(before, new Map(Object.entries(after)))
         for (const [name, epoch] of Object.entries(before))

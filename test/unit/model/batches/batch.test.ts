@@ -1,5 +1,5 @@
 // Batches as they are stored: found whole, checked, made ready for another cluster, and filtered.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   BATCH_FIELD_OFFSET,
@@ -60,8 +60,8 @@ describe('walkBatches', () => {
     expect(() => [...walkBatches(batch)]).toThrow(expect.objectContaining({ code: 'old-message-format' }))
   })
 
-  test('returns batches or an error for any bytes', () => {
-    fc.assert(
+  test('returns batches or an error for any bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
         try {
           for (const batch of walkBatches(Buffer.from(bytes))) decodeRecords(batch)
@@ -81,12 +81,12 @@ describe('walkBatches', () => {
   })
 })
 
-test('validates the checksum of a batch in shared memory, and detects any flipped bit', () => {
+test('validates the checksum of a batch in shared memory, and detects any flipped bit', async () => {
   const batch = batchOf(['some', 'values'])
   const shared = Buffer.from(new SharedArrayBuffer(batch.length))
   batch.copy(shared)
   expect(hasValidBatchCrc(shared)).toBe(true)
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: BATCH_FIELD_OFFSET.crc, max: batch.length - 1 }),
       fc.integer({ min: 0, max: 7 }),
@@ -106,8 +106,8 @@ describe('patchForProduce', () => {
   })
   const attributes = fc.constantFrom(0, TRANSACTIONAL, DELETE_HORIZON, TRANSACTIONAL | DELETE_HORIZON)
 
-  test('updates the checksum to the value that a full computation gives', () => {
-    fc.assert(
+  test('updates the checksum to the value that a full computation gives', async () => {
+    await fc.assert(
       fc.property(
         recordsArbitrary(),
         producer,

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { gzipSync } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { compressFrameSync } from 'lz4-napi'
 import { compressSync } from 'snappy'
 import { describe, expect, test } from 'vitest'
@@ -30,8 +30,8 @@ const xerial = (blocks: readonly Buffer[]): Buffer => {
 describe('compressRecords', () => {
   const bytes = fc.uint8Array({ maxLength: 100_000 }).map((array) => Buffer.from(array))
 
-  test.for([0, 1, 2, 3, 4])('writes data with codec %i that decompresses to the original', (codec) => {
-    fc.assert(
+  test.for([0, 1, 2, 3, 4])('writes data with codec %i that decompresses to the original', async (codec) => {
+    await fc.assert(
       fc.property(bytes, (data) => {
         expect(Buffer.compare(decompressRecords(codec, compressRecords(codec, data)), data)).toBe(0)
       }),
@@ -48,8 +48,8 @@ describe('compressRecords', () => {
 describe('viewUncompressedLz4', () => {
   const bytes = fc.uint8Array({ minLength: 1, maxLength: 200_000 }).map((array) => Buffer.from(array))
 
-  test('returns the content of an lz4 frame that is stored uncompressed, and null for anything else', () => {
-    fc.assert(
+  test('returns the content of an lz4 frame that is stored uncompressed, and null for anything else', async () => {
+    await fc.assert(
       fc.property(bytes, (data) => {
         const plain = viewUncompressedLz4(compressRecords(LZ4, data))
         if (plain !== null) expect(Buffer.compare(plain, data)).toBe(0)
@@ -81,8 +81,8 @@ describe('decompressRecords', () => {
     ['snappy as one raw block', SNAPPY, (data: Buffer) => compressSync(data)],
     ['snappy in frames', SNAPPY, (data: Buffer) => xerial([data.subarray(0, 7), data.subarray(7)])],
     ['lz4', LZ4, (data: Buffer) => compressFrameSync(data)],
-  ])('restores data that was compressed with %s', (_, codec, compress) => {
-    fc.assert(
+  ])('restores data that was compressed with %s', async (_, codec, compress) => {
+    await fc.assert(
       fc.property(bytes, (data) => {
         expect(Buffer.compare(decompressRecords(codec, compress(data)), data)).toBe(0)
       }),

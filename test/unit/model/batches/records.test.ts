@@ -1,5 +1,5 @@
 // Encoded records decode to the same bytes, with every codec.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { BATCH_ATTRIBUTE, hasOffsetGaps, hasValidBatchCrc, walkBatches } from '../../../../src/model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
@@ -19,8 +19,8 @@ const decodeAll = (bytes: Buffer): DecodedRecord[] => [...walkBatches(bytes)].fl
 describe('encoding and decoding records', () => {
   test.for([0, 1, 2, 3, 4])(
     'preserves records with codec %i, including null and empty values, repeated headers and any timestamp',
-    (codec) => {
-      fc.assert(
+    async (codec) => {
+      await fc.assert(
         fc.property(recordsArbitrary(), (list) => {
           const batch = encodeOne(list, codec)
           expect(hasValidBatchCrc(batch)).toBe(true)
@@ -58,8 +58,8 @@ describe('encoding and decoding records', () => {
     expect(decodeAll(batch)).toEqual(list)
   })
 
-  test('splits records into batches by size, and gives an oversized record a batch of its own', () => {
-    fc.assert(
+  test('splits records into batches by size, and gives an oversized record a batch of its own', async () => {
+    await fc.assert(
       fc.property(recordsArbitrary(100), fc.integer({ min: 62, max: 400 }), (list, maxBytes) => {
         const batches = encodeBatches(list, { codec: 0, maxBytes })
         for (const { batch, count } of batches) expect(batch.length <= maxBytes || count === 1).toBe(true)

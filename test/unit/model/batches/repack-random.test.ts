@@ -1,5 +1,5 @@
 // Repacking is compared with decoding each batch on its own, for which the libraries decompress it alone.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { compressFrameSync } from 'lz4-napi'
 import { compressSync } from 'snappy'
 import { expect, it } from 'vitest'
@@ -65,13 +65,13 @@ const decodeAll = (batches: readonly Buffer[]) =>
     ),
   }))
 
-it('gives the same records in the same order, in batches that a broker accepts', () => {
+it('gives the same records in the same order, in batches that a broker accepts', async () => {
   const options = fc.record({
     skip: fc.oneof(fc.constant(0), fc.nat(30)),
     toTime: fc.constantFrom(null, NOW),
     averageBatchBytes: fc.constantFrom(500, 500, 16_000, 1e6),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(specsArbitrary, options, (specs, filter) => {
       const stored = specs.map((spec) => build(spec))
       const sent = repackAll(stored, filter).map(({ batch }) => batch)
@@ -92,8 +92,8 @@ it('gives the same records in the same order, in batches that a broker accepts',
   )
 })
 
-it('decodes one record of a batch as it does with all others', () => {
-  fc.assert(
+it('decodes one record of a batch as it does with all others', async () => {
+  await fc.assert(
     fc.property(specArbitrary, fc.bigInt(0n, 5n), (spec, offset) => {
       const batch = [...walkBatches(build(spec))][0]!
       expect(decodeRecordFrom(batch, offset)).toEqual(
@@ -125,31 +125,34 @@ const unlessDamaged = <T>(read: () => T): T | null => {
   }
 }
 
-it.each(['plain', 'packed'] as const)('reports damage in %s records, or reads what the library reads', (layer) => {
-  fc.assert(
-    fc.property(specsArbitrary, damageArbitrary, (specs, { batch, at, to, cut }) => {
-      const change: Change = (bytes) => {
-        const copy = Buffer.from(bytes.subarray(0, Math.max(1, bytes.length - cut)))
-        copy[at % copy.length] = to
-        return copy
-      }
-      const index = batch % specs.length
-      const stored = specs.map((spec, each) => build(spec, each === index ? { [layer]: change } : {}))
-      const sent = unlessDamaged(() => repackAll(stored).map((piece) => piece.batch))
-      if (sent === null) return
-      const [found, expected] = [decodeAll(sent), unlessDamaged(() => decodeAll(stored))]
-      const { format, records } = specs[index]!
-      if (expected !== null || layer === 'plain' || ![2, 3].includes(format.codec)) {
-        expect(found).toEqual(expected)
-        return
-      }
-      // Joining skips some checks of snappy and lz4. Even then, the other batches are intact.
-      const others = found.toSpliced(decodeAll(stored.slice(0, index)).length, records.length)
-      expect(others).toEqual(decodeAll(stored.toSpliced(index, 1)))
-    }),
-    { numRuns: 700 },
-  )
-})
+it.each(['plain', 'packed'] as const)(
+  'reports damage in %s records, or reads what the library reads',
+  async (layer) => {
+    await fc.assert(
+      fc.property(specsArbitrary, damageArbitrary, (specs, { batch, at, to, cut }) => {
+        const change: Change = (bytes) => {
+          const copy = Buffer.from(bytes.subarray(0, Math.max(1, bytes.length - cut)))
+          copy[at % copy.length] = to
+          return copy
+        }
+        const index = batch % specs.length
+        const stored = specs.map((spec, each) => build(spec, each === index ? { [layer]: change } : {}))
+        const sent = unlessDamaged(() => repackAll(stored).map((piece) => piece.batch))
+        if (sent === null) return
+        const [found, expected] = [decodeAll(sent), unlessDamaged(() => decodeAll(stored))]
+        const { format, records } = specs[index]!
+        if (expected !== null || layer === 'plain' || ![2, 3].includes(format.codec)) {
+          expect(found).toEqual(expected)
+          return
+        }
+        // Joining skips some checks of snappy and lz4. Even then, the other batches are intact.
+        const others = found.toSpliced(decodeAll(stored.slice(0, index)).length, records.length)
+        expect(others).toEqual(decodeAll(stored.toSpliced(index, 1)))
+      }),
+      { numRuns: 700 },
+    )
+  },
+)
 
 it.each(FORMATS.filter(({ codec }) => codec !== 0))(
   'decompresses several batches of codec $codec in one call',

@@ -9,7 +9,7 @@ const watched = async (led: () => Promise<boolean>, length: number) => {
   const { clock } = createSimulation({ seed: 1, mode: 'kraft' })
   const said: string[] = []
   const look = createCoordinatorCheck(clock, 'r1', led, (words) => said.push(words))
-  for (const end = clock.monotonic() + length; clock.monotonic() < end; )
+  for (const end = clock.monotonic() + length; clock.monotonic() < end;)
     await Promise.all([look(), clock.sleep(minutes(1))])
   return said
 }

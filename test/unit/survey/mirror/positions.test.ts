@@ -1,5 +1,5 @@
 // A group's position on the standby: exact where the records allow it, and never past a record that it has not read.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { createBookmarkSaver } from '../../../../src/backup/protect/bookmarks.ts'
 import { toMirrorSettings } from '../../../../src/model/pair/mirror.ts'
@@ -122,7 +122,7 @@ const compareLogs = async (link: MirrorLink, from: number, mirroredBefore: bigin
 
 describe('the translation of group offsets for a mirrored log with random mirror restarts, duplicates and compaction', () => {
   it('skips no record, and rereads no more records than it has forecast', async () => {
-    const property = fc.asyncProperty(story, fc.boolean(), async (given, isPlanned) => {
+    const property = fc.property(story, fc.boolean(), async (given, isPlanned) => {
       // Where a copy is gone and timestamps are out of order, nothing tells a later equal record from it.
       const losesCopies = given.compacted || given.expired > 0
       fc.pre(!(given.shuffled && losesCopies && (given.equal || given.runs.length > 0)))
@@ -151,7 +151,7 @@ describe('the translation of group offsets for a mirrored log with random mirror
   })
 
   it('rereads no record if the mirror has copied everything, even if records are identical or their timestamps are out of order', async () => {
-    const property = fc.asyncProperty(story, async (given) => {
+    const property = fc.property(story, async (given) => {
       const plain = { runs: [], copied: 100, expired: 0, compacted: false, appendTime: false, copiesAborted: false }
       const { log, copy, toOffset, link, a } = playStory({ ...given, ...plain })
       const offset = toOffset(given.commits[0] ?? 0)
@@ -163,7 +163,7 @@ describe('the translation of group offsets for a mirrored log with random mirror
   })
 
   it('reports every record that the standby lacks as not mirrored', async () => {
-    const property = fc.asyncProperty(story, async (given) => {
+    const property = fc.property(story, async (given) => {
       const { log, copy, link } = playStory({ ...given, compacted: false, expired: 0 })
       const cut = [{ topic: 't', partition: 0, offset: BigInt(copy.entries.length) }]
       const copied = new Set(copy.read().map(({ id }) => id))
@@ -184,7 +184,7 @@ describe('the translation of group offsets for a mirrored log with random mirror
   })
 
   it('counts exactly the unread records that the standby lacks, including gaps in the middle of its log', async () => {
-    const property = fc.asyncProperty(story, fc.nat(120), async (given, hole) => {
+    const property = fc.property(story, fc.nat(120), async (given, hole) => {
       const { log, copy, toOffset, link } = playStory({ ...given, equal: false, compacted: false })
       if (hole < copy.entries.length - 1) copy.entries[hole] = undefined
       const from = toOffset(given.commits[0] ?? 0)

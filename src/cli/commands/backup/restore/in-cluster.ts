@@ -124,12 +124,7 @@ const followLoadJob = (
   closed: AbortSignal,
 ): RestoreLoadJob => {
   const finishedWorkers = new Set<number>()
-  let resolveBegun = () => {}
-  let rejectBegun: (error: unknown) => void = () => {}
-  const begun = new Promise<void>((resolve, reject) => {
-    resolveBegun = resolve
-    rejectBegun = reject
-  })
+  const { promise: begun, resolve: resolveBegun, reject: rejectBegun } = Promise.withResolvers<void>()
   // Avoid an unhandled rejection if the Job fails while nothing waits for `begun`.
   begun.catch(() => {})
 

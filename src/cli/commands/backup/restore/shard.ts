@@ -37,7 +37,7 @@ const COORDINATOR_WAIT_TIMEOUT_MS: Millis = hours(24)
  * Returns why this shard's command does not fit the coordinator's restore, or null if it fits. The command may leave
  * out flags, but must not give them other values.
  */
-export const describeRestoreMismatch = (requested: RestoreOptions, coordinated: RestoreOptions): string | null => {
+const describeRestoreMismatch = (requested: RestoreOptions, coordinated: RestoreOptions): string | null => {
   if (requested.name !== 'latest' && requested.name !== coordinated.name) return `it restores ${coordinated.name}`
   const differing = listRestoreOptions(({ workers }) => workers).find((name) =>
     [{ ...DEFAULT_RESTORE_OPTIONS, topics: [] }, coordinated].every(
@@ -149,7 +149,7 @@ export const runRestoreShard = async (
 
   try {
     const source = await createArchiveSource(chosen, store, { getOwner: () => run })
-    await preloadAllModules()
+    preloadAllModules()
     const began = clock.monotonic()
     const processes = await loadLocalProcesses()
     if (run !== null && terminal.format === 'ndjson')

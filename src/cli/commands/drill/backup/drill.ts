@@ -144,7 +144,7 @@ const drillInLab = async (
   requireLabSpace(labBytes, lab.freeBytes, lab.home)
   printWrapped(terminal, describeRealRecords(cluster, lab.folder, labBytes, lab.freeBytes))
 
-  await preloadAllModules()
+  preloadAllModules()
 
   let phaseStart = performance.now()
   const endPhase = (name: string): void => {

@@ -93,7 +93,7 @@ const serve = async (partitions: readonly Partition[]): Promise<ClusterClient> =
   let port = 0
   server = createServer((socket) => {
     socket.on('error', () => {})
-    socket.on('data', (data) => {
+    socket.on('data', (data: Buffer) => {
       const request = new WireReader(data.subarray(4))
       const api = request.i16()
       request.i16() // version

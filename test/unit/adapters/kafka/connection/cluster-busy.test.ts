@@ -50,7 +50,7 @@ const brokerThatAnswers = async (after: {
   server = createServer((socket) => {
     sockets.push(socket)
     socket.on('error', () => {})
-    socket.on('data', (data) => onRequest(socket, new WireReader(data.subarray(4))))
+    socket.on('data', (data: Buffer) => onRequest(socket, new WireReader(data.subarray(4))))
   })
   port = await listenOnLoopback(server)
   cluster = new ClusterClient([`127.0.0.1:${port}`], {

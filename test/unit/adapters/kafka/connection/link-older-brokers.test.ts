@@ -31,7 +31,7 @@ const offering = async (
   const asked: number[] = []
   server = createServer((socket) => {
     socket.on('error', () => {})
-    socket.on('data', (data) => {
+    socket.on('data', (data: Buffer) => {
       const request = new WireReader(data.subarray(4))
       const api = request.i16()
       const version = request.i16()

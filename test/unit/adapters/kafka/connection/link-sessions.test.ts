@@ -59,7 +59,7 @@ const startBroker = async ({ lifetime = 0, mechanisms = ['PLAIN', 'OAUTHBEARER']
         .tags()
     }
     socket.on('error', () => {})
-    socket.on('data', (data) => {
+    socket.on('data', (data: Buffer) => {
       held = Buffer.concat([held, data])
       while (held.length >= 4 && held.length >= 4 + held.readInt32BE(0)) {
         const request = held.subarray(4, 4 + held.readInt32BE(0))

@@ -47,7 +47,7 @@ const slowBroker = async (name = 'g') => {
   server = createServer((socket) => {
     sockets.push(socket)
     socket.on('error', () => {})
-    socket.on('data', (data) => onRequest(socket, new WireReader(data.subarray(4))))
+    socket.on('data', (data: Buffer) => onRequest(socket, new WireReader(data.subarray(4))))
   })
   await listenOnLoopback(server)
   return { port: getPort(server), release }

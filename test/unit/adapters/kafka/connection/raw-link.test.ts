@@ -59,7 +59,7 @@ const serve = async (behave: Behaviour, cut = Number.POSITIVE_INFINITY): Promise
     sockets.add(socket.setNoDelay(true))
     let held = Buffer.alloc(0)
     socket.on('error', () => {})
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       const { requests, rest } = requestsIn(Buffer.concat([held, chunk]))
       held = Buffer.from(rest)
       for (const request of requests) {

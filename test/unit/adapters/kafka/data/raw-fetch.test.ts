@@ -57,7 +57,7 @@ const broker = async (): Promise<Broker> => {
   const server = createServer((socket) => {
     sockets.push(socket)
     socket.on('error', () => {})
-    socket.on('data', (frame) => {
+    socket.on('data', (frame: Buffer) => {
       // Small requests arrive in one piece each: length, key, version, correlation, client id, replica, maximum wait.
       const body = 14 + frame.readInt16BE(12)
       self.waits.push(frame.readInt32BE(body + 4))

@@ -1,7 +1,7 @@
 // Record batches: kdr reads what it wrote, and a read_committed reader gets no control records and no records of
 // aborted transactions.
 import { gzipSync } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { decodeCommittedRecords, encodePlainBatch } from '../../../../../src/adapters/kafka/data/records.ts'
 import { crc32c } from '../../../../../src/model/batches/batch.ts'
@@ -63,7 +63,7 @@ describe('encoding and decoding a record batch', () => {
     const bytes = fc.option(fc.uint8Array({ maxLength: 200 }).map((array) => Buffer.from(array)))
     const input = fc.array(fc.record({ key: bytes, value: bytes }), { minLength: 1, maxLength: 20 })
     await fc.assert(
-      fc.asyncProperty(input, fc.boolean(), async (records, compress) => {
+      fc.property(input, fc.boolean(), async (records, compress) => {
         const plain = at(100n, encodePlainBatch(records, AT))
         const read = await decodeCommittedRecords(compress ? gzipped(plain) : plain, 0n, [])
         expect(read.records).toEqual(

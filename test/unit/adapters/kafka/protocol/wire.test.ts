@@ -1,5 +1,5 @@
 // The wire format, byte by byte as in Kafka's protocol guide and KIP-482, and round trips of random values.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { WireError, WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 
@@ -56,7 +56,7 @@ describe('reading damaged Kafka protocol data', () => {
 })
 
 describe('the Kafka wire protocol with random input', () => {
-  test('round-trips every field type in sequence', () => {
+  test('round-trips every field type in sequence', async () => {
     const i32 = fc.integer({ min: -(2 ** 31), max: 2 ** 31 - 1 })
     const fields = fc.record({
       small: fc.integer({ min: -128, max: 127 }),
@@ -68,7 +68,7 @@ describe('the Kafka wire protocol with random input', () => {
       list: fc.option(fc.array(i32)),
       id: fc.uint8Array({ minLength: 16, maxLength: 16 }).filter((id) => id.some((byte) => byte !== 0)),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fields, (given) => {
         const id = Buffer.from(given.id).toString('base64url')
         const writer = new WireWriter(1)
@@ -96,8 +96,8 @@ describe('the Kafka wire protocol with random input', () => {
     )
   })
 
-  test('throws nothing but WireError when it reads random bytes', () => {
-    fc.assert(
+  test('throws nothing but WireError when it reads random bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
         try {
           const read = new WireReader(Buffer.from(bytes))

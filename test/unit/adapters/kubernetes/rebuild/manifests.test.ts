@@ -53,6 +53,11 @@ it('treats a kind such as AccessList as an object, and uses the last of two mani
   expect(readKubeManifests([twice], 'prod')).toMatchObject([{ kind: 'Service', spec: 'last' }, { kind: 'AccessList' }])
 })
 
+it('accepts brackets and quoted texts that go on without indentation, as kubectl does', () => {
+  const loose = file('loose.yaml', `${SERVICE}spec:\n  args: [\n    a,\n  ]\n  text: "one\n  two"\n`)
+  expect(readKubeManifests([loose], 'prod')).toMatchObject([{ spec: { args: ['a'], text: 'one two' } }])
+})
+
 it.each([
   ['spec: { password: "hunter2 }\n', 'line 5: unexpected end of the stream within a double quoted scalar'],
   [

@@ -1,7 +1,7 @@
 // The files of kdr readiness install work as printed, whatever else is in the operator's environment.
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, expect, it } from 'vitest'
 import { parseAllDocuments } from 'yaml'
 import { parseConfig } from '../../../../../../src/config/parse.ts'
@@ -39,7 +39,7 @@ it.each([FOR_KUBERNETES, '--for systemd'])(
   async (flags) => {
     const plain = await install(flags)
     const values = fc.array(fc.constantFrom(...plain.split(/\s+/), ...plain.split('\n')), { minLength: 50 })
-    const property = fc.asyncProperty(values, async (all) => {
+    const property = fc.property(values, async (all) => {
       const env = Object.fromEntries(['prod', ...all].map((value, at) => [`APP${at}_TOKEN`, value]))
       expect(await install(flags, env)).toBe(plain)
     })

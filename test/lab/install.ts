@@ -22,7 +22,17 @@ export const installIntoCache = (name: string, getCommand: (folder: string) => r
   return home
 }
 
-const PIP_INSTALL = ['python3', '-m', 'pip', 'install', '--quiet', '--root-user-action=ignore', '--no-compile']
+const DESCRIBE_PYTHON = 'import sys, sysconfig; print(sys.executable); print(sysconfig.get_config_var("SOABI"))'
+const PIP_INSTALL = ['-m', 'pip', 'install', '--quiet', '--root-user-action=ignore', '--no-compile']
 
-export const installFromPyPi = (name: string, ...args: readonly string[]): string =>
-  installIntoCache(name, (folder) => [...PIP_INSTALL, '--target', folder, ...args])
+/**
+ * Returns a folder for `PYTHONPATH`. Each ABI of Python has its own, because a compiled module loads in no other.
+ * pip runs by the full path of Python: `.python-version` does not apply in the cache.
+ */
+export const installFromPyPi = (requirement: string): string => {
+  const [python = '', abi = ''] = execFileSync('python3', ['-c', DESCRIBE_PYTHON], { encoding: 'utf8' }).split('\n')
+  return installIntoCache(join(abi, requirement), (folder) => [python, ...PIP_INSTALL, '--target', folder, requirement])
+}
+
+/** librdkafka's client for Python, with Confluent's serializers. */
+export const CONFLUENT_KAFKA = 'confluent-kafka[avro,json]==2.16.2'

@@ -7,7 +7,7 @@ import path from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { isIdPlaceholder } from '../../src/model/schema-registry.ts'
-import { installFromPyPi } from '../lab/install.ts'
+import { CONFLUENT_KAFKA, installFromPyPi } from '../lab/install.ts'
 import { getSandboxLabs, openLabClients, type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 import { callRegistry, recreateSchemasTopic } from '../real/registry-client.ts'
@@ -81,7 +81,7 @@ const recover = async (exit: number, ...flags: readonly string[]): Promise<reado
 describe("schema recovery for records written by Confluent's serializers", { timeout: 900_000 }, () => {
   const saved = { orders: [{ id: 'x-orders' }], users: [{ name: 'x-users' }], parcels: [{ to: 'x-parcels' }] }
   beforeAll(async () => {
-    packages = installFromPyPi('confluent-kafka/2.6.0', 'confluent-kafka[avro,json]==2.6.0')
+    packages = installFromPyPi(CONFLUENT_KAFKA)
     lab = await startProcessLab(NAME, '4', ['--with', 'schema-registry'])
     await restartRegistry(useOtherRegistry)
     const topics = TOPICS.map((each) => ({

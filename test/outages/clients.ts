@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { installFromPyPi } from '../lab/install.ts'
+import { CONFLUENT_KAFKA, installFromPyPi } from '../lab/install.ts'
 
 /** librdkafka's properties. */
 export type ClientConnection = Readonly<Record<string, string>>
@@ -35,7 +35,7 @@ export interface ClientAnswer {
 }
 
 export const runClients = async (connection: ClientConnection, request: ClientRequest): Promise<ClientAnswer> => {
-  const env = { ...process.env, PYTHONPATH: installFromPyPi('confluent-kafka/2.12.2', 'confluent-kafka==2.12.2') }
+  const env = { ...process.env, PYTHONPATH: installFromPyPi(CONFLUENT_KAFKA) }
   const args = [
     path.join(import.meta.dirname, 'clients.py'),
     JSON.stringify({ timeoutSeconds: 12, connection, ...request }),

@@ -77,7 +77,7 @@ export const manyPartitions = (shape: Shape): Change =>
 
 const writeZnodes = (fate: 'keep' | 'delete') =>
   promisify(execFile)('python3', [path.join(import.meta.dirname, 'znodes.py'), toAddress(PORTS.zookeeper(1)), fate], {
-    env: { ...process.env, PYTHONPATH: installFromPyPi('kazoo/2.10.0', 'kazoo==2.10.0') },
+    env: { ...process.env, PYTHONPATH: installFromPyPi('kazoo==2.11.0') },
   })
 
 export const busyZooKeeper = (shape: Shape): Change =>

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { onTestFinished } from 'vitest'
 import { pushToGroup } from '../../../src/collections.ts'
-import { installFromPyPi } from '../../lab/install.ts'
+import { CONFLUENT_KAFKA, installFromPyPi } from '../../lab/install.ts'
 import { LOGIN_PASSWORD, PLAIN_MODULE } from '../../lab/secured-node.ts'
 import { waitForValue } from '../waiting.ts'
 import { keepOutput, type LosableNode } from './losable-node.ts'
@@ -29,7 +29,7 @@ const spawnApplication = ({ java, jvmOptions, appAddress, isPlaintext }: Listene
     const login = `sasl.jaas.config=${PLAIN_MODULE} required username="java" password="${LOGIN_PASSWORD}";`
     return spawn(java, [...jvmOptions, join(import.meta.dirname, 'Application.java'), ...connect(login)])
   }
-  const packages = installFromPyPi('confluent-kafka/2.12.2', 'confluent-kafka==2.12.2')
+  const packages = installFromPyPi(CONFLUENT_KAFKA)
   const login = ['sasl.username=rdkafka', `sasl.password=${LOGIN_PASSWORD}`]
   const args = [join(import.meta.dirname, 'application.py'), ...connect(...login)]
   return spawn('python3', args, { env: { ...process.env, PYTHONPATH: packages } })

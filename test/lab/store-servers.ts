@@ -72,14 +72,14 @@ export const startAzurite = async () => {
   const [account, key] = ['kdrlab', btoa('the key of this test')]
   const server = await startStoreServer({
     program: join(
-      installIntoCache('stores/azurite-3.35.0', (folder) => [
+      installIntoCache('stores/azurite-3.38.0', (folder) => [
         'npm',
         'install',
         '--prefix',
         folder,
         '--ignore-scripts',
         '--no-audit',
-        'azurite@3.35.0',
+        'azurite@3.38.0',
       ]),
       'node_modules/.bin/azurite-blob',
     ),

@@ -16,15 +16,20 @@
 #include <unistd.h>
 
 enum { PRODUCE = 0, FETCH = 1, METADATA = 3 };
-enum { PAGE = 4096, FETCH_BYTES = 4 << 20, FRAME_BYTES = FETCH_BYTES + 2 * PAGE, MAX_PARTITIONS = 64, MAX_BROKERS = 16 };
-enum { BATCH_HEADER = 61, CHECKSUM_BYTES = SHA256_DIGEST_LENGTH + 4 };
+constexpr int PAGE = 4096;
+constexpr int FETCH_BYTES = 4 << 20;
+constexpr int FRAME_BYTES = FETCH_BYTES + 2 * PAGE;
+constexpr int MAX_PARTITIONS = 64;
+constexpr int MAX_BROKERS = 16;
+constexpr int BATCH_HEADER = 61;
+constexpr int CHECKSUM_BYTES = SHA256_DIGEST_LENGTH + 4;
 
 typedef unsigned char byte;
 
 static const char *topic, *folder;
 static int partitions, leader_port[MAX_PARTITIONS];
 
-static void fail(const char *what) {
+[[noreturn]] static void fail(const char *what) {
   perror(what);
   exit(1);
 }
@@ -103,7 +108,7 @@ static void find_leaders(int count, char **args) {
   topic = args[2], folder = args[3];
   byte frame[4 * PAGE], *at = put_header(frame, METADATA, 4);
   put_topic(&at), put(&at, 0, 1);                                // do not create it
-  int broker = dial(atoi(args[1])), ports[MAX_BROKERS] = {0};
+  int broker = dial(atoi(args[1])), ports[MAX_BROKERS] = {};
   send_request(broker, frame, at);
   at = receive(broker, frame, sizeof frame) + 4;                 // throttle time
   for (int64_t left = take(&at, 4); left > 0; left--) {
@@ -159,10 +164,10 @@ static struct batches find_batches(byte *frame) {
   return (struct batches){at, at + (size > 0 ? size : 0)};
 }
 
-/** NULL after the last whole one. */
+/** Returns nullptr after the last whole one. */
 static byte *take_batch(struct batches *batches) {
   byte *batch = batches->at;
-  if (batches->end - batch < BATCH_HEADER || 12 + peek(batch + 8, 4) > batches->end - batch) return NULL;
+  if (batches->end - batch < BATCH_HEADER || 12 + peek(batch + 8, 4) > batches->end - batch) return nullptr;
   batches->at += 12 + peek(batch + 8, 4);
   return batch;
 }
@@ -171,7 +176,7 @@ static byte *take_batch(struct batches *batches) {
 static long run_threads(void *(*work)(void *)) {
   pthread_t threads[MAX_PARTITIONS];
   for (intptr_t at = 0; at < partitions; at++)
-    if ((errno = pthread_create(&threads[at], NULL, work, (void *)at)) != 0) fail("thread");
+    if ((errno = pthread_create(&threads[at], nullptr, work, (void *)at)) != 0) fail("thread");
   long total = 0;
   for (int at = 0; at < partitions; at++) {
     void *records;

@@ -22,7 +22,7 @@ static void *read_partition(void *number) {
     fetch(broker, partition, offset, frame);
     struct batches batches = find_batches(frame);
     int64_t before = offset;
-    for (byte *batch; (batch = take_batch(&batches)) != NULL; records += peek(batch + 57, 4)) {
+    for (byte *batch; (batch = take_batch(&batches)) != nullptr; records += peek(batch + 57, 4)) {
       if (~crc32_iscsi(batch + 21, (int)peek(batch + 8, 4) - 9, ~0u) != (uint32_t)peek(batch + 17, 4)) errno = EBADMSG, fail("CRC-32C");
       offset = peek(batch, 8) + peek(batch + 23, 4) + 1;         // base offset and last offset delta
     }

@@ -5,7 +5,7 @@
 // writer PORT TOPIC FOLDER
 #include "plain.h"
 
-enum { IN_FLIGHT = 5 };
+constexpr int IN_FLIGHT = 5;
 
 struct source {
   int partition, file;
@@ -23,16 +23,16 @@ static void *check_partition(void *number) {
     if (memcmp(found, find_end(frame), sizeof found) != 0) errno = EBADMSG, fail("checksums");
   }
   if (got < 0) fail("read from the file");
-  return NULL;
+  return nullptr;
 }
 
-/** NULL at the end of the file. */
+/** Returns nullptr at the end of the file. */
 static byte *next_batch(struct source *source) {
   byte *batch = take_batch(&source->batches);
-  if (batch != NULL) return batch;
+  if (batch != nullptr) return batch;
   ssize_t got = pread(source->file, source->frame, FRAME_BYTES, source->position);
   if (got < 0) fail("read from the file");
-  if (got == 0) return NULL;
+  if (got == 0) return nullptr;
   source->position += padded_size(source->frame);
   source->batches = find_batches(source->frame);
   return take_batch(&source->batches);
@@ -46,7 +46,7 @@ static intptr_t produce(int broker, struct source *sources, int count) {
   intptr_t records = 0;
   for (struct source *source = sources; source < sources + count; source++) {
     byte *batch = next_batch(source), *head = heads[rows];
-    if (batch == NULL) continue;
+    if (batch == nullptr) continue;
     int64_t size = 12 + peek(batch + 8, 4);
     memset(batch, 0, 8);                                         // Kafka takes only the base offset 0
     put(&head, source->partition, 4), put(&head, size, 4);
@@ -54,7 +54,7 @@ static intptr_t produce(int broker, struct source *sources, int count) {
     pieces[2 + 2 * rows++] = (struct iovec){batch, (size_t)size};
     records += peek(batch + 57, 4);
   }
-  put(&at, -1, 2), put(&at, -1, 2), put(&at, 30000, 4);          // no transaction, acks=all, timeout
+  put(&at, -1, 2), put(&at, -1, 2), put(&at, 30'000, 4);          // no transaction, acks=all, timeout
   put_topic(&at), put(&at, rows, 4);
   pieces[0] = (struct iovec){request, (size_t)(at - request)};
   if (rows > 0) send_pieces(broker, pieces, 1 + 2 * rows);
@@ -73,7 +73,7 @@ static void *write_partitions(void *number) {
   struct source sources[MAX_PARTITIONS];
   for (int partition = 0; partition < partitions; partition++) {
     if (leader_port[partition] != leader_port[first]) continue;
-    if (partition < first) return NULL;
+    if (partition < first) return nullptr;
     byte *frame = aligned_alloc(PAGE, FRAME_BYTES);
     sources[count++] = (struct source){partition, open_partition(partition, O_RDONLY), 0, frame, {frame, frame}};
   }

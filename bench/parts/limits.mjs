@@ -10,8 +10,10 @@ import { PARTITIONS, RECORDS, readLog, restoreLatest, SIZE, withRecords } from '
 const compile = async ({ home, run }, lab, name) => {
   const program = path.join(home, name)
   const source = path.join(import.meta.dirname, '..', `${name}.c`)
-  await run(['cc', '-O2', '-pthread', '-o', program, source, '-lcrypto', '-lisal']).catch((cause) => {
-    throw new Error(`the plainest ${name} needs a C compiler, libssl-dev and libisal-dev: ${cause.message}`, { cause })
+  await run(['cc', '-std=c23', '-O2', '-pthread', '-o', program, source, '-lcrypto', '-lisal']).catch((cause) => {
+    throw new Error(`the plainest ${name} needs a C23 compiler, libssl-dev and libisal-dev: ${cause.message}`, {
+      cause,
+    })
   })
   const [, port] = lab.bootstrap.split(/[:,]/)
   return async (topic, folder) => {

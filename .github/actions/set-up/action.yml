@@ -1,5 +1,5 @@
 name: Set up
-description: Installs Node, Java, the programs that the tests use, and the packages.
+description: Installs Node, Java, Python, the programs that the tests use, and the packages.
 
 runs:
   using: composite
@@ -12,7 +12,10 @@ runs:
       with:
         distribution: temurin
         java-version: 25
-    # The runner's image has Chromium, pip and a compiler.
+    - uses: actions/setup-python@v6
+      with:
+        python-version-file: .python-version
+    # The runner's image has Chromium and a compiler.
     - shell: bash
       run: |
         sudo apt-get update -qq

@@ -9,7 +9,7 @@ import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { SOURCES } from './mutation.config.mjs'
 
-const STRYKER_VERSION = '9.6.1'
+const STRYKER_VERSION = '10.3.0'
 const MIN_CAUGHT_PERCENT = 90
 
 /** Stryker's mutators that change no condition. What remains: tests, comparisons, `&&`, `||`, `??`, `!` and booleans. */

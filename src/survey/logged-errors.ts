@@ -288,7 +288,8 @@ export const findFirstErrors = (all: readonly string[], isLast: (line: string) =
 
 /** How many of the last lines can say why a process ended. */
 const FINAL_LINES = 10
-const ROUTINE_LEVEL_PATTERN = /\b(?:TRACE|DEBUG|INFO|WARN)\b/
+/** Java itself prints `WARNING:` at any time, for example when a broker first loads the library of a codec. */
+const ROUTINE_LEVEL_PATTERN = /\b(?:TRACE|DEBUG|INFO|WARN)\b|^WARNING: /
 const ERROR_WORD_PATTERN = /\b(?:error|fatal|failed)\b|(?:Exception|Error)\b/i
 // biome-ignore lint/suspicious/noControlCharactersInRegex: the start scripts of some images write colours
 const COLOUR_PATTERN = /\u001b\[[\d;]*m/g

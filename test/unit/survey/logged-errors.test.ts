@@ -181,6 +181,10 @@ describe('the final error of a log', () => {
     [['\u001b[31mERROR\u001b[0m ==> Set a node id', 'Bye'], 'ERROR ==> Set a node id'],
     [['===> Configuring', 'port is deprecated.', ''], 'port is deprecated.'],
     [['===> Configuring', START, `${TIME} INFO no error so far`], undefined],
+    [
+      ['WARNING: Restricted methods will be blocked in a future release unless native access is enabled', ''],
+      undefined,
+    ],
   ])('is extracted from the lines %j as %j', (lines, error) => expect(findFinalError(lines)).toBe(error))
 })
 

@@ -24,7 +24,7 @@ export const UNDO_LOGIN_ADVICE = 'undo the last change of passwords or security 
 // biome-ignore format: a table
 const NEWEST_METADATA_LEVELS = [
   ['3.3', 7], ['3.4', 8], ['3.5', 11], ['3.6', 14], ['3.7', 19], ['3.8', 20], ['3.9', 21],
-  ['4.0', 25], ['4.1', 27], ['4.2', 29], ['4.3', 30],
+  ['4.0', 25], ['4.1', 27], ['4.2', 29], ['4.3', 30], ['4.4', 33],
 ] as const
 
 /** Says how far the node's Kafka may be rolled back. Returns null for a node that runs no Kafka. */

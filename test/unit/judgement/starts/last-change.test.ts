@@ -86,6 +86,7 @@ describe('the first error of a failed start', () => {
 describe('the advice to undo the last change', () => {
   it.each([
     [{ metadataVersion: 25 }, 'no Kafka older than 4.0'],
+    [{ metadataVersion: 33 }, 'no Kafka older than 4.4'],
     [{ metadataVersion: 99 }, 'lacks level 99'],
     [{}, 'metadata.version is unknown'],
   ])('limits a downgrade by %j, also in a rollout', (version, limit) => {

@@ -71,7 +71,7 @@ spec:
             - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: controller } } }
       containers:
         - name: controller
-          image: apache/kafka:4.3.1
+          image: apache/kafka:4.4.0
           command:
             - bash
             - -c
@@ -132,7 +132,7 @@ spec:
             - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: kafka } } }
       containers:
         - name: kafka
-          image: apache/kafka:4.3.1
+          image: apache/kafka:4.4.0
           command:
             - bash
             - -c

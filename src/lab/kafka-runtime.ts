@@ -143,7 +143,7 @@ const renderPom = ({ version, dependencies, transitive }: JarSet): string => {
   ${project}<packaging>pom</packaging>
   <dependencies>${dependencies.map(renderDependency).join('')}</dependencies>
   <build><plugins><plugin>
-    <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.6.1</version>
+    <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version>
     <configuration>${copySettings}<excludeTransitive>${!transitive}</excludeTransitive></configuration>
   </plugin></plugins></build>
 </project>

@@ -15,7 +15,7 @@ export interface KafkaRelease {
 export const KAFKA_RELEASES: Readonly<Record<LabVersion, KafkaRelease>> = {
   '3.5': { version: '3.5.2', mode: 'zookeeper', logging: 'org.slf4j:slf4j-reload4j:1.7.36' },
   '3.9': { version: '3.9.2', mode: 'kraft', logging: 'org.slf4j:slf4j-reload4j:1.7.36' },
-  '4': { version: '4.3.1', mode: 'kraft', logging: 'org.apache.logging.log4j:log4j-slf4j-impl:2.25.4' },
+  '4': { version: '4.4.0', mode: 'kraft', logging: 'org.apache.logging.log4j:log4j-slf4j-impl:2.26.1' },
 }
 
 /** Main class of each tool for which a lab has a script; ZooKeeper's shell only in ZooKeeper mode. */

@@ -115,7 +115,7 @@ const deployment = {
         containers: [
           {
             name: 'kafka',
-            image: 'kdr.local/kafka:4.3.1',
+            image: 'kdr.local/kafka:4.4.0',
             command: ['bash', '-c', SCRIPT],
             ports: [
               { name: 'kafka', containerPort: 9092 },

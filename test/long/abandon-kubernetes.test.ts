@@ -35,7 +35,7 @@ const makeWorkload = (kind: string, name: string, container: object, spec: objec
 
 const BROKER_ENV = makeAuthorizingNodeEnv(`kafka-0.kafka.${NAMESPACE}.svc.cluster.local`)
 const BROKER = {
-  image: 'kdr.local/kafka:4.3.1',
+  image: 'kdr.local/kafka:4.4.0',
   env: Object.entries(BROKER_ENV).map(([name, value]) => ({ name, value })),
   volumeMounts: [{ name: 'data', mountPath: BROKER_ENV.KAFKA_LOG_DIRS }],
 }

@@ -76,7 +76,7 @@ beforeAll(async () => {
       selector: { app: 'kafka' },
       ports: [{ port: 9092 }],
     }),
-    makeStatefulSet('kafka', 'kafka:4.3.1', makeSingleNodeEnv(`kafka-0.kafka.${NAMESPACE}.svc.cluster.local`)),
+    makeStatefulSet('kafka', 'kafka:4.4.0', makeSingleNodeEnv(`kafka-0.kafka.${NAMESPACE}.svc.cluster.local`)),
     makeStatefulSet('ledger', 'tools:1', { BROKERS: 'kafka:9092' }, 'Delete'),
     makeStatefulSet('redis', 'tools:1', {}),
   ]

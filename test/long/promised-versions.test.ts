@@ -1,4 +1,5 @@
-// The oldest releases that kdr promises, and the newest one. Each runs in a lab of the same mode, through KAFKA_HOME.
+// The oldest releases that kdr promises, and the one before the newest. Each runs in a lab of the same mode, through
+// KAFKA_HOME.
 import { execFileSync } from 'node:child_process'
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -30,7 +31,7 @@ const fetchKafka = async (version: string, lab: LabVersion, home: string): Promi
 describe.each([
   ['2.8.2', '3.5'],
   ['3.3.2', '3.9'],
-  ['4.4.0', '4'],
+  ['4.3.2', '4'],
 ] as const)('kdr on the supported Kafka version %s', { timeout: minutes(10) }, (version, labVersion) => {
   const { home, clear } = createSandbox()
   afterAll(clear)

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto'
 
 export const CHART_LOGIN = { username: 'user1', password: 'client-secret' }
-export const KAFKA_IMAGE = 'kdr.local/kafka:4.3.1'
+export const KAFKA_IMAGE = 'kdr.local/kafka:4.4.0'
 
 export interface ChartValues {
   readonly release: string

@@ -36,7 +36,7 @@ spec:
       securityContext: { runAsUser: 1000, fsGroup: 0 }
       containers:
         - name: main
-          image: kdr.local/kafka:4.3.1
+          image: kdr.local/kafka:4.4.0
           command:
             - bash
             - -c

@@ -117,7 +117,7 @@ const deployOperator = async () => {
     command: ['node', '/opt/kdr/stand-in/operator.cjs', 'cluster'],
     env: [
       { name: 'STRIMZI_NAMESPACE', ...watched },
-      { name: 'STRIMZI_KAFKA_IMAGES', value: '4.3.1=kdr.local/kafka:4.3.1\n' },
+      { name: 'STRIMZI_KAFKA_IMAGES', value: '4.4.0=kdr.local/kafka:4.4.0\n' },
       { name: 'STRIMZI_FULL_RECONCILIATION_INTERVAL_MS', value: '20000' },
       { name: 'STRIMZI_OPERATION_TIMEOUT_MS', value: '420000' },
     ],

@@ -57,7 +57,7 @@ export interface ClusterModel {
   readonly nodes: readonly PoolNode[]
 }
 
-export const KAFKA_VERSION = '4.3.1'
+export const KAFKA_VERSION = '4.4.0'
 export const PROGRAM_FOLDER = '/opt/kdr/stand-in'
 const SECRETS_FOLDER = '/opt/kafka/secrets'
 const OPERATOR_IMAGE = 'kdr.local/kdr:1'

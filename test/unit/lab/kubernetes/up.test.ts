@@ -101,7 +101,7 @@ describe('creating the Kubernetes namespace of a drill', () => {
       verbs: ['create'],
     }))
     const set = { metadata: { name: 'kafka' }, spec: { replicas: 3 }, status: { readyReplicas: 0 } }
-    const waiting = { reason: 'ErrImagePull', message: 'apache/kafka:4.3.1 not found' }
+    const waiting = { reason: 'ErrImagePull', message: 'apache/kafka:4.4.0 not found' }
     const pod = {
       metadata: { name: 'kafka-0' },
       status: { containerStatuses: [{ restartCount: 0, state: { waiting } }] },
@@ -121,7 +121,7 @@ describe('creating the Kubernetes namespace of a drill', () => {
     }
     await expect(up()).rejects.toMatchObject({
       code: 'image-missing',
-      message: expect.stringContaining('apache/kafka:4.3.1'),
+      message: expect.stringContaining('apache/kafka:4.4.0'),
       hint: expect.stringContaining('--image'),
     })
     const made = asked
@@ -159,7 +159,7 @@ describe('the manifests of a drill', () => {
   })
 
   it('uses the images of deploy/ in the requested version, or the images that the user gives', () => {
-    expect(imagesOf('4')).toEqual(['apache/kafka:4.3.1', 'apache/kafka:4.3.1', 'confluentinc/cp-schema-registry:7.5.3'])
+    expect(imagesOf('4')).toEqual(['apache/kafka:4.4.0', 'apache/kafka:4.4.0', 'confluentinc/cp-schema-registry:7.5.3'])
     expect(imagesOf('3.9')).toEqual([
       'apache/kafka:3.9.2',
       'apache/kafka:3.9.2',

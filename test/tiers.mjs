@@ -8,7 +8,7 @@ const succeeds = (command, args, env = {}) =>
 
 const findKafkaObstacle = () => {
   // Not Java alone: the corpus of the backups is compiled against the jars of each version.
-  if (!succeeds('javac', ['-version'])) return 'a JDK 17 is not installed'
+  if (!succeeds('javac', ['--release', '25', '-version'])) return 'a JDK 25 is not installed'
   return process.env.KAFKA_HOME || succeeds('mvn', ['-version']) ? null : 'neither Maven nor KAFKA_HOME is there'
 }
 

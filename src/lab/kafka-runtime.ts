@@ -24,8 +24,8 @@ import { probeBrokerIds, probeLoopbackPort } from './probe.ts'
 import { LAB_LOOPBACK, renderLabProperties } from './properties.ts'
 import type { KafkaRelease } from './versions.ts'
 
-/** Brokers of Kafka 4 need Java 17. */
-export const MIN_JAVA_VERSION = 17
+/** The Java on which labs are tested. A much older one refuses the options of their JVMs. */
+export const MIN_JAVA_VERSION = 25
 
 const findOnPath = (program: string, preferredFolders: readonly string[]): string | null =>
   findProgram(program, [
@@ -33,7 +33,7 @@ const findOnPath = (program: string, preferredFolders: readonly string[]): strin
     ...(process.env.PATH ?? '').split(delimiter).filter((folder) => folder.startsWith('/')),
   ])
 
-/** Returns Java's major version: 17 for `openjdk version "17.0.15"`, 8 for `"1.8.0_392"`, and null for other texts. */
+/** Returns Java's major version: 25 for `openjdk version "25.0.3"`, 8 for `"1.8.0_392"`, and null for other texts. */
 export const parseJavaVersion = (text: string): number | null => {
   const [, major, minor] = /version "(\d+)(?:\.(\d+))?/.exec(text) ?? []
   if (major === undefined) return null
@@ -54,7 +54,7 @@ export const findJava = async (): Promise<{ readonly path: string; readonly majo
 export const findMaven = (): string | null => findOnPath('mvn', [])
 
 const INSTALL_JAVA_HINT =
-  'Install one: apt-get install openjdk-17-jre-headless, brew install openjdk@17, or https://adoptium.net; ' +
+  'Install one: apt-get install openjdk-25-jre-headless, brew install openjdk@25, or https://adoptium.net; ' +
   'then set JAVA_HOME'
 
 /** Path of a Java that runs Kafka. Throws `java-missing`. */

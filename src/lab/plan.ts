@@ -169,6 +169,11 @@ const buildJvmArgs = (input: ProcessLabInput, heap: string, level: string): read
     `-Xmx${heap}`,
     '-XX:+UseSerialGC',
     '-XX:TieredStopAtLevel=1',
+    // Kafka's codecs load native libraries, and Kafka calls sun.misc.Unsafe. Java warns of both unless they are allowed.
+    '--enable-native-access=ALL-UNNAMED',
+    '--sun-misc-unsafe-memory-access=allow',
+    // With native access, Java prints errors about the class archive on standard output, although it uses the archive.
+    '-Xlog:cds=off',
     input.classArchive !== null && `-XX:SharedArchiveFile=${input.classArchive}`,
     '-Djava.awt.headless=true',
     `-Dkdr.lab=${input.id}`,

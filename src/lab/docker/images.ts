@@ -8,9 +8,9 @@
 // machine's Java and shell tools, and jars from Maven. That of the registry and the application (deploy/registry-image)
 // uses this machine's Node and kdr itself.
 import { createHash } from 'node:crypto'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { type DockerEngine, onEngineStatus } from '../../adapters/docker/engine.ts'
 import { runProgram, runProgramOrThrow, startProgram } from '../../adapters/system/programs.ts'
 import { KdrError } from '../../errors.ts'
@@ -150,9 +150,9 @@ export const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRe
     'or name one in KDR_KAFKA_IMAGE'
   if (process.platform !== 'linux')
     throw imageMissingError(`there is no Kafka ${release.version} image, and kdr can build one only on Linux`, hint)
-  await requireJava()
+  const javaHome = dirname(dirname(realpathSync(await requireJava())))
   const jars = await ensureKafkaJars(release, request.cache, request.kafkaHome, request)
-  await buildImage(engine, recipe, (root) => [release.version, jars, root], request)
+  await buildImage(engine, recipe, (root) => [release.version, jars, root, javaHome], request)
   return recipe.image
 }
 

@@ -1,6 +1,6 @@
 // What a backup has to keep, written and read back with Kafka's own client: only that one makes transactions, codecs,
 // headers and offsets as applications do. `produce`, `more`, `recreate`, `strangers` write; `look` prints every topic, record
-// (read_committed) and group position of the corpus; `load`, `bare`, `drop` are for measuring. Java 17 and Kafka's jars.
+// (read_committed) and group position of the corpus; `load`, `bare`, `drop` are for measuring. Java 25 and Kafka's jars.
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.security.MessageDigest;

@@ -142,7 +142,7 @@ const checkLabTools = async (env: Invocation['env']): Promise<readonly DoctorFin
   const hasKafkaHome = kafkaHome !== null && fs.existsSync(join(kafkaHome, 'libs'))
   const mavenSource = maven ?? 'mvn is not on the PATH, and KAFKA_HOME is not an unpacked Kafka'
   const source = hasKafkaHome ? `KAFKA_HOME ${kafkaHome}` : mavenSource
-  const javaCommands = 'apt-get install openjdk-17-jre-headless, brew install openjdk@17'
+  const javaCommands = 'apt-get install openjdk-25-jre-headless, brew install openjdk@25, or https://adoptium.net'
   const javaFix = `install Java ${javaNeeded} or newer (${javaCommands})`
   const kafkaFix = 'install Maven (apt-get install maven, brew install maven), or set KAFKA_HOME'
 

@@ -99,7 +99,7 @@ const openDrillPair = async (invocation: DrillClusterInvocation): Promise<DrillP
   if (options.simulated || platform === 'simulated')
     throw usageError(
       'a failover drill needs a real MirrorMaker',
-      'remove --simulated: it needs Java 17 and Maven, or Docker',
+      'remove --simulated: it needs Java 25 and Maven, or Docker',
     )
   if (platform === 'kubernetes') return openNamespaces(invocation)
 

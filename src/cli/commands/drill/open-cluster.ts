@@ -58,11 +58,11 @@ const chooseDrillPlatform = async ({
   if (blocker !== null && nonInteractive)
     throw usageError(
       `the drill cannot start real brokers: ${blocker}`,
-      'install Java 17 and Maven, or add --simulated to use a simulated cluster',
+      'install Java 25 and Maven, or add --simulated to use a simulated cluster',
     )
   if (blocker === null)
     terminal.err('The drill uses local Kafka processes: this machine has Java and Maven (or KAFKA_HOME).')
-  else terminal.err(`The drill is simulated: ${blocker}. With Java 17 and Maven it runs on real Kafka.`)
+  else terminal.err(`The drill is simulated: ${blocker}. With Java 25 and Maven it runs on real Kafka.`)
   return blocker === null ? 'process' : 'simulated'
 }
 

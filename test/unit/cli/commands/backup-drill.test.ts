@@ -59,7 +59,7 @@ describe('kdr drill --backup-of', () => {
   ])('finds the backup of %s in a shared store, and never falls back to a simulation', async (cluster, backup) => {
     const output = flattenOutput(expectExit(await drill(cluster), 1))
     expect(output).toContain(`opening ${backup}`)
-    expect(output).toContain('needs Java 17')
+    expect(output).toContain('needs Java 25')
   })
 
   it.each([
@@ -67,6 +67,7 @@ describe('kdr drill --backup-of', () => {
     [['prod', '--cluster', 'prod'], 2, 'remove --cluster'],
     [['prod', '--keep'], 2, 'always removes it'],
     [['prod', '--simulated'], 2, 'remove --simulated'],
+    [['prod', '--kafka', '3.5'], 2, 'use --kafka 3.9'],
     [['prod', '--topic', 'ordrs'], 2, 'no topic to restore that matches ordrs'],
     [['prod', '--backup', 'ful'], 23, 'there is no backup ful'],
   ])('refuses the arguments %j before it starts a temporary cluster', async (flags, code, words) => {
@@ -133,7 +134,7 @@ describe('the scheduled drill of a backup', () => {
 
   it.each([
     ['a container image for the drill', 'pods', 2, 'neither Java nor Kafka'],
-    ['Java', 'staging', 1, 'needs Java 17'],
+    ['Java', 'staging', 1, 'needs Java 25'],
     ['the private key', 'secret', 2, 'has no key'],
   ])('is not installed without %s', async (_, cluster, code, words) => {
     expect(flattenOutput(expectExit(await install(cluster, '--drill-backup'), code))).toContain(words)

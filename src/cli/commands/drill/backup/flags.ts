@@ -57,6 +57,12 @@ export const requireFittingBackupFlags = ({ args, options, globals }: BackupDril
     )
   if (options.platform !== undefined && options.platform !== 'process')
     throw usageError(`--backup-of starts a local process, and cannot use ${options.platform}`, 'remove --platform')
+  // The temporary broker logs in to itself, for which Kafka before 3.9.1 calls Subject.getSubject. Java 25 refuses that.
+  if (options.kafka === '3.5')
+    throw usageError(
+      '--backup-of cannot use Kafka 3.5: its lab demands a login, and that Kafka cannot log in on Java 25',
+      'remove --kafka, or use --kafka 3.9: both also restore a backup of Kafka 3.5',
+    )
 
   const foreign = OTHER_DRILLS_OPTIONS.find((name) => name in options)
   if (foreign !== undefined)

@@ -234,10 +234,14 @@ const ensureJars = async (jars: JarSet, task: LabTask): Promise<string> => {
   }
 }
 
+/** Returns the version of the Kafka in a folder of jars, or undefined if the folder has no Kafka. */
+export const readJarsVersion = (folder: string): string | undefined =>
+  listJars(folder).flatMap((name) => /^kafka-clients-(\d.*)\.jar$/.exec(name)?.[1] ?? [])[0]
+
 /** Returns the folder of the jars in KAFKA_HOME. Throws `kafka-home-unfit` if that has another version of Kafka. */
 export const resolveKafkaHomeJars = (kafkaHome: string, release: KafkaRelease): string => {
   const folder = join(kafkaHome, 'libs')
-  const foundVersion = listJars(folder).flatMap((name) => /^kafka-clients-(\d.*)\.jar$/.exec(name)?.[1] ?? [])[0]
+  const foundVersion = readJarsVersion(folder)
   // Any Kafka 4 will do. Before 4, the minor version must match too.
   const requiredParts = release.version.split('.').slice(0, release.version.startsWith('4') ? 1 : 2)
   if (foundVersion?.startsWith(`${requiredParts.join('.')}.`)) return folder

@@ -27,7 +27,14 @@ import { isDockerLab } from './docker/lab-file.ts'
 import { removeDockerLab } from './docker/project.ts'
 import { startDockerLab } from './docker/up.ts'
 import { withLabKafka } from './fault-targets.ts'
-import { ensureClassArchive, ensureKafkaJars, ensureMirrorJars, type LabTask, requireJava } from './kafka-runtime.ts'
+import {
+  ensureClassArchive,
+  ensureKafkaJars,
+  ensureMirrorJars,
+  type LabTask,
+  readJarsVersion,
+  requireJava,
+} from './kafka-runtime.ts'
 import { getLabStateFile, labNotFoundError, readLabStatus, resolveLabFolder } from './labs.ts'
 import { formatLabBootstrap, type ProcessLabInput, type ProcessLabPlan, planProcessLab } from './plan.ts'
 import { isApplicationServing, isRegistryServing, probeBrokerIds, probeZooKeeperServing } from './probe.ts'
@@ -292,7 +299,8 @@ const prepareProcessLab = async (name: string, options: LabUpOptions): Promise<P
 
   const base = await claimLabPorts(folder, listLabPortOffsets(topology, services))
   const [id, clusterId, settingUp] = [randomUUID(), generateClusterId(), await getOwnSetupOwner()]
-  return { ...topology, name, id, folder, services, java, jars, classArchive, base, clusterId, settingUp }
+  const runtime = { java, jars, jarsVersion: readJarsVersion(jars), classArchive }
+  return { ...topology, ...runtime, name, id, folder, services, base, clusterId, settingUp }
 }
 
 const isMirror = ({ name }: ProcessNode): boolean => Object.values(LAB_MIRROR).some(({ service }) => service === name)

@@ -39,6 +39,8 @@ export interface ProcessLabInput extends LabTopology {
   readonly services: LabServiceFlags
   readonly java: string
   readonly jars: string
+  /** The version of these jars. With KAFKA_HOME, it may differ from that of the release. */
+  readonly jarsVersion?: string | undefined
   /** The JVM's archive of Kafka's classes; null: there is none. */
   readonly classArchive: string | null
   /** 22 characters of base64url; KRaft only. */
@@ -291,6 +293,7 @@ export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
   const nodes = all.map((each) => each.node)
 
   const tools = join(input.folder, 'bin')
+  const toolClasses = getToolClasses({ ...input.release, version: input.jarsVersion ?? input.release.version })
   const voters = input.release.mode === 'kraft' ? nodes.filter(({ roles }) => roles.includes('controller')) : []
   return {
     state: {
@@ -308,7 +311,7 @@ export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
     files: new Map([
       [join(input.folder, 'log4j.properties'), LOG4J_CONFIG],
       [join(input.folder, 'log4j2.properties'), LOG4J2_CONFIG],
-      ...Object.entries(getToolClasses(input.release)).map(([tool, main]): [string, string] => [
+      ...Object.entries(toolClasses).map(([tool, main]): [string, string] => [
         join(tools, tool),
         renderToolScript(input, main),
       ]),

@@ -20,7 +20,7 @@ export const KAFKA_RELEASES: Readonly<Record<LabVersion, KafkaRelease>> = {
 
 /** Main class of each tool for which a lab has a script; ZooKeeper's shell only in ZooKeeper mode. */
 export const getToolClasses = (release: KafkaRelease): Readonly<Record<string, string>> => {
-  // After 3.5, most tools moved from `kafka.admin` to `org.apache.kafka.tools`. A few moved only in Kafka 4.
+  // After 3.5, most tools moved from `kafka.admin` to `org.apache.kafka.tools`. A few moved only in 4.0 or 4.4.
   const isKafka35 = release.version.startsWith('3.5')
   const toolPackage = isKafka35 ? 'kafka.admin' : 'org.apache.kafka.tools'
   return {
@@ -40,7 +40,9 @@ export const getToolClasses = (release: KafkaRelease): Readonly<Record<string, s
     'kafka-producer-perf-test': 'org.apache.kafka.tools.ProducerPerformance',
     'kafka-metadata-quorum': 'org.apache.kafka.tools.MetadataQuorumCommand',
     ...(release.mode === 'kraft' ? { 'kafka-features': 'org.apache.kafka.tools.FeatureCommand' } : {}),
-    'kafka-configs': 'kafka.admin.ConfigCommand',
+    'kafka-configs': /^(?:3|4\.[0-3])\./.test(release.version)
+      ? 'kafka.admin.ConfigCommand'
+      : `${toolPackage}.ConfigCommand`,
     'kafka-broker-api-versions': release.version.startsWith('4')
       ? `${toolPackage}.BrokerApiVersionsCommand`
       : 'kafka.admin.BrokerApiVersionsCommand',

@@ -1,12 +1,25 @@
 // Gives Kafka's tools their arguments: reads `class, arguments` as a line with tabs, prints what the tool said as one line.
 import java.io.*;
 import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Proxy;
 import java.util.Arrays;
-import org.apache.kafka.common.utils.Exit;
 
 class Accepts {
-  public static void main(String[] none) throws Exception {
-    Exit.setExitProcedure((code, message) -> { throw new Error("exit " + code); });
+  /** Makes a tool throw where it would end the process. Kafka 4.4 has moved the class for that. */
+  static void preventExits() throws Exception {
+    Class<?> exit;
+    try {
+      exit = Class.forName("org.apache.kafka.common.utils.internals.Exit");
+    } catch (ClassNotFoundException _) {
+      exit = Class.forName("org.apache.kafka.common.utils.Exit");
+    }
+    var procedure = Class.forName(exit.getName() + "$Procedure");
+    var throwing = Proxy.newProxyInstance(exit.getClassLoader(), new Class<?>[] {procedure}, (_, _, args) -> { throw new Error("exit " + args[0]); });
+    exit.getMethod("setExitProcedure", procedure).invoke(null, throwing);
+  }
+
+  void main() throws Exception {
+    preventExits();
     var out = System.out;
     // Scala keeps the first stream that it sees.
     var said = new ByteArrayOutputStream();

@@ -184,6 +184,14 @@ it("writes a lab's tool scripts so that they work in a folder with a quote in it
   expect(Object.keys(getToolClasses(KAFKA_RELEASES['4']))).not.toContain('zookeeper-shell')
 })
 
+it.each([
+  ['3.9.2', 'kafka.admin.ConfigCommand'],
+  ['4.3.2', 'kafka.admin.ConfigCommand'],
+  ['4.4.0', 'org.apache.kafka.tools.ConfigCommand'],
+])('runs kafka-configs of Kafka %s as %s', (version, main) => {
+  expect(getToolClasses({ ...KAFKA_RELEASES['4'], version })['kafka-configs']).toBe(main)
+})
+
 describe('Java versions and lab names', () => {
   it.each([
     ['openjdk version "17.0.15" 2025-04-15', 17],

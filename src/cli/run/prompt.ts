@@ -1,6 +1,7 @@
 // Asks one question at the terminal. The library inquirer reads the keys and edits the answer, but it draws into a
 // private stream. kdr shows the latest drawing (a frame) at the bottom of the screen, below all other output, so that
 // nothing can overwrite the question or the answer.
+import type { Key } from 'node:readline'
 import { Writable } from 'node:stream'
 import { setTimeout } from 'node:timers/promises'
 import { stripVTControlCharacters } from 'node:util'
@@ -33,7 +34,7 @@ export type QuestionContext = () => readonly string[]
 
 /** Calls `onEnd` at the end of input: inquirer itself would wait forever. */
 const listenForEndOfInput = (host: NodeJS.Process, onEnd: () => void): (() => void) => {
-  const onKey = (_: string | undefined, key: { readonly ctrl?: boolean; readonly name?: string } | undefined) => {
+  const onKey = (_: string | undefined, key: Key | undefined) => {
     if (key?.ctrl === true && key.name === 'd') onEnd()
   }
 
@@ -128,6 +129,11 @@ export class TerminalPrompt {
     })
     const onSignal = () => stop.abort()
     signal.addEventListener('abort', onSignal, { once: true })
+    let lastKey: string | undefined
+    const onKey = (_: unknown, key: Key | undefined) => {
+      lastKey = key?.name
+    }
+    host.stdin.prependListener('keypress', onKey)
 
     const { output, close } = openFrameStream(this.#deps, above)
     questions.isOpen = true
@@ -139,15 +145,20 @@ export class TerminalPrompt {
     } catch (error) {
       signal.throwIfAborted()
       if (hasInputEnded) return null
-      // inquirer reads Ctrl-C as a key and reports it with this error, so kdr raises the interrupt itself.
       if (!(error instanceof Error) || error.name !== 'ExitPromptError') throw error
-      interruption.raise('SIGINT')
-      throw interruption.signal.reason
+      // inquirer reads Ctrl-C as a key and reports it with this error, so kdr raises the interrupt itself.
+      if (lastKey !== 'escape') {
+        interruption.raise('SIGINT')
+        throw interruption.signal.reason
+      }
     } finally {
       questions.isOpen = false
       questions.answered += 1
       stopListening()
+      host.stdin.off('keypress', onKey)
       signal.removeEventListener('abort', onSignal)
     }
+    // Esc closes inquirer's prompt too, but must not end a run: over a slow line, an arrow key arrives as Esc.
+    return this.ask(question, signal, above)
   }
 }

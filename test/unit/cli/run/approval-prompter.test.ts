@@ -91,6 +91,12 @@ describe('a y/N approval prompt', () => {
     expect(interruption.cause()).toBe('SIGINT')
   })
 
+  it('asks again after Esc', async () => {
+    const { approver, interruption } = atTerminal(['\u001b', `y${ENTER}`])
+    expect(await approver.ask(yes, interruption.signal)).toMatchObject({ approved: true })
+    expect(interruption.signal.aborted).toBe(false)
+  })
+
   it('is ended by SIGTERM', async () => {
     const { approver, interruption } = atTerminal([])
     setTimeout(() => interruption.raise('SIGTERM'), 100)

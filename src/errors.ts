@@ -100,9 +100,11 @@ export const errorHint = (error: unknown): Message | undefined =>
 export const usageError = (message: Message, hint: Message, code: ErrorCode = 'usage'): KdrError =>
   new KdrError(message, { code, exit: 'usage', hint })
 
-/** The message of any thrown value, without its stack. */
-export const errorMessage = (error: unknown): string =>
-  error instanceof Error ? error.message || error.name : String(error)
+/** The message of any thrown value, without its stack. If all addresses of a name refuse, Node's error has none. */
+export const errorMessage = (error: unknown): string => {
+  if (!(error instanceof Error)) return String(error)
+  return error.message || (error instanceof AggregateError && error.errors.map(errorMessage).join('; ')) || error.name
+}
 
 /** Returns the message of any thrown value like `errorMessage`, but keeps the kdr commands in it as data. */
 export const errorText = (error: unknown): Message => (error instanceof KdrError ? error.text : errorMessage(error))

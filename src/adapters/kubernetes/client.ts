@@ -164,27 +164,43 @@ const toKubeError = (error: unknown, action: string, api: ApiServerChoice): KdrE
   return new KdrError(`cannot ${action}: ${text}`, { code, ...omitUndefined({ hint }), cause: error })
 }
 
+const MAX_REDIRECTS = 10
+
+/** Returns where to repeat a request, or null. Only the API server may get it, because it has the credentials. */
+const findRedirect = ({ statusCode = 0, headers: { location } }: IncomingMessage, method: string, from: URL) => {
+  const repeats = [307, 308, ...(method === 'GET' ? [301, 302, 303] : [])].includes(statusCode)
+  const to = repeats && location !== undefined ? URL.parse(location, from) : null
+  return to?.origin === from.origin ? to : null
+}
+
 /**
  * Sends a request of the client library through kdr's transport. The library's own `fetch` takes no agent, and so could
  * use neither the proxies nor the impersonation that the websockets have.
  */
 const sendThroughTransport = async (transport: KubeTransport, context: RequestContext): Promise<ResponseContext> => {
   const { agent, headers: login } = await transport.prepare('request')
-  const [url, body] = [new URL(context.getUrl()), String(context.getBody() ?? '')]
+  const [method, body] = [context.getHttpMethod(), String(context.getBody() ?? '')]
   const headers = {
     'Accept-Encoding': 'gzip',
     ...context.getHeaders(),
     ...login,
     ...(body !== '' && { 'Content-Length': Buffer.byteLength(body) }),
   }
-  const options = { agent, headers, method: context.getHttpMethod(), signal: context.getSignal() }
-  const response = await new Promise<IncomingMessage>((resolve, reject) =>
-    (url.protocol === 'https:' ? requestSecure : requestPlain)(url, options, resolve).on('error', reject).end(body),
-  )
-  const received = await buffer(response)
-  const bytes = response.headers['content-encoding'] === 'gzip' ? await promisify(gunzip)(received) : received
-  const responseHeaders = response.headers as Record<string, string>
-  return new ResponseContext(response.statusCode ?? 0, responseHeaders, new SelfDecodingBody(Promise.resolve(bytes)))
+  const options = { agent, headers, method, signal: context.getSignal() }
+
+  const send = async (url: URL, redirects: number): Promise<ResponseContext> => {
+    const response = await new Promise<IncomingMessage>((resolve, reject) =>
+      (url.protocol === 'https:' ? requestSecure : requestPlain)(url, options, resolve).on('error', reject).end(body),
+    )
+    const received = await buffer(response)
+    const next = findRedirect(response, method, url)
+    if (next !== null && redirects < MAX_REDIRECTS) return send(next, redirects + 1)
+
+    const isPacked = received.length > 0 && response.headers['content-encoding'] === 'gzip'
+    const content = new SelfDecodingBody(Promise.resolve(isPacked ? await promisify(gunzip)(received) : received))
+    return new ResponseContext(response.statusCode ?? 0, response.headers as Record<string, string>, content)
+  }
+  return send(new URL(context.getUrl()), 0)
 }
 
 const createRequestMiddleware = (change: (context: RequestContext) => void): ObservableMiddleware => ({

@@ -11,6 +11,7 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { KILLS_ALL } from '../../helpers/repetitions.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../../helpers/runbooks.ts'
 import { composeRun, listViolations, openSimulation } from '../harness.ts'
+import { setVersions } from '../journal-versions.ts'
 import type { Simulation } from '../simulation.ts'
 
 /** Lines that change what the next life knows of a step. */
@@ -121,6 +122,7 @@ describe('a run that is killed and resumed by a kdr version with different steps
         const killed = await broken(first)
         killed.crashAfterLine(at + 1)
         await executeRun(composeRun(killed, { pace: PACE, scenario: first }).deps).catch(() => {})
+        setVersions(killed, '0.0.1')
         const next = killed.reboot()
         const { told, result } = await goOn(next, second)
         expect(result.outcome, `line ${at + 1} (${type}): ${result.why}`).toBe('recovered')

@@ -14,8 +14,7 @@ const describeErrors = (errors) =>
   errors.map((error) => [String(error.message ?? error), ...listDiffLines(error)].join(' ')).join('; ')
 
 /** Whether `--testNamePattern` has left the test out. vitest reports it as skipped, like one that lacks a program. */
-const isLeftOut = ({ fullName, project }) =>
-  project.globalConfig.testNamePattern?.test(fullName.replaceAll(' > ', ' ')) === false
+const isLeftOut = ({ fullName, project }) => project.globalConfig.testNamePattern?.test(fullName) === false
 
 const summarizeFile = (module) => {
   const failures = []

@@ -25,8 +25,7 @@ export const createCryptoJobs = (crypto: typeof import('node:crypto'), free: (us
   }
 
   /**
-   * Returns a function that appends to this memory. It uses `fill`, the only copy into shared memory that is fast in
-   * every version of Node.
+   * Returns a function that appends to this memory. It uses `fill`, the only copy into shared memory that is fast.
    */
   const createAppender = ({ buffer, byteOffset, length }: Uint8Array) => {
     const into = Buffer.from(buffer, byteOffset, length)

@@ -52,7 +52,7 @@ const atTerminal = (answers: readonly string[], allow: readonly Effect[] = []) =
   }) as unknown as NodeJS.Process
   const terminal = openTerminal({ color: false, quiet: false, verbose: false }, 'text', host)
   const interruption = listenForSignals(host, terminal.err)
-  return { ...createPrompter({ terminal, style, interruption, host, allow }), interruption, shown: () => shown }
+  return { ...createPrompter({ terminal, style, interruption, host, allow }), interruption, stdin, shown: () => shown }
 }
 
 const planOf = (gates: readonly AskedGate[], more: Partial<ChangePlan> = {}): ChangePlan => ({
@@ -92,7 +92,9 @@ describe('a y/N approval prompt', () => {
   })
 
   it('asks again after Esc', async () => {
-    const { approver, interruption } = atTerminal(['\u001b', `y${ENTER}`])
+    const { approver, interruption, stdin } = atTerminal(['\u001b', `y${ENTER}`])
+    // inquirer closes its prompt on Esc only at a terminal.
+    Object.assign(stdin, { isTTY: true, setRawMode: () => stdin })
     expect(await approver.ask(yes, interruption.signal)).toMatchObject({ approved: true })
     expect(interruption.signal.aborted).toBe(false)
   })

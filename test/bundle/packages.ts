@@ -339,9 +339,9 @@ export const PACKAGE_CHECKS: Readonly<Record<string, (kdr: BundledKdr) => Promis
     expect(await expectSuccess(kdr, 'contacts --config kdr.test.yaml', { FORCE_COLOR: '1' })).toContain('\u001b['),
   dockerode: async (kdr) => expect(await expectSuccess(kdr, 'clusters --timeout 30s')).toContain('--project shop'),
   execa: checkNotifyCommand,
-  hpagent: checkHttpProxy,
   inquirer: checkPrunePrompt,
   'jks-js node-forge': checkStores,
+  'node:http': checkHttpProxy,
   tar: checkLegacyArchive,
   yaml: async (kdr) =>
     expect(await expectSuccess(kdr, `readiness install alerts ${writeConfig(kdr, {})}`)).toMatch(

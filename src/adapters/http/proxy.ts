@@ -11,6 +11,7 @@ import { Agent as HttpsAgent, type RequestOptions, request as requestSecure } fr
 import { BlockList, isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
+import { urlToHttpOptions } from 'node:url'
 import type { ErrorCode } from '../../error-codes.ts'
 import { errorCode, errorMessage, KdrError, TransientError } from '../../errors.ts'
 import { formatHostPort } from '../../model/connection.ts'
@@ -71,16 +72,41 @@ export class ProxyError extends Error {}
  * Wraps a failure of the proxy, and keeps the code of a network error. The message names only the proxy's host, because
  * its URL may contain a password.
  */
-export const toProxyError = (proxy: URL, cause: Error): Error => {
-  const [, status] = /^Bad response: (\d+)/.exec(cause.message) ?? []
+const toProxyError = (proxy: URL, cause: Error): Error => {
+  const { status } = cause as { readonly status?: number }
   const why = status === undefined ? `cannot be reached: ${cause.message}` : `answered ${status}`
-  const isTransient = status === undefined || isTransientStatus(Number(status))
+  const isTransient = status === undefined || isTransientStatus(status)
   // A proxy that is only busy gets the code of a timeout, so that clients retry the request.
   const code = errorCode(cause) ?? (isTransient ? 'ETIMEDOUT' : PROXY_ERROR_CODE)
   return Object.assign(new ProxyError(`the proxy ${proxy.host} ${why}`), { code })
 }
 
-export type AgentConnect = (options: ClientRequestArgs, done: (error: Error | null, socket?: Duplex) => void) => unknown
+/**
+ * Opens a tunnel through an HTTP or HTTPS proxy, which resolves the server's name. `options` may say whom to trust for
+ * the proxy's own certificate. If the proxy refuses, the error has the field `status`.
+ */
+export const openHttpTunnel = (proxy: URL, target: ClientRequestArgs, options: RequestOptions): Promise<Duplex> =>
+  new Promise((resolve, reject) => {
+    const path = formatHostPort(target.host ?? '', Number(target.port))
+    const { auth, hostname } = urlToHttpOptions(proxy)
+    const headers = {
+      host: path,
+      ...(auth && { 'proxy-authorization': `Basic ${Buffer.from(auth).toString('base64')}` }),
+    }
+    // Node would take the name for TLS from the header `host`, and refuses an address as that name.
+    const servername = isIP(hostname ?? '') === 0 ? proxy.hostname : ''
+    const send = proxy.protocol === 'https:' ? requestSecure : requestPlain
+    const request = send(proxy.origin, { ...options, method: 'CONNECT', path, headers, servername, agent: false })
+    request.on('connect', ({ statusCode: status }, socket) => {
+      if (status === 200) return resolve(socket.setTimeout(0))
+      socket.destroy()
+      reject(Object.assign(new Error('it refuses the tunnel'), { status }))
+    })
+    request.on('timeout', () => request.destroy(new Error('it gives no answer')))
+    request.on('error', reject).end()
+  })
+
+type AgentConnect = (options: ClientRequestArgs, done: (error: Error | null, socket?: Duplex) => void) => unknown
 
 /**
  * Makes a tunnelled TLS socket look as if it were still connecting until the next turn of the event loop, like a direct
@@ -97,7 +123,7 @@ const deferConnectEvent = (socket: unknown): void => {
  * "socket hang up" if its socket is already connected and has unread bytes. A new tunnel has such bytes if the server's
  * part of the TLS handshake arrives before kdr reads from it.
  */
-export const allowEarlyHandshake = (agent: unknown): void => {
+const allowEarlyHandshake = (agent: unknown): void => {
   if (!(agent instanceof HttpAgent)) return
   const connect: AgentConnect = agent.createConnection.bind(agent)
   const createConnection: AgentConnect = (target, done) => {
@@ -113,33 +139,49 @@ export const allowEarlyHandshake = (agent: unknown): void => {
 }
 
 /**
+ * Makes an agent connect through a proxy, and start TLS inside the tunnel. `findProxy` chooses it for each connection,
+ * and returns null for a direct one, or an error for a proxy that kdr cannot use.
+ */
+export const routeThroughProxy = <Agent extends HttpAgent>(
+  agent: Agent,
+  findProxy: (target: ClientRequestArgs) => URL | Error | null,
+  openTunnel: (proxy: URL, target: ClientRequestArgs) => Promise<Duplex>,
+): Agent => {
+  const connect = agent.createConnection.bind(agent) as (target: object) => Duplex
+  const createConnection: AgentConnect = (target, done) => {
+    const proxy = findProxy(target)
+    if (proxy === null) return connect(target)
+    if (proxy instanceof Error) return void done(proxy)
+    return void openTunnel(proxy, target)
+      .then((socket) => (agent instanceof HttpsAgent ? connect({ ...target, socket }) : socket))
+      .then(
+        (socket) => done(null, socket),
+        (error: Error) => done(toProxyError(proxy, error)),
+      )
+  }
+  allowEarlyHandshake(Object.assign(agent, { createConnection }))
+  return agent
+}
+
+/**
  * Returns HTTP agents that decide for each connection whether to use the proxy. One client may need both: for example,
  * its bucket is behind the proxy, but NO_PROXY lists the service that gives its credentials. The result is empty if the
  * environment names no proxy.
  */
-export const openProxyAgents = async (
+export const openProxyAgents = (
   env: ProgramEnv,
   options: AgentOptions = {},
-): Promise<{ readonly httpAgent?: HttpAgent; readonly httpsAgent?: HttpsAgent }> => {
+): { readonly httpAgent?: HttpAgent; readonly httpsAgent?: HttpsAgent } => {
   if ((getVariable(env, 'HTTPS_PROXY') ?? getVariable(env, 'HTTP_PROXY')) === undefined) return {}
-  const { HttpProxyAgent, HttpsProxyAgent } = await import('hpagent')
   const addProxyChoice = <Agent extends HttpAgent>(agent: Agent, scheme: 'http' | 'https'): Agent => {
-    const connectDirectly: AgentConnect = agent.createConnection.bind(agent)
-    const createConnection: AgentConnect = (target, done) => {
+    const findProxy = (target: ClientRequestArgs) => {
       const url = resolveProxyUrl(`${scheme}://${formatHostPort(target.host ?? '', Number(target.port))}`, env)
-      if (url === null) return connectDirectly(target, done)
-      if (!URL.canParse(url) || !/^https?:/i.test(url)) {
-        const message = `${scheme.toUpperCase()}_PROXY is no address such as http://proxy:3128`
-        return void done(Object.assign(new ProxyError(message), { code: PROXY_ERROR_CODE }))
-      }
-      const proxy = new URL(url)
-      const tunnel = new (scheme === 'https' ? HttpsProxyAgent : HttpProxyAgent)({ ...options, proxy })
-      allowEarlyHandshake(tunnel)
-      return void tunnel.createConnection({ ...target, timeout: PROXY_TIMEOUT_MS }, (error, socket) =>
-        done(error === null ? null : toProxyError(proxy, error), socket),
-      )
+      if (url === null) return null
+      if (URL.canParse(url) && /^https?:/i.test(url)) return new URL(url)
+      const message = `${scheme.toUpperCase()}_PROXY is no address such as http://proxy:3128`
+      return Object.assign(new ProxyError(message), { code: PROXY_ERROR_CODE })
     }
-    return Object.assign(agent, { createConnection })
+    return routeThroughProxy(agent, findProxy, (...tunnel) => openHttpTunnel(...tunnel, { timeout: PROXY_TIMEOUT_MS }))
   }
   return {
     httpAgent: addProxyChoice(new HttpAgent(options), 'http'),
@@ -165,9 +207,9 @@ interface HttpPostOptions {
 /** The size limit of a response. Token servers and paging services answer with far less. */
 const MAX_RESPONSE_CHARS = 1 << 20
 
-const withProxyAgent = async (url: URL, env: ProgramEnv, options: RequestOptions): Promise<RequestOptions> => {
+const withProxyAgent = (url: URL, env: ProgramEnv, options: RequestOptions): RequestOptions => {
   if (resolveProxyUrl(url.href, env) === null) return options
-  const agents = await openProxyAgents(env)
+  const agents = openProxyAgents(env)
   return { ...options, agent: url.protocol === 'https:' ? agents.httpsAgent : agents.httpAgent }
 }
 
@@ -205,7 +247,7 @@ export const requestViaProxy = async (
     headers: { ...headers, 'content-length': Buffer.byteLength(body) },
     signal,
     // Avoid Node's shared agent: it could reuse a connection that was verified against other certificate authorities.
-    ...(await withProxyAgent(url, env, { agent: false })),
+    ...withProxyAgent(url, env, { agent: false }),
     ...(url.protocol === 'https:' ? { secureContext: getSecureContext(tls) } : {}),
     ...(tls.anyHost === true ? { checkServerIdentity: () => undefined } : {}),
   }

@@ -234,7 +234,7 @@ const buildRequestHandler = async (aws: AwsSettings, socketTimeout: Millis) => {
     throwOnRequestTimeout: true,
     httpAgent: agent,
     httpsAgent: agent,
-    ...(await openProxyAgents(process.env, agent)),
+    ...openProxyAgents(process.env, agent),
   }
 }
 

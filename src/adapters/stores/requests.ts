@@ -42,7 +42,6 @@ const endSilentRequests = (agent: HttpAgent, timeout: Millis): void => {
   })
 }
 
-/** Creates the HTTP agents. Wait for `ready` before calling `chooseAgent`, or the agent will not use the proxy. */
 const openAgents = ({ socketTimeout: timeout = STORE_SOCKET_TIMEOUT_MS }: BucketOptions) => {
   const options = {
     keepAlive: true,
@@ -51,11 +50,13 @@ const openAgents = ({ socketTimeout: timeout = STORE_SOCKET_TIMEOUT_MS }: Bucket
     secureContext: getSecureContext({}),
     ...SHARED_READ_OPTIONS,
   }
-  const agents = { httpAgent: new HttpAgent(options), httpsAgent: new HttpsAgent(options) }
+  const { httpAgent = new HttpAgent(options), httpsAgent = new HttpsAgent(options) } = openProxyAgents(
+    process.env,
+    options,
+  )
+  const agents = { httpAgent, httpsAgent }
+  for (const agent of Object.values(agents)) endSilentRequests(agent, timeout)
   return {
-    ready: openProxyAgents(process.env, options).then((proxied) => {
-      for (const agent of Object.values(Object.assign(agents, proxied))) endSilentRequests(agent, timeout)
-    }),
     chooseAgent: ({ protocol }: URL): HttpAgent => (protocol === 'http:' ? agents.httpAgent : agents.httpsAgent),
     close: async (): Promise<void> => {
       for (const agent of Object.values(agents)) agent.destroy()
@@ -131,7 +132,7 @@ export const createRequestSender = <Answer>(
   },
 ) => {
   const { attempts = DEFAULT_REQUEST_ATTEMPTS } = options
-  const { ready, ...agents } = openAgents(options)
+  const agents = openAgents(options)
   let clockSkew = 0
   let hasLoginWorked = false
   let loginNumber = 0
@@ -171,7 +172,6 @@ export const createRequestSender = <Answer>(
      * `write orders.tar.gz`.
      */
     send: async <T extends Answer>(action: string, signal: AbortSignal, request: () => Promise<T>): Promise<T> => {
-      await ready
       signal.throwIfAborted()
       // Many parallel requests share one signal, so turn off Node's warning about too many listeners.
       setMaxListeners(0, signal)

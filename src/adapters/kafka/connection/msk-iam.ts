@@ -88,7 +88,7 @@ const createCredentialsProvider = async (
     connectionTimeout: STS_TIMEOUT_MS,
     socketTimeout: STS_TIMEOUT_MS,
     httpsAgent,
-    ...(await openProxyAgents(env, httpsAgent)),
+    ...openProxyAgents(env, httpsAgent),
   }
   const sts = omitUndefined({ region: stsRegion, useFipsEndpoint: role?.fips, requestHandler })
   const assumeRole = getDefaultRoleAssumer(sts)

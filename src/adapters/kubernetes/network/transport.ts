@@ -5,12 +5,11 @@ import { Agent as HttpsAgent } from 'node:https'
 import { isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { checkServerIdentity, type PeerCertificate } from 'node:tls'
-import { HttpProxyAgent } from 'hpagent'
 import { SocksClient } from 'socks'
 import { compact } from '../../../collections.ts'
 import { errorMessage, usageError } from '../../../errors.ts'
 import { seconds } from '../../../units.ts'
-import { type AgentConnect, allowEarlyHandshake, toProxyError } from '../../http/proxy.ts'
+import { openHttpTunnel, routeThroughProxy } from '../../http/proxy.ts'
 import { getSecureContext, listSystemAuthorities, type TlsSettings } from '../../system/tls.ts'
 import { type LoadedKubeconfig, readPemField } from '../kubeconfig.ts'
 import type { KubeUser } from '../kubeconfig-schema.ts'
@@ -43,27 +42,9 @@ const openProxyTunnel = async (proxy: URL, target: ClientRequestArgs, { ca }: Tl
   }
 
   // kubectl checks the certificate of an HTTPS proxy against the authority of the cluster.
-  const proxyRequestOptions =
+  const trust =
     proxy.protocol === 'https:' ? { ca: compact([ca, ...listSystemAuthorities()]), allowPartialTrustChain: true } : {}
-  return new Promise((resolve, reject) =>
-    new HttpProxyAgent({ proxy, proxyRequestOptions }).createConnection(
-      { host: isIP(host) === 6 ? `[${host}]` : host, port, timeout },
-      (error, socket) => (error ? reject(error) : resolve(socket)),
-    ),
-  )
-}
-
-const routeThroughProxy = (agent: HttpAgent, proxy: URL, tls: TlsSettings): void => {
-  const startTls =
-    agent instanceof HttpsAgent ? (agent.createConnection.bind(agent) as (options: object) => Duplex) : null
-  const createConnection: AgentConnect = (target, done) =>
-    void openProxyTunnel(proxy, target, tls)
-      .then((socket) => startTls?.({ ...target, socket }) ?? socket)
-      .then(
-        (socket) => done(null, socket),
-        (error: Error) => done(toProxyError(proxy, error)),
-      )
-  allowEarlyHandshake(Object.assign(agent, { createConnection }))
+  return openHttpTunnel(proxy, target, { ...trust, timeout })
 }
 
 const buildTlsOptions = ({ server, cluster }: LoadedKubeconfig, tls: TlsSettings) => {
@@ -117,7 +98,12 @@ const createAgent = (kubeconfig: LoadedKubeconfig, tls: TlsSettings, keepAlive: 
   const agent = /^https:/i.test(server)
     ? new HttpsAgent({ ...options, ...buildTlsOptions(kubeconfig, tls) })
     : new HttpAgent()
-  if (proxy !== null) routeThroughProxy(agent, proxy, tls)
+  if (proxy !== null)
+    routeThroughProxy(
+      agent,
+      () => proxy,
+      (...tunnel) => openProxyTunnel(...tunnel, tls),
+    )
   if (user.as) addImpersonation(agent, user)
   return agent
 }

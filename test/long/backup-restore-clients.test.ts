@@ -198,7 +198,7 @@ it('a restore prints the command to raise a Kafka feature level that is lower on
       const features = valueOr(await target.kafka.features(newDeadline()), null)
       return features !== null && (features.levels['streams.version'] ?? 0) === level
     })
-  expect(await target.kafka.features(newDeadline())).toMatchObject({ value: { newestMetadataVersion: 30 } })
+  expect(await target.kafka.features(newDeadline())).toMatchObject({ value: { newestMetadataVersion: 33 } })
   await runFeatures('--bootstrap-server', target.address, 'disable', '--feature', 'streams.version')
   await waitForLevel(0)
 

@@ -18,7 +18,7 @@ const npm = (...args) => {
   if (status !== 0) process.exit(status ?? 1)
 }
 
-// npm 10 runs this script for every `npx kdr` in a clone. A new build would delete dist under a kdr that still runs.
+// npm runs this script for every `npx kdr` in a clone. A new build would delete dist under a kdr that still runs.
 // The build writes this file last.
 if (process.env.npm_command === 'exec' && existsSync('dist/THIRD-PARTY.txt')) process.exit(0)
 

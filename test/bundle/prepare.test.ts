@@ -1,4 +1,4 @@
-// npm runs prepare.mjs for `npm ci` and `npm pack`. npm 10 also runs it for every `npx kdr`.
+// npm runs prepare.mjs for `npm ci`, `npm pack` and every `npx kdr`.
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'

@@ -119,7 +119,7 @@ const deferConnectEvent = (socket: unknown): void => {
 }
 
 /**
- * Patches an agent that may use a proxy, to work around a fault in Node 24.24. That version fails a request with
+ * Patches an agent that may use a proxy, to work around a fault in Node 26.15. That version fails a request with
  * "socket hang up" if its socket is already connected and has unread bytes. A new tunnel has such bytes if the server's
  * part of the TLS handshake arrives before kdr reads from it.
  */

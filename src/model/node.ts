@@ -440,6 +440,8 @@ export interface ClusterNode {
    * node autoscaler from deleting that machine.
    */
   readonly localDisks?: { readonly machine: string; readonly isProtected: boolean }
+  /** Set if its pod has a higher memory limit than its template, as after an in-place resize. */
+  readonly raisedMemoryLimit?: { readonly podBytes: number; readonly templateBytes: number }
   /** Set if the node's container is gone, and may have left volumes behind. */
   readonly detached?: DetachedVolumes
   /** Descriptions of unused volumes that would fit the node, but have another cluster id than the backups. */

@@ -29,6 +29,7 @@ import { findNodeByName, type Survey } from '../model/survey.ts'
 import type { OperatorWriter, PlatformWriter } from '../ports/platform.ts'
 import type { WriteWorld } from '../ports/world.ts'
 import { projectNode, projectOperator, projectProcessEnded } from '../survey/projection.ts'
+import { formatBytes } from '../units.ts'
 
 /** Returns the state of the node, or null if the node or its state could not be read. */
 export const getNodeState = (node: ClusterNode | undefined) => (node?.state.known === true ? node.state.value : null)
@@ -112,6 +113,19 @@ type NodeStepSpec<T, Given extends keyof WriteStepSpec<T>> = Omit<
   readonly describe: (target: T) => PreviewText
 } & NoOptionalFields<T>
 
+/** Returns the warnings for a question about deleting the pods of these nodes. */
+export const warnOfPodDeletion = (now: Survey, names: readonly string[]): readonly string[] => [
+  ...warnOfAutoscaler(now, names),
+  ...names.flatMap((name) => {
+    const limits = findNodeByName(now, name)?.raisedMemoryLimit
+    if (limits === undefined) return []
+    return (
+      `the memory limit of pod ${name} is ${formatBytes(limits.podBytes)}, but its template gives a new pod only ` +
+      `${formatBytes(limits.templateBytes)}. If you have resized the pod in place, raise the limit in the template too`
+    )
+  }),
+]
+
 const checkIncarnationEnded = (now: Survey, { member, uid }: NodeTarget): StepProgress => {
   const observed = observeNode(now, member)
   if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
@@ -140,7 +154,7 @@ export const buildStopStep = <T extends NodeTarget>(
       ...spec.describe(target),
       commands: [commands.stop(target.member, spec.stop.grace)],
     }),
-    warnings: (now, { member }) => warnOfAutoscaler(now, [member]),
+    warnings: (now, { member }) => warnOfPodDeletion(now, [member]),
     act: (world, { member, uid }, signal) =>
       world.change.platform.stop({ name: member, uid }, spec.stop, signal).then(
         () => spec.onStopEnd?.(false),
@@ -203,7 +217,7 @@ const projectReleased = (now: Survey, member: string, endsPause: boolean): Surve
 export const warnOfPodReplacement = (now: Survey, names: readonly string[]): readonly string[] => {
   const hasPod = (node: ClusterNode) => !isWaitingFor(node, 'ScaledDown') && !isWaitingFor(node, 'NotCreated')
   const nodes = names.flatMap((name) => findNodeByName(now, name) ?? [])
-  return warnOfAutoscaler(now, listNames(nodes.filter(hasPod)))
+  return warnOfPodDeletion(now, listNames(nodes.filter(hasPod)))
 }
 
 export interface StartTarget {

@@ -72,6 +72,7 @@ interface StatefulSetOptions {
   readonly storageClass?: string
   readonly policy?: 'Parallel' | 'OrderedReady'
   readonly image?: string
+  readonly memoryLimit?: string
 }
 
 /** One container of busybox that runs `script`; labelled app=<name>, named by the headless service <name>-headless. */
@@ -97,6 +98,7 @@ export const makeBusyboxStatefulSet = (
             name: 'tools',
             image: options.image ?? 'kdr.local/tools:1',
             command: ['sh', '-c', script],
+            ...(options.memoryLimit && { resources: { limits: { memory: options.memoryLimit } } }),
             ports: [{ name: 'echo', containerPort: 7 }],
             // A broker's container has these variables, and every tool that runs in it inherits them.
             env: ['JMX_PORT', 'KAFKA_JMX_OPTS', 'KAFKA_OPTS'].map((variable) => ({ name: variable, value: '9999' })),

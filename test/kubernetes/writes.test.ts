@@ -1,12 +1,12 @@
 // Every write names the version that kdr read. It is refused if the object has changed, and touches no other object.
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { getSpecVersion } from '../../src/adapters/kubernetes/objects.ts'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { getPodIncarnation } from '../../src/adapters/kubernetes/read/pods.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'
 import type { WorkloadWriter } from '../../src/ports/platform.ts'
-import { minutes } from '../../src/units.ts'
+import { MIB, minutes } from '../../src/units.ts'
 import { describeStatefulSetContract } from '../contract/stateful-set.contract.ts'
 import { newDeadline, waitForValue } from '../real/waiting.ts'
 import { kubectl } from './harness.ts'
@@ -113,6 +113,23 @@ describe('stopping a pod', () => {
     await watching
     for (const grace of graces) expect(grace).toBe(120)
     await testNamespace.ready('kafka-1')
+  })
+
+  it('reports a memory limit that was raised in place, and that the new pod loses', async () => {
+    await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'resized', IDLE_SCRIPT, { memoryLimit: '64Mi' }))
+    await testNamespace.ready('resized-0')
+    const resized = openKubernetes({ ...testNamespace.settings, selectors: { broker: 'app=resized' } })
+    onTestFinished(resized.close)
+    const readLimits = async () => (await resized.members(newDeadline())).map((node) => node.raisedMemoryLimit)
+    expect(await readLimits()).toEqual([undefined])
+
+    const patch = { spec: { containers: [{ name: 'tools', resources: { limits: { memory: '128Mi' } } }] } }
+    kubectl('-n', NAMESPACE, 'patch', 'pod', 'resized-0', '--subresource=resize', '-p', JSON.stringify(patch))
+    expect(await readLimits()).toEqual([{ podBytes: 128 * MIB, templateBytes: 64 * MIB }])
+
+    await resized.stop({ name: 'resized-0', uid: await readUid('resized-0') }, GRACE, newDeadline())
+    await testNamespace.ready('resized-0')
+    expect(await readLimits()).toEqual([undefined])
   })
 })
 

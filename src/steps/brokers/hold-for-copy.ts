@@ -22,13 +22,12 @@ import { kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownFalse } from '../../model/known.ts'
-import { warnOfAutoscaler } from '../../model/local-volumes.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { buildDiskInspection } from '../disks/inspection.ts'
-import { canHoldDown, listNodesToStop, withNodeStopped } from '../nodes.ts'
+import { canHoldDown, listNodesToStop, warnOfPodDeletion, withNodeStopped } from '../nodes.ts'
 import { pauseOperatorToHold } from '../operator.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { checkNodesHeld, findScaledSets, formatHoldCommands, stopNodes } from '../quorum/rebuild-quorum.ts'
@@ -118,7 +117,7 @@ const holdBrokers = (disks: ReplicaDisks): Step =>
       changes: ['no broker serves clients now. They stay stopped until kdr starts them'],
       commands: formatHoldCommands(target, commands),
     }),
-    warnings: (now, { members }) => warnOfAutoscaler(now, members),
+    warnings: (now, { members }) => warnOfPodDeletion(now, members),
     act: stopNodes,
     expect: (now, { members }) =>
       members.reduce(projectHeld, listBrokersOnNodes(now, members).reduce(projectBrokerDown, now)),

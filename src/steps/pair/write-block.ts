@@ -38,7 +38,6 @@ import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import { mapKnown, valueOrSafeChoice } from '../../model/known.ts'
-import { warnOfAutoscaler } from '../../model/local-volumes.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import { getNodeStatefulSet } from '../../model/node.ts'
 import type { WriteBlock } from '../../model/pair/pair.ts'
@@ -47,7 +46,7 @@ import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import type { PairSideWriter, WriteWorld } from '../../ports/world.ts'
 import { asProjected, projectAccessAndGroups, projectNode, projectPart } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
-import { getNodeState, withNodeStopped } from '../nodes.ts'
+import { getNodeState, warnOfPodDeletion, withNodeStopped } from '../nodes.ts'
 import { SHORT_GRACE_STOP_OPTIONS } from '../quorum/stop-cluster.ts'
 import {
   collectSizeLimits,
@@ -346,7 +345,7 @@ export const holdBrokersDown = (cluster: string): Step =>
     }),
     warnings: (now) =>
       hasFacts(now, 'members')
-        ? warnOfAutoscaler(
+        ? warnOfPodDeletion(
             now,
             listNodesWithRole(now, 'broker')
               .filter(canHold)

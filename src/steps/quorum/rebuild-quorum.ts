@@ -32,7 +32,6 @@ import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { isKnownAs, isKnownTrue, isUnknownBecause, mapKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
-import { warnOfAutoscaler } from '../../model/local-volumes.ts'
 import { getNodeStatefulSet } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
@@ -53,6 +52,7 @@ import {
   observeNode,
   planOperatedStart,
   unknownNodeState,
+  warnOfPodDeletion,
   warnOfPodReplacement,
   withNodeStopped,
   withVolumesChanged,
@@ -221,7 +221,7 @@ const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
       ],
       commands: formatHoldCommands({ members, sets }, commands),
     }),
-    warnings: (now, { members }) => warnOfAutoscaler(now, members),
+    warnings: (now, { members }) => warnOfPodDeletion(now, members),
     act: stopNodes,
     expect: projectStopped,
     done: checkNodesHeld,

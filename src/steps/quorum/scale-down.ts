@@ -12,14 +12,13 @@ import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { known, unknown } from '../../model/known.ts'
-import { warnOfAutoscaler } from '../../model/local-volumes.ts'
 import { type ClusterNode, hasUninspectedDisks, type NodeWorkload } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl } from '../../ports/platform.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { minutes } from '../../units.ts'
 import { buildDiskInspection } from '../disks/inspection.ts'
-import { isAutoRestarting, listNodesToStop, observeNode, unknownNodeState } from '../nodes.ts'
+import { isAutoRestarting, listNodesToStop, observeNode, unknownNodeState, warnOfPodDeletion } from '../nodes.ts'
 import { resolveFromQuorumSurvey } from './failed-quorum.ts'
 import {
   type ClusterStopPlan,
@@ -137,7 +136,7 @@ export const scaleDownStatefulSets = (stopPlan: Decision<ClusterStopPlan>): Step
         formatKubectl(commands, `scale statefulset ${shellQuote(name)} --replicas=0`),
       ),
     }),
-    warnings: (now, { members }) => warnOfAutoscaler(now, members),
+    warnings: (now, { members }) => warnOfPodDeletion(now, members),
     act: async (world, { sets, running }, signal) => {
       const { platform } = world.change
       if (platform.workloads === null) throw new Error('this platform has no StatefulSets')

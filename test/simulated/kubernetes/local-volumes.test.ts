@@ -1,4 +1,5 @@
-// Every question about removing pods warns if a node autoscaler could then delete local volumes.
+// Every question about removing pods warns if a node autoscaler could then delete local volumes, or if the new pod would
+// have less memory.
 
 import { expect, it } from 'vitest'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
@@ -10,7 +11,7 @@ import { mapKnown } from '../../../src/model/known.ts'
 import { warnOfAutoscaler } from '../../../src/model/local-volumes.ts'
 import type { ClusterNode } from '../../../src/model/node.ts'
 import type { Survey } from '../../../src/model/survey.ts'
-import { seconds } from '../../../src/units.ts'
+import { GIB, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { makeReadyFacts } from '../../helpers/readiness.ts'
 import { openPair } from '../failover-setup.ts'
@@ -20,15 +21,15 @@ import { VANISHING_CAUSES } from '../vanished-causes.ts'
 
 const WARNING = /is on local volumes: a node autoscaler may delete.*annotate --overwrite node vm-/s
 
-const withLocalVolumes = (simulation: Simulation, isProtected = false): Simulation => {
+const withNodeFacts = (simulation: Simulation, getFacts: (name: string) => Partial<ClusterNode>): Simulation => {
   const { platform } = simulation.ports
   const members: typeof platform.members = async (signal) =>
-    (await platform.members(signal)).map((node) => ({
-      ...node,
-      localDisks: { machine: `vm-${node.name}`, isProtected },
-    }))
+    (await platform.members(signal)).map((node) => ({ ...node, ...getFacts(node.name) }))
   return { ...simulation, ports: { ...simulation.ports, platform: { ...platform, members } } }
 }
+
+const withLocalVolumes = (simulation: Simulation, isProtected = false): Simulation =>
+  withNodeFacts(simulation, (name) => ({ localDisks: { machine: `vm-${name}`, isProtected } }))
 
 const listQuestions = (events: readonly RunEvent[], step: string): readonly string[] =>
   events.flatMap((event) => (event.type === 'gate.asked' && event.step === step ? [event.gate.text.join('\n')] : []))
@@ -61,6 +62,18 @@ it.each([false, true])('tells a dry run before a crashed pod is replaced (protec
   const [start] = (await rehearse({ ...deps, isDryRun: true })).changes
   expect(WARNING.test(start!.gate.text.join('\n'))).toBe(!isProtected)
   expect(start!.gate.routine).toBe(isProtected || undefined)
+})
+
+it('warns before it replaces a pod that was resized in place', async () => {
+  const simulation = openSimulation({ mode: 'kraft' })
+  await simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
+  const raisedMemoryLimit = { podBytes: 4 * GIB, templateBytes: GIB }
+  const { deps } = composeRun(withNodeFacts(simulation, () => ({ raisedMemoryLimit })))
+  const [start] = (await rehearse({ ...deps, isDryRun: true })).changes
+  expect(start!.gate.text.filter((line) => line.includes('memory limit'))).toEqual([
+    expect.stringContaining('pod kafka2 is 4 GiB, but its template gives a new pod only 1 GiB'),
+  ])
+  expect(start!.gate.routine).toBeUndefined()
 })
 
 it('says that it cannot see whether volumes are local, but only if several pods go', () => {

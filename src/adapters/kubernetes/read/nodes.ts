@@ -38,6 +38,7 @@ import {
   listEventObjectNames,
 } from './placement.ts'
 import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, getPodStopTime, isPodReady } from './pods.ts'
+import { findRaisedMemoryLimit } from './precautions.ts'
 import { findCrashLoopExit, findPodRepair } from './repairs.ts'
 import { findFinishedRollout, findPodRollout } from './rollouts.ts'
 import {
@@ -309,6 +310,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     addresses: listPodAddresses(getNetworkIdentity(entry, namespace), roles, container),
     volumes,
     ...findLocalDisks(entry, volumes, snapshot),
+    ...findRaisedMemoryLimit(entry),
     image: container?.image,
     configured: getContainerSettings(entry.declared ?? container, roles),
     ...collectFolderVariables(toVariables(container), roles),

@@ -13,7 +13,7 @@ import type {
 import { pick } from '../../../collections.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { type Known, known, mapKnown, unknown, valueForDisplay } from '../../../model/known.ts'
-import type { ManagingTool, NodePrecautions, NodeRole, PlatformRemedy } from '../../../model/node.ts'
+import type { ClusterNode, ManagingTool, NodePrecautions, NodeRole, PlatformRemedy } from '../../../model/node.ts'
 import { seconds } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
 import { parseKubeQuantity } from '../disks/claims.ts'
@@ -23,6 +23,7 @@ import { findPodManagingTool } from './owners.ts'
 import {
   type ExpectedPod,
   formatLabelSelector,
+  getPodTemplate,
   hasStatefulRole,
   type KubeLabels,
   listExpectedPods,
@@ -163,6 +164,15 @@ const getMemoryLimit = (container: V1Container, pod: V1PodSpec): NodePrecautions
   return bytes === null
     ? unknown(`its memory limit ${limit} has a unit that kdr does not know`, SPEC_SOURCE)
     : known(bytes, SPEC_SOURCE)
+}
+
+/** A template without a limit does not count, because a LimitRange gives each of its pods the same one. */
+export const findRaisedMemoryLimit = (entry: ExpectedPod): Pick<ClusterNode, 'raisedMemoryLimit'> => {
+  const [podBytes, templateBytes] = [entry.pod?.spec, getPodTemplate(entry)?.spec].map((spec) => {
+    const container = spec?.containers.find(({ name }) => name === entry.container?.name)
+    return spec && container && valueForDisplay(getMemoryLimit(container, spec), null)
+  })
+  return podBytes && templateBytes && podBytes > templateBytes ? { raisedMemoryLimit: { podBytes, templateBytes } } : {}
 }
 
 const getHeapSize = (container: V1Container, roles: readonly NodeRole[]): NodePrecautions['heap'] => {

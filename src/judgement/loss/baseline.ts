@@ -39,21 +39,19 @@ export interface PartitionBaseline {
   /** The latest leader epoch that any disk knows, or -1 if they know none. */
   readonly diskEpoch: number
   readonly marks: readonly BaselineLogMark[]
-  /** The highest log start offset that a disk had saved, or null if none had one. Older journals lack this field. */
+  /** The highest log start offset that a disk had saved, or null if none had one. */
   readonly logStart: number | null
   /** The offset from which Kafka should have every record, if a disk lacked old ones. Older journals lack it. */
   readonly oldestOffset: number | null
-  /** The highest log end offset of any disk. Without the ISR, the marks may end before it. Older journals lack it. */
+  /** The highest log end offset of any disk. Without the ISR, the marks may end before it. */
   readonly longestEnd: number
   /** The number of acknowledged records that no disk had any more. */
   readonly missing: number
   /** How many replicas may have lost records that no disk shows. Null if the marks do not cover all replicas. */
   readonly damaged: number | null
-  /**
-   * No in-sync replica has kept its page cache: the machines have rebooted or are lost. Older journals lack this field.
-   */
+  /** No in-sync replica has kept its page cache: the machines have rebooted or are lost. */
   readonly machinesFailed: boolean
-  /** The last known ISR if all its brokers had lost their disks, and otherwise empty. Older journals lack this field. */
+  /** The last known ISR if all its brokers had lost their disks, and otherwise empty. */
   readonly lostIsr: readonly number[]
 }
 
@@ -77,6 +75,24 @@ export interface RecordLossBaseline {
   readonly inSync: IsrBaseline | null
   /** What the disks had, by partition name. */
   readonly ends: Readonly<Record<string, PartitionBaseline>>
+}
+
+const migratePartitionBaseline = (journalled: Pick<PartitionBaseline, 'marks'>) => ({
+  logStart: null,
+  longestEnd: Math.max(0, ...journalled.marks.map(({ end }) => end)),
+  machinesFailed: false,
+  lostIsr: [],
+  ...journalled,
+})
+
+/**
+ * Adds the fields that the journals of older releases lack. `takenAt` and `oldestOffset` stay missing, because nothing
+ * can stand in for them: a resume that needs them takes its baseline again.
+ */
+export const migrateBaseline = (journalled: unknown): RecordLossBaseline => {
+  const baseline = journalled as RecordLossBaseline
+  const ends = Object.entries(baseline.ends).map(([name, partition]) => [name, migratePartitionBaseline(partition)])
+  return { ...baseline, ends: Object.fromEntries(ends) }
 }
 
 /** Groups all partitions by their running in-sync replicas, which `inSync` returns. */

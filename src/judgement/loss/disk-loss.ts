@@ -8,27 +8,11 @@ import { buildLossFinding, type LossFinding } from '../../model/loss.ts'
 import type { PartitionBaseline, RecordLossBaseline } from './baseline.ts'
 
 /**
- * Returns the highest log end offset of any disk. Older releases did not record it; then it is derived from `marks`.
- */
-export const getLongestEnd = (baseline: PartitionBaseline): number => {
-  const { marks } = baseline
-  return 'longestEnd' in baseline ? baseline.longestEnd : Math.max(0, ...marks.map(({ end }) => end))
-}
-
-/**
  * Whether the baseline has only the controller's view of an offline partition. Its end of 0 then shows no cut, because
  * the disk may return. The next leader shows where the baseline's epoch ends.
  */
 export const hasSeenNoDisk = (baseline: PartitionBaseline): boolean =>
-  baseline.leaderEpoch !== null && baseline.diskEpoch < 0 && getLongestEnd(baseline) === 0
-
-/** Whether every in-sync replica may have lost its page cache. Older releases did not record this. */
-export const haveMachinesFailed = (baseline: PartitionBaseline): boolean =>
-  'machinesFailed' in baseline && baseline.machinesFailed
-
-/** Returns the last known ISR if all its brokers had lost their disks. Older releases did not record this. */
-export const listLostIsr = (baseline: PartitionBaseline): readonly number[] =>
-  'lostIsr' in baseline ? baseline.lostIsr : []
+  baseline.leaderEpoch !== null && baseline.diskEpoch < 0 && baseline.longestEnd === 0
 
 /**
  * Subtracts from each baseline's missing records those that a later baseline shows again. If a log has grown although
@@ -39,14 +23,12 @@ const discountRepaired = (recorded: readonly PartitionBaseline[]): readonly Part
     // A disk that was not read may have the records.
     if (earlier.damaged === null) return { ...earlier, missing: 0 }
 
-    const end = getLongestEnd(earlier)
+    const end = earlier.longestEnd
     const fromThenOn = recorded.slice(at)
-    const leaderEpochThen = fromThenOn.find(
-      (each) => each.leaderEpoch !== null && getLongestEnd(each) === end,
-    )?.leaderEpoch
+    const leaderEpochThen = fromThenOn.find((each) => each.leaderEpoch !== null && each.longestEnd === end)?.leaderEpoch
     // A disk that knows a later epoch has had a leader since, so its log may have grown by new records.
     const withoutNewLeader = fromThenOn.filter(({ diskEpoch }) => diskEpoch <= (leaderEpochThen ?? earlier.diskEpoch))
-    const regained = Math.max(end, ...withoutNewLeader.map(getLongestEnd)) - end
+    const regained = Math.max(end, ...withoutNewLeader.map(({ longestEnd }) => longestEnd)) - end
     const missing = Math.max(0, earlier.missing - regained)
     return regained === 0 ? earlier : { ...earlier, missing, damaged: missing === 0 ? 0 : earlier.damaged }
   })
@@ -78,7 +60,7 @@ const describeFailedMachines = (partitions: readonly string[]): string | null =>
  * log may belong to a deleted topic, and so counts as 0.
  */
 const countProvenMissing = (baseline: PartitionBaseline): number =>
-  baseline.leaderEpoch === null && getLongestEnd(baseline) === 0 ? 0 : baseline.missing
+  baseline.leaderEpoch === null && baseline.longestEnd === 0 ? 0 : baseline.missing
 
 /** Returns the loss that the disks prove by themselves. The topics that kdr creates for its checks are left out. */
 export const findDiskLoss = (
@@ -94,7 +76,7 @@ export const findDiskLoss = (
     .map(([name, recorded]) => [name, Math.max(...recorded.map(countProvenMissing))] as const)
     .filter(([, records]) => records > 0)
   const unflushed = ofClientTopics.flatMap(([name, recorded]) =>
-    recorded.some(haveMachinesFailed) && !emptied.has(name) ? name : [],
+    recorded.some(({ machinesFailed }) => machinesFailed) && !emptied.has(name) ? name : [],
   )
   return buildLossFinding('disks', 'the checkpoints of the brokers', {
     partitions: Object.fromEntries(counts),

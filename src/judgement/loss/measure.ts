@@ -26,15 +26,7 @@ import { plural } from '../../units.ts'
 import { joinTruncated } from '../findings.ts'
 import { usesKraft } from '../quorum/identity.ts'
 import type { BaselineLogMark, IsrBaseline, PartitionBaseline, RecordLossBaseline } from './baseline.ts'
-import {
-  findDiskLoss,
-  getLongestEnd,
-  groupBaselines,
-  hasSeenNoDisk,
-  haveMachinesFailed,
-  listLostIsr,
-  sortBaselines,
-} from './disk-loss.ts'
+import { findDiskLoss, groupBaselines, hasSeenNoDisk, sortBaselines } from './disk-loss.ts'
 import { describeMissingEpochs, listTieredLogs } from './tiering.ts'
 
 /**
@@ -87,7 +79,7 @@ const countPartitionLoss = (
       }
     // If the baseline's epoch now covers the records that were missing, they have come back. This holds only with
     // KRaft: with ZooKeeper, a leader whose death went unnoticed writes new records in its old epoch.
-    if (kraft && missing > 0 && keptUpTo >= getLongestEnd(baseline) + missing)
+    if (kraft && missing > 0 && keptUpTo >= baseline.longestEnd + missing)
       return { lost: 0, isLowerBound: false, doubt: `${name} has ${plural(missing, 'record')} again that no disk had` }
     lost = Math.max(lost, mark.committed - keptUpTo)
     lostAboveCommitted = Math.max(lostAboveCommitted, mark.end - Math.max(keptUpTo, mark.committed))
@@ -110,10 +102,7 @@ const countPartitionLoss = (
 const countLostAtStart = (log: TieredLog | undefined, recorded: readonly PartitionBaseline[]): number =>
   log?.keepsForever !== true || log.topic.endsWith('-repartition')
     ? 0
-    : Math.max(
-        0,
-        ...recorded.map((each) => ('logStart' in each && each.logStart !== null ? log.start - each.logStart : 0)),
-      )
+    : Math.max(0, ...recorded.map(({ logStart }) => (logStart === null ? 0 : log.start - logStart)))
 
 /**
  * A baseline from an earlier run of the incident, or from before a resume. `hasChanged`: that run changed the cluster.
@@ -172,7 +161,8 @@ const addDiskDoubt = (
 
   const minIsr = getEffectiveMinIsr(table, row, 'lowest')
   // Failed machines need no doubt here, because `findDiskLoss` reports them.
-  if (Math.max(...damagedCounts) < valueOrSafeChoice(minIsr, 1) || recorded.some(haveMachinesFailed)) return outcome
+  const haveMachinesFailed = recorded.some(({ machinesFailed }) => machinesFailed)
+  if (Math.max(...damagedCounts) < valueOrSafeChoice(minIsr, 1) || haveMachinesFailed) return outcome
   return {
     ...outcome,
     doubt: outcome.doubt ?? `the last records of ${name} may have been only on a replica that lost them`,
@@ -189,7 +179,7 @@ const buildForeignElectionCheck = ({ elections = [], returned = [] }: LossFacts)
     !returnedNames.has(name) &&
     recorded.some(
       (each) =>
-        listLostIsr(each).length > 0 && !electionsByName.get(name)?.some((election) => isElectedSince(each, election)),
+        each.lostIsr.length > 0 && !electionsByName.get(name)?.some((election) => isElectedSince(each, election)),
     )
 }
 
@@ -350,7 +340,7 @@ const measurePartitions = (
           `${name} got a leader without kdr after its in-sync replicas had lost their disks`),
     ])
     const lostAtStart = countLostAtStart(tiered.get(name), recorded)
-    const mayHaveLostEnd = lost > 0 || doubts.length > 0 || recorded.some(haveMachinesFailed)
+    const mayHaveLostEnd = lost > 0 || doubts.length > 0 || recorded.some(({ machinesFailed }) => machinesFailed)
     return [{ name, isServed, isLowerBound, doubts, lost: lost + lostAtStart, recorded, mayHaveLostEnd }]
   })
 }
@@ -419,11 +409,11 @@ const findLogEnd = (
   recorded: readonly PartitionBaseline[],
   epochEnds: LeaderEpochEnds,
 ): number | null => {
-  const harmed = recorded.filter((each) => each.missing > 0 || each.damaged !== 0 || haveMachinesFailed(each))
+  const harmed = recorded.filter((each) => each.missing > 0 || each.damaged !== 0 || each.machinesFailed)
   const ends = (harmed.length > 0 ? harmed : recorded).flatMap((each) =>
     compact([
       epochEnds.get(toEpochKey(name, getLastEpoch(each)))?.end,
-      each.damaged !== null && !hasSeenNoDisk(each) && getLongestEnd(each),
+      each.damaged !== null && !hasSeenNoDisk(each) && each.longestEnd,
     ]),
   )
   return ends.length === 0 ? null : Math.min(...ends)

@@ -2,7 +2,6 @@
 // unclean elections kdr has made. A planned election counts for nothing: the operator may have declined it.
 import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
 import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
-import { listLostIsr } from '../../judgement/loss/disk-loss.ts'
 import { isElectedSince } from '../../judgement/loss/measure.ts'
 import type { LeaderByLogs } from '../../judgement/plans/leader-by-logs.ts'
 import type { UncleanElection } from '../../judgement/plans/unclean-election.ts'
@@ -95,7 +94,7 @@ export const listReturnedReplicas = async (
     Object.entries(ends).flatMap(([name, baseline]) =>
       electionsByName.get(name)?.some((election) => isElectedSince(baseline, election))
         ? []
-        : listLostIsr(baseline).map((broker) => ({ name, broker, takenAt })),
+        : baseline.lostIsr.map((broker) => ({ name, broker, takenAt })),
     ),
   )
   const returned: string[] = []

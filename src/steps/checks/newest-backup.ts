@@ -15,7 +15,7 @@ import {
   listLackingRecords,
 } from '../../judgement/loss/backup-comparison.ts'
 import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
-import { getLongestEnd, hasSeenNoDisk } from '../../judgement/loss/disk-loss.ts'
+import { hasSeenNoDisk } from '../../judgement/loss/disk-loss.ts'
 import { listAllBaselines } from '../../judgement/loss/measure.ts'
 import { spellCommands } from '../../model/advice.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
@@ -68,7 +68,7 @@ const listRecordedLogs = (
     .flatMap((each) => {
       // A "mark" says how far one log reached, and in which leader epoch.
       const last = each.marks.toSorted((a, b) => a.epoch - b.epoch || a.end - b.end).at(-1)
-      const end = hasSeenNoDisk(each) ? cuts.get(formatPartition(row)) : getLongestEnd(each)
+      const end = hasSeenNoDisk(each) ? cuts.get(formatPartition(row)) : each.longestEnd
       if (end == null) return []
       return {
         topic: row.topic,

@@ -24,6 +24,7 @@ import {
   buildCommittedBaseline,
   buildIsrBaseline,
   buildPartitionBaseline,
+  migrateBaseline,
   type RecordLossBaseline,
 } from '../../judgement/loss/baseline.ts'
 import {
@@ -95,7 +96,7 @@ interface RecordedBaseline extends RecordLossBaseline {
   readonly endangered: readonly EndangeredPartition[]
   /** If there is no quorum: the nodes that should start last because they lack records, those that lack least first. */
   readonly lateNodes: readonly string[]
-  /** Whether some replica lacks records that another disk has. Older journals do not have this field. */
+  /** Whether some replica lacks records that another disk has. */
   readonly isUneven: boolean
   /** The topics that had unclean election on. */
   readonly uncleanTopics: readonly string[]
@@ -140,7 +141,9 @@ export interface ReplicaDisks {
 
 /** Returns the baselines that earlier runs of the same incident have journalled. */
 export const listEarlierBaselines = ({ incident }: ReadWorld): readonly EarlierBaseline[] =>
-  incident.listBaselines(Object.keys(STEP_TITLES)) as readonly EarlierBaseline[]
+  incident
+    .listBaselines(Object.keys(STEP_TITLES))
+    .map(({ baseline, hasChanged }) => ({ baseline: migrateBaseline(baseline), hasChanged }))
 
 /**
  * Journals which records the disks lack, before a broker's start can overwrite the evidence. `isDecision` is true if
@@ -541,7 +544,7 @@ export const createReplicaDisks = (
     expire: listings.expire,
     endangered: () => recorded().flatMap(({ endangered }) => endangered),
     lateNodes: () => recorded()[0]?.lateNodes ?? [],
-    isUneven: () => recorded().some((each) => ('isUneven' in each ? each.isUneven : true)),
+    isUneven: () => recorded().some(({ isUneven }) => isUneven),
     recordCopyFailures: (failures) => {
       for (const failure of failures) {
         listings.noteCorruption(failure)
@@ -574,6 +577,8 @@ export const createReplicaDisks = (
           if (unread !== null) return unread
           return { target: await takeBaseline(tracker, world, distrustEmptyMetadata(now), id) }
         },
+        // Older releases did not record `isUneven`, so the replicas may differ.
+        migrate: (journalled) => ({ isUneven: true, ...migrateBaseline(journalled) }),
         failedReads,
         isRoutine: ({ hasFindings }) => !hasFindings,
         isMainCheck: () => tracker.facts().disks.size > 0,

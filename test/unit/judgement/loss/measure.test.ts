@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest'
 import {
   buildIsrBaseline,
   buildPartitionBaseline,
+  migrateBaseline,
   type PartitionBaseline,
   type RecordLossBaseline,
 } from '../../../../src/judgement/loss/baseline.ts'
@@ -267,6 +268,23 @@ describe('the data loss by several baselines, elections and tiers', () => {
     return records ? `${kind} ${records}` : kind
   }
   const committed = (end: number) => ({ marks: [{ ...MARK, committed: end, end }] })
+
+  it('derives the longest log of a baseline of kdr 0.2.0 from its marks, and gives it no time', () => {
+    const marks = [{ ...MARK, end: 1100 }, MARK]
+    const partition = { topicId: 'id-of-orders', leaderEpoch: 4, diskEpoch: 4, marks, missing: 200, damaged: 0 }
+    const old = { processes: [], inSync: SERVED.inSync, ends: { 'orders-0': partition } }
+    const added = { logStart: null, longestEnd: 1100, machinesFailed: false, lostIsr: [] }
+
+    const baseline = migrateBaseline(old)
+
+    expect(baseline).toStrictEqual({ ...old, ends: { 'orders-0': { ...partition, ...added } } })
+    expect([1299, 1300].map((end) => measure([baseline], endAt(end)))).toEqual(['at-least 200', 'unknown'])
+  })
+
+  it('changes no field that a journalled baseline has', () => {
+    const baseline = offline({ longestEnd: 1200, machinesFailed: true, lostIsr: [1] })
+    expect(migrateBaseline(baseline)).toStrictEqual(baseline)
+  })
 
   it('needs the start of an epoch that the leader lacks, unless its log ends before the acknowledged records', () => {
     const baselines = [offline({ marks: [{ ...MARK, start: null }] })]

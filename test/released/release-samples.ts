@@ -31,6 +31,7 @@ const SAMPLE_FOLDERS = {
   '0.10.0-new-formats': '0.10.0',
   '0.10.0-open-topics': '0.10.0',
   '0.11.0-new-formats': '0.11.0',
+  '0.11.0-unfinished': '0.11.0',
 } as const
 
 /** The releases whose samples include a configuration file and an unfinished run on a real cluster. */

@@ -1,7 +1,6 @@
 // Keeps kdr's memory low while it handles large input, such as a backup. This file has functions that free buffers
 // early, pools of reusable buffers, and limits for the growth of V8's heap.
 import v8 from 'node:v8'
-import { isMarkedAsUntransferable } from 'node:worker_threads'
 import { KIB, MIB } from '../units.ts'
 
 /** A buffer that is borrowed from a `SlabPool`. */
@@ -11,24 +10,23 @@ export interface Slab {
   release(): void
 }
 
-/** Freeing a buffer up to this size would gain nothing. */
-const SMALL_BUFFER_BYTES = 64 * KIB
-
-/** Shared memory cannot be freed, nor can the pool from which Node cuts small Buffers. */
-const canFree = (buffer: ArrayBufferLike): buffer is ArrayBuffer =>
-  buffer instanceof ArrayBuffer && !isMarkedAsUntransferable(buffer)
+/**
+ * Node cuts small Buffers from a pool, which is slightly larger than `poolSize` and cannot be freed. Only its size sets
+ * it apart: Node also marks the output of native libraries as untransferable, and that can be freed.
+ */
+const SMALL_BUFFER_BYTES = 2 * Buffer.poolSize
 
 /**
  * Frees the memory of a buffer at once, because the garbage collector would let 64 MiB of such buffers pile up. Every
  * view of that memory is empty afterwards. Small buffers and shared memory are left alone.
  */
 export const freeBuffer = ({ buffer }: Buffer): void => {
-  if (buffer.byteLength > SMALL_BUFFER_BYTES && canFree(buffer)) buffer.transfer(0)
+  if (buffer instanceof ArrayBuffer && buffer.byteLength > SMALL_BUFFER_BYTES) buffer.transfer(0)
 }
 
 /** Frees a chunk of any size at once, unless it is only a part of a larger buffer. */
 export const freeChunk = ({ buffer, length }: Buffer): void => {
-  if (length > 0 && buffer.byteLength === length && canFree(buffer)) buffer.transfer(0)
+  if (buffer instanceof ArrayBuffer && length > 0 && buffer.byteLength === length) buffer.transfer(0)
 }
 
 /** A Buffer arrives in another thread as a Uint8Array. */

@@ -1,5 +1,6 @@
 // Memory that is used again: never by two at once, and never more of it kept than was said.
 import { expect, test } from 'vitest'
+import { loadZstd } from '../../../src/model/batches/zstd.ts'
 import { freeBuffer, SlabPool } from '../../../src/model/memory.ts'
 
 const MIB = 1024 * 1024
@@ -40,4 +41,12 @@ test('frees a large Buffer at once, and leaves small ones alone, which share the
   freeBuffer(large)
   expect(small.toString()).toBe('small')
   expect(large.length).toBe(0)
+})
+
+test('frees the output of a native library, which Node marks as untransferable', async () => {
+  const { encoder, decoder } = loadZstd()
+  const content = await decoder.decode(encoder.encodeSync(Buffer.alloc(MIB)))
+  expect(content.length).toBe(MIB)
+  freeBuffer(content)
+  expect(content.length).toBe(0)
 })

@@ -19,8 +19,7 @@ import { unpackReleasedSamples } from './release-samples.ts'
 const { folder, remove } = unpackReleasedSamples('0.11.0-unfinished')
 afterAll(remove)
 
-const BEFORE_ELECTION = 'reassign in leave-slow-broker'
-const CUTS = ['step.settled find-slow', BEFORE_ELECTION, 'electLeaders in leave-slow-broker']
+const CUTS = ['step.settled find-slow', 'reassign in leave-slow-broker', 'electLeaders in leave-slow-broker']
 const RUNS = {
   moved: readRecordedCuts(join(folder, 'slow-broker/moved'), CUTS),
   kept: readRecordedCuts(join(folder, 'slow-broker/kept'), []),
@@ -78,8 +77,7 @@ describe.each(RUNS.moved.cuts)('a repair that was killed after line $lines ($nam
     expect(rows.filter(({ leader, replicas }) => leader === 2 || replicas[0] === 2)).toEqual([])
   })
 
-  // A known fault: before the election, the resume plans the moves again, and takes the new order for the old one.
-  it('still knows the old order of the replicas', { fails: cut.name === BEFORE_ELECTION }, async () => {
+  it('still knows the old order of the replicas', async () => {
     expect((await resumeRepair()).result.verdict.left).toMatchObject(LEFT)
   })
 })

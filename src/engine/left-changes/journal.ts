@@ -30,6 +30,7 @@ const applyJournal = (entries: Map<string, Entry>, lines: readonly JournalLine[]
       for (const item of kind === 'stopped-applications' && !move ? [null, ...items] : items)
         entries.set(toKey(kind, side, item), { kind, run, ...(side && move && { side, move }), item })
     },
+    find: (kind, item) => entries.get(toKey(kind, undefined, item))?.item as LeftItem<typeof kind> | undefined,
     remove: (kind, items, side) => {
       if (items === 'all') removeWhere((each) => each.kind === kind && each.side === side)
       else for (const item of items) entries.delete(toKey(kind, side, item))

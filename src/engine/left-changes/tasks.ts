@@ -18,6 +18,7 @@ export interface ChangeLedger {
   /** `source` in a move, and otherwise undefined. */
   readonly source: Side
   add<Kind extends LeftKind>(kind: Kind, items: readonly LeftItem<Kind>[], side?: Side): void
+  find<Kind extends LeftKind>(kind: Kind, item: Named): LeftItem<Kind> | undefined
   remove(kind: LeftKind, items: readonly Named[] | 'all', side?: Side): void
   /** Lists the results of these earlier tasks of the run, oldest first. */
   listResults<T>(...tasks: readonly string[]): readonly T[]
@@ -103,6 +104,16 @@ const reorderReplicasRule: Rule<readonly Election[]> = (ledger, elections) => {
     return reordered ? [{ ...toPartitionItem(at), temporary: reordered, replicas }] : []
   })
   ledger.add('changed-replicas', items)
+}
+
+/** A move that is planned again after its reassignment sees kdr's own order, and must not take it for the old one. */
+const moveLeadersRule: Rule<{ readonly moves: readonly Reordering[] }> = (ledger, { moves }) => {
+  const items = moves.map(({ order, replicas, ...at }) => {
+    const earlier = ledger.find('moved-leaders', toPartitionItem(at))
+    const isOwnOrder = earlier?.temporary.join() === replicas.join()
+    return { ...toPartitionItem(at), temporary: order, replicas: isOwnOrder ? earlier.replicas : replicas }
+  })
+  ledger.add('moved-leaders', items)
 }
 
 // Restores
@@ -261,13 +272,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
     done: (ledger, { orders }: { orders: readonly TopicPartition[] }) =>
       ledger.remove('changed-replicas', orders.map(toPartitionItem)),
   }),
-  'leave-slow-broker': {
-    begun: (ledger, { moves }: { moves: readonly Reordering[] }) =>
-      ledger.add(
-        'moved-leaders',
-        moves.map((each) => ({ ...toPartitionItem(each), temporary: each.order, replicas: each.replicas })),
-      ),
-  },
+  'leave-slow-broker': { begun: moveLeadersRule },
   'fetch-again': {
     begun: (ledger, { refetches }: { refetches: readonly Refetch[] }) =>
       ledger.add(

@@ -46,7 +46,7 @@ it('kdr recovers a lost cluster with one command, although clients create its to
   const outage = await beginOutage(node, APPLICATION_ACLS)
   // Every producer comes before the fence.
   const result = await recoverAfterProducers(node, outage, 'apply-deployment')
-  expect(flattenOutput(expectExit(result, [0, 20]))).toContain('Delete the topics and create them again')
+  expect(flattenOutput(expectExit(result, [0, 20]))).toContain('4 of 4 topics replaced')
   await outage.waitForProducers()
   await outage.restartClients()
   await outage.waitForClients()

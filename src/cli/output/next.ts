@@ -1,7 +1,14 @@
 // Formats the advice that ends a run or an error, such as `Next: kdr diagnose`. Advice is a list of text parts and
 // commands. Each command gets a line of its own, which is never wrapped, so that it can be pasted.
-import type { TextPart } from '../../message.ts'
-import { type AdviceRecord, isCommandPart, spellParts } from '../../model/advice.ts'
+import type { LayoutPart } from '../../message.ts'
+import {
+  type AdviceRecord,
+  isCommandPart,
+  isNamedLoss,
+  isShellLine,
+  mergeProse,
+  spellParts,
+} from '../../model/advice.ts'
 import { type CommandSelection, spellCommand } from '../../model/kdr-command.ts'
 import { wrapText } from './text.ts'
 
@@ -17,17 +24,18 @@ export const trimAroundCommand = (prose: string): string => prose.replace(/^[ ,;
 
 /** Formats advice for a repair by hand, with each command on its own line. `hang` indents all lines but the first. */
 export const formatRepair = (
-  text: readonly TextPart[],
+  text: readonly LayoutPart[],
   { columns, selection }: AdviceLayout,
   label = '',
   hang = '',
 ): readonly string[] =>
-  text
-    .map((part) => (isCommandPart(part) ? part : trimAroundCommand(part)))
+  mergeProse(text.map((part) => (isNamedLoss(part) ? part.loss : part)))
+    .map((part) => (typeof part === 'string' ? trimAroundCommand(part) : part))
     .filter((part) => part !== '')
     .flatMap((part, at) => {
       const indent = at === 0 ? label : hang
-      return isCommandPart(part) ? `${indent}${spellCommand(part, selection)}` : wrapText(part, columns, indent, hang)
+      if (typeof part === 'string') return wrapText(part, columns, indent, hang)
+      return `${indent}${isShellLine(part) ? part.line : spellCommand(part, selection)}`
     })
 
 /** Returns the whole advice as a sentence, or null if it consists only of commands. */

@@ -5,7 +5,8 @@
 import { describe, expect, it } from 'vitest'
 import { compact, sumBy } from '../../../src/collections.ts'
 import { KdrError } from '../../../src/errors.ts'
-import type { DiagnosisView } from '../../../src/operations/diagnose/view.ts'
+import { advise, kdr, shellLine } from '../../../src/model/advice.ts'
+import { buildDiagnosisView, type DiagnosisView } from '../../../src/operations/diagnose/view.ts'
 import { FAULTS_BY_PLATFORM, type Fault, getFaultRecipe } from '../../../src/ports/faults.ts'
 import { ALL_SCENARIOS } from '../../../src/scenarios/index.ts'
 import { seconds } from '../../../src/units.ts'
@@ -252,6 +253,19 @@ describe('the wording of kdr diagnose', () => {
                kdr recover single-broker --broker 3 --if-needed --cluster simulated
       Next:    do the above, then run kdr diagnose"
     `)
+  })
+
+  it("keeps another tool's command whole in a repair that also names a command of kdr", async () => {
+    const command = 'mkdir -p /var/lib/zookeeper/data && echo 3 > /var/lib/zookeeper/data/myid'
+    const instead = advise`write its id: ${shellLine(command)}. If the verdict stays unknown, run ${kdr('doctor')}`
+    const view = await readDiagnosisView(open({}))
+    const diagnosis = { ...view.serverDiagnosis, verdict: 'unknown' as const, instead }
+    expect((await formatScreen(buildDiagnosisView(view, view.survey, diagnosis, null))).slice(-5, -1)).toEqual([
+      'By hand: write its id:',
+      `         ${command}`,
+      '         If the verdict stays unknown, run',
+      '         kdr doctor',
+    ])
   })
 
   it('shows the evidence only with -v', async () => {

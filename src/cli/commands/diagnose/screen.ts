@@ -277,7 +277,7 @@ const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows
 
   // Print the repair uncut if it has commands and fits.
   const repairRows = rows - next.length
-  const uncutRepair = formatRepair(advice.text, { columns: width, selection })
+  const uncutRepair = formatRepair(view.adviceLayout, { columns: width, selection })
   const uncutRows = sumBy(uncutRepair, (line) => countScreenRows(line, width))
   const hasRoom = advice.text.some(isCommandPart) && uncutRows <= repairRows
   const repair = hasRoom ? uncutRepair : fitAdvice(view, repairRows, width, style)

@@ -113,7 +113,8 @@ describe('with ZooKeeper', () => {
     await kill(servers)
     for (const server of servers) emptyLabFolder(getDataDir(server), [])
 
-    const { instead } = await waitForDiagnosis(/zk3\/data\/myid is missing/)
+    // If zk3 was the leader, the verdict is unknown until the others have elected a new one.
+    const { instead } = await waitForDiagnosis(/^there is a quorum.*zk3\/data\/myid is missing/)
     expect(await run(['recover', 'zookeeper'], 5)).toContain('echo 3 >')
     expect(servers.map(countStarts)).toEqual([1])
 

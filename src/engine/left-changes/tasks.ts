@@ -110,8 +110,8 @@ const reorderReplicasRule: Rule<readonly Election[]> = (ledger, elections) => {
 const moveLeadersRule: Rule<{ readonly moves: readonly Reordering[] }> = (ledger, { moves }) => {
   const items = moves.map(({ order, replicas, ...at }) => {
     const earlier = ledger.find('moved-leaders', toPartitionItem(at))
-    const isOwnOrder = earlier?.temporary.join() === replicas.join()
-    return { ...toPartitionItem(at), temporary: order, replicas: isOwnOrder ? earlier.replicas : replicas }
+    const isRepeated = earlier?.temporary.join() === replicas.join() && replicas.at(-1) === order.at(-1)
+    return { ...toPartitionItem(at), temporary: order, replicas: isRepeated ? earlier.replicas : replicas }
   })
   ledger.add('moved-leaders', items)
 }

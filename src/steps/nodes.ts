@@ -114,14 +114,15 @@ type NodeStepSpec<T, Given extends keyof WriteStepSpec<T>> = Omit<
 } & NoOptionalFields<T>
 
 /** Returns the warnings for a question about deleting the pods of these nodes. */
-export const warnOfPodDeletion = (now: Survey, names: readonly string[]): readonly string[] => [
+export const warnOfPodRemoval = (now: Survey, names: readonly string[]): readonly string[] => [
   ...warnOfAutoscaler(now, names),
   ...names.flatMap((name) => {
     const limits = findNodeByName(now, name)?.raisedMemoryLimit
     if (limits === undefined) return []
     return (
-      `the memory limit of pod ${name} is ${formatBytes(limits.podBytes)}, but its template gives a new pod only ` +
-      `${formatBytes(limits.templateBytes)}. If you have resized the pod in place, raise the limit in the template too`
+      `the memory limit of pod ${name} is ${formatBytes(limits.podBytes)}, but its template has only ` +
+      `${formatBytes(limits.templateBytes)}. If you have resized the pod in place, the new pod loses that: raise the ` +
+      'limit in the template too'
     )
   }),
 ]
@@ -154,7 +155,7 @@ export const buildStopStep = <T extends NodeTarget>(
       ...spec.describe(target),
       commands: [commands.stop(target.member, spec.stop.grace)],
     }),
-    warnings: (now, { member }) => warnOfPodDeletion(now, [member]),
+    warnings: (now, { member }) => warnOfPodRemoval(now, [member]),
     act: (world, { member, uid }, signal) =>
       world.change.platform.stop({ name: member, uid }, spec.stop, signal).then(
         () => spec.onStopEnd?.(false),
@@ -217,7 +218,7 @@ const projectReleased = (now: Survey, member: string, endsPause: boolean): Surve
 export const warnOfPodReplacement = (now: Survey, names: readonly string[]): readonly string[] => {
   const hasPod = (node: ClusterNode) => !isWaitingFor(node, 'ScaledDown') && !isWaitingFor(node, 'NotCreated')
   const nodes = names.flatMap((name) => findNodeByName(now, name) ?? [])
-  return warnOfPodDeletion(now, listNames(nodes.filter(hasPod)))
+  return warnOfPodRemoval(now, listNames(nodes.filter(hasPod)))
 }
 
 export interface StartTarget {

@@ -27,7 +27,7 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { buildDiskInspection } from '../disks/inspection.ts'
-import { canHoldDown, listNodesToStop, warnOfPodDeletion, withNodeStopped } from '../nodes.ts'
+import { canHoldDown, listNodesToStop, warnOfPodRemoval, withNodeStopped } from '../nodes.ts'
 import { pauseOperatorToHold } from '../operator.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { checkNodesHeld, findScaledSets, formatHoldCommands, stopNodes } from '../quorum/rebuild-quorum.ts'
@@ -117,7 +117,7 @@ const holdBrokers = (disks: ReplicaDisks): Step =>
       changes: ['no broker serves clients now. They stay stopped until kdr starts them'],
       commands: formatHoldCommands(target, commands),
     }),
-    warnings: (now, { members }) => warnOfPodDeletion(now, members),
+    warnings: (now, { members }) => warnOfPodRemoval(now, members),
     act: stopNodes,
     expect: (now, { members }) =>
       members.reduce(projectHeld, listBrokersOnNodes(now, members).reduce(projectBrokerDown, now)),

@@ -46,7 +46,7 @@ import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import type { PairSideWriter, WriteWorld } from '../../ports/world.ts'
 import { asProjected, projectAccessAndGroups, projectNode, projectPart } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
-import { getNodeState, warnOfPodDeletion, withNodeStopped } from '../nodes.ts'
+import { getNodeState, warnOfPodRemoval, withNodeStopped } from '../nodes.ts'
 import { SHORT_GRACE_STOP_OPTIONS } from '../quorum/stop-cluster.ts'
 import {
   collectSizeLimits,
@@ -345,7 +345,7 @@ export const holdBrokersDown = (cluster: string): Step =>
     }),
     warnings: (now) =>
       hasFacts(now, 'members')
-        ? warnOfPodDeletion(
+        ? warnOfPodRemoval(
             now,
             listNodesWithRole(now, 'broker')
               .filter(canHold)

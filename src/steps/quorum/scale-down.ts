@@ -18,7 +18,7 @@ import { formatKubectl } from '../../ports/platform.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { minutes } from '../../units.ts'
 import { buildDiskInspection } from '../disks/inspection.ts'
-import { isAutoRestarting, listNodesToStop, observeNode, unknownNodeState, warnOfPodDeletion } from '../nodes.ts'
+import { isAutoRestarting, listNodesToStop, observeNode, unknownNodeState, warnOfPodRemoval } from '../nodes.ts'
 import { resolveFromQuorumSurvey } from './failed-quorum.ts'
 import {
   type ClusterStopPlan,
@@ -136,7 +136,7 @@ export const scaleDownStatefulSets = (stopPlan: Decision<ClusterStopPlan>): Step
         formatKubectl(commands, `scale statefulset ${shellQuote(name)} --replicas=0`),
       ),
     }),
-    warnings: (now, { members }) => warnOfPodDeletion(now, members),
+    warnings: (now, { members }) => warnOfPodRemoval(now, members),
     act: async (world, { sets, running }, signal) => {
       const { platform } = world.change
       if (platform.workloads === null) throw new Error('this platform has no StatefulSets')

@@ -1,5 +1,5 @@
-// Every question about removing pods warns if a node autoscaler could then delete local volumes, or if the new pod would
-// have less memory.
+// Every question about removing pods warns if a node autoscaler could then delete local volumes, or if the new pod
+// may have less memory.
 
 import { expect, it } from 'vitest'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
@@ -71,7 +71,7 @@ it('warns before it replaces a pod that was resized in place', async () => {
   const { deps } = composeRun(withNodeFacts(simulation, () => ({ raisedMemoryLimit })))
   const [start] = (await rehearse({ ...deps, isDryRun: true })).changes
   expect(start!.gate.text.filter((line) => line.includes('memory limit'))).toEqual([
-    expect.stringContaining('pod kafka2 is 4 GiB, but its template gives a new pod only 1 GiB'),
+    expect.stringContaining('pod kafka2 is 4 GiB, but its template has only 1 GiB'),
   ])
   expect(start!.gate.routine).toBeUndefined()
 })

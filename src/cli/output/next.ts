@@ -1,5 +1,6 @@
 // Formats the advice that ends a run or an error, such as `Next: kdr diagnose`. Advice is a list of text parts and
-// commands. Each command gets a line of its own, which is never wrapped, so that it can be pasted.
+// commands. Each command gets a line of its own, which is never wrapped, so that it can be pasted. In the advice of a
+// journal, the commands of other tools are part of the text, so only `wrapText` can keep them whole.
 import type { LayoutPart } from '../../message.ts'
 import {
   type AdviceRecord,

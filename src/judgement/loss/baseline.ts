@@ -86,8 +86,8 @@ const migratePartitionBaseline = (journalled: Pick<PartitionBaseline, 'marks'>) 
 })
 
 /**
- * Adds the fields that the journals of older releases lack. `takenAt` and `oldestOffset` stay missing, because nothing
- * can stand in for them: a resume that needs them takes its baseline again.
+ * Adds the fields that the journals of older releases lack. `takenAt` and `oldestOffset` stay missing, because the
+ * other fields do not show them.
  */
 export const migrateBaseline = (journalled: unknown): RecordLossBaseline => {
   const baseline = journalled as RecordLossBaseline

@@ -70,7 +70,7 @@ describe('the recovery of a broker with tiered storage', { timeout: DAMAGE_TIMEO
     const { nodePath } = getLab()
     const [plugin, remote] = [nodePath('plugin'), nodePath('remote')]
     mkdirSync(remote)
-    const artifact = `-Dartifact=org.apache.kafka:kafka-storage:${KAFKA_RELEASES['4'].version}:jar:test`
+    const artifact = `-Dartifact=org.apache.kafka:kafka-storage:${KAFKA_RELEASES['4'].version}:jar:test-fixtures`
     await run('mvn', ['-q', '-B', 'dependency:copy', artifact, `-DoutputDirectory=${plugin}`], { cwd: remote })
     // Controllers refuse a tiered topic unless they have the settings, too.
     await getLab().injectFault('stop-controllers')

@@ -29,7 +29,7 @@ public class Transactions {
   static KafkaStreams startCounter(String prefix, int threads) {
     var builder = new StreamsBuilder();
     builder.stream(prefix + "words", Consumed.with(Serdes.String(), Serdes.String()))
-        .Map.groupBy((key, word) -> word, Grouped.with("by-word", Serdes.String(), Serdes.String()))
+        .groupBy((key, word) -> word, Grouped.with("by-word", Serdes.String(), Serdes.String()))
         .count(Materialized.<String, Long>as(Stores.inMemoryKeyValueStore("counts")).withKeySerde(Serdes.String()).withValueSerde(Serdes.Long()))
         .toStream().mapValues(Object::toString).to(prefix + "counts", Produced.with(Serdes.String(), Serdes.String()));
     // Kafka purges the repartition topic and compacts the changelog while kdr reads them.

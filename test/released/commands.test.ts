@@ -85,7 +85,7 @@ it.each(typed)(
 
 /** By command: its flags, long and short, without their values. */
 const releasedFlags = (
-  ['7d68559', '0.2.0', '0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0'] as const
+  ['7d68559', '0.2.0', '0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0', '0.11.0'] as const
 ).flatMap((release) => {
   const samples = unpackReleasedSamples(release)
   const flags: Record<string, readonly string[]> = JSON.parse(readFileSync(join(samples.folder, 'flags.json'), 'utf8'))

@@ -30,6 +30,7 @@ const SAMPLE_FOLDERS = {
   '0.10.0': 'b60cd66',
   '0.10.0-new-formats': '0.10.0',
   '0.10.0-open-topics': '0.10.0',
+  '0.11.0': 'cc0e675',
   '0.11.0-new-formats': '0.11.0',
   '0.11.0-unfinished': '0.11.0',
 } as const

@@ -29,6 +29,8 @@ const VALUES: Readonly<Record<string, string>> = {
   '--offsets': 'auto',
   '--gone': '3,4',
   '--to-time': '2026-11-23T03:15:00Z',
+  '--from-time': '2026-11-23T03:15:00Z',
+  '--deleted-since': '2026-11-23T03:15:00Z',
   '--store-as-of': '2026-11-23T03:15:00Z',
   '--rate': '10MB',
   '--timeout': '30s',

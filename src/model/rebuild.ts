@@ -106,6 +106,12 @@ export interface KeptVolumes {
   readonly problem: { readonly why: string; readonly hint: Message } | null
 }
 
+/** An object in the cluster's own namespace, such as `{ kind: 'Service', name: 'kafka-headless' }`. */
+export interface PlatformObject {
+  readonly kind: string
+  readonly name: string
+}
+
 export interface DeploymentChange {
   /** For example `StatefulSet kafka`, `service kafka-1`, `node kafka1`. */
   readonly what: string

@@ -21,6 +21,7 @@ import type {
   KafkaApplication,
   LackingObject,
   OperatorSupport,
+  PlatformObject,
   RebuildObstacle,
   RebuildQuery,
   SavedDeployment,
@@ -570,6 +571,11 @@ export interface RebuildReader {
    * Lets `identity` succeed from now on even if the cluster's namespace is gone. `deploy` will create the namespace.
    */
   readonly allowLostNamespace?: () => void
+  /**
+   * Whether the cluster's deployment files have this object; false if there are no files. It asks no server. Throws
+   * `bad-deployment`. Omitted if the platform has no such objects.
+   */
+  readonly isInDeployment?: (object: PlatformObject) => boolean
   /** Selects the services of a compose project. Omitted on other platforms. */
   readonly services?: ServiceSelection
   /** Reads and uses an operator's objects. Omitted if the platform has no operators that build clusters. */
@@ -626,6 +632,11 @@ export interface RebuildWriter {
    * to 0 stay stopped. Throws `deployment-changed` if the changes would now be different.
    */
   deploy(files: readonly string[], plan: DeployRequest, signal: AbortSignal): Promise<void>
+  /**
+   * Creates these objects from the cluster's deployment files, a StatefulSet with no replicas. One that exists stays as
+   * it is. Throws `bad-deployment`, also if the files lack one. It exists only together with `isInDeployment`.
+   */
+  readonly createMissing?: (objects: readonly PlatformObject[], signal: AbortSignal) => Promise<void>
 }
 
 // An adapter can register what a request is still waiting for. If the request times out, kdr then reports that reason

@@ -409,7 +409,7 @@ export const openKubernetes = (given: KubernetesSettings): PlatformReader & Plat
     settings.listeners,
   )
   const opened = { ...settings, roleSelectors: parseRoleSelectors(settings.selectors, settings.readSavedNodes) }
-  const rebuild = openKubeRebuild({ client, selectors: opened.roleSelectors }, inspector)
+  const rebuild = openKubeRebuild({ client, selectors: opened.roleSelectors }, inspector, settings.deployment)
   const declared = openStrimziDeclarations(client, settings, (signal): Promise<unknown> => reader.members(signal))
   const reader = createKubeReader(client, opened, inspector, listener, rebuild, declared.onRoster)
 

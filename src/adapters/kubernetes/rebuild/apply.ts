@@ -402,6 +402,21 @@ export const applyLikeKubectl = async (
   }
 }
 
+/** Creates the object of a manifest. One that exists already stays as it is. Throws like `applyLikeKubectl`. */
+export const createLikeKubectl = async (
+  client: KubeClient,
+  input: Omit<KubeApplyInput, 'live'>,
+  signal: AbortSignal,
+): Promise<void> => {
+  try {
+    const stored = await createOrPatch(client, { ...input, live: null }, false, signal)
+    await releaseManagedFields(client, () => stored, signal)
+  } catch (error) {
+    if (!(error instanceof KdrError)) throw error
+    if (error.code !== 'conflict') throw toManifestError(client, input.manifest, error) ?? error
+  }
+}
+
 /**
  * Returns whether kdr was denied applying a Namespace, which its own Role does not allow. The namespace already exists
  * by then, so the rebuild continues without that manifest.

@@ -17,7 +17,8 @@ import { readStrimziSupport } from '../strimzi/version.ts'
 import { listStrimziVolumes } from '../strimzi/volumes.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
-import { badDeploymentError } from './manifests.ts'
+import { badDeploymentError, readKubeManifests } from './manifests.ts'
+import { createMissingObjects, findManifest } from './missing-objects.ts'
 import { isNamespaceLost, readNamespace } from './namespaces.ts'
 import { findKubeObstacles } from './obstacles.ts'
 import { type KubeRebuildContext, planKubeRebuild } from './plan.ts'
@@ -62,7 +63,12 @@ const noNamespaceError = (name: string): KdrError =>
     hint: advise`check its name and the context. If it was deleted: ${kdr('recover', 'complete-loss', '--deployment', 'PATH')}`,
   })
 
-export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspector): KubeRebuild => {
+/** `deployment` has the paths of the cluster's manifests. */
+export const openKubeRebuild = (
+  context: KubeRebuildContext,
+  inspector: PodInspector,
+  deployment: readonly string[] = [],
+): KubeRebuild => {
   const { client, selectors } = context
   const { namespace: name } = client
   // These two change during a run: `source` is the backup that `saved.use` has chosen, and `allowLostNamespace` sets
@@ -92,6 +98,7 @@ export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspe
         return plan
       },
       findObstacles: (files, signal) => findKubeObstacles(client, files, signal),
+      isInDeployment: (object) => findManifest(readKubeManifests(deployment, name), object, name) !== undefined,
       listNodesToSave: async () => selectors.toSave,
       allowLostNamespace: () => {
         mayBeLost = true
@@ -109,6 +116,7 @@ export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspe
     writer: {
       hold: (application, signal) => holdKubeApplication(client, application, signal),
       release: (application, replicas, signal) => releaseKubeApplication(client, application, replicas, signal),
+      createMissing: (objects, signal) => createMissingObjects(client, deployment, objects, signal),
       deploy: (files, request, signal) =>
         source === null
           ? deployKubeCluster(context, inspector, files, request, signal)

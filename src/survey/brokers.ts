@@ -13,7 +13,13 @@ import {
   unknown,
   unknownDueTo,
 } from '../model/known.ts'
-import { type ClusterNode, isNodeDown, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
+import {
+  type ClusterNode,
+  getNodeStatefulSet,
+  isNodeDown,
+  isScaleDownLeftover,
+  parsePodOrdinal,
+} from '../model/node.ts'
 import type { PartitionTable } from '../model/partitions.ts'
 import { findBrokerById, type LogDir, type Survey, type SurveyedBroker } from '../model/survey.ts'
 import type { BrokerPing, MetadataView } from '../ports/kafka.ts'
@@ -143,9 +149,27 @@ const fitsOrdinalOffset = (id: number, name: string, matched: ReadonlyMap<number
 }
 
 /**
- * Matches the last unmatched broker to the last unmatched node. That is needed because a deleted pod can no longer
- * report its id.
+ * Matches several pods of one StatefulSet to as many brokers, if the offset of its other pods gives exactly these ids.
+ * Otherwise it matches none.
  */
+const matchByOrdinalOffset = (
+  ids: readonly number[],
+  pods: readonly ClusterNode[],
+  matched: ReadonlyMap<number, string>,
+  all: readonly ClusterNode[],
+): readonly (readonly [number, Known<string>])[] => {
+  const statefulSets = unique(all.map((node) => getNodeStatefulSet(node)?.name))
+  if (statefulSets.length > 1 || statefulSets[0] === undefined || matched.size === 0) return []
+  if (ids.length !== pods.length || pods.some(({ id }) => id.known)) return []
+  const pairs = ids.flatMap((id) =>
+    pods
+      .filter(({ name }) => fitsOrdinalOffset(id, name, matched))
+      .map(({ name }) => [id, known(name, 'its ordinal, as for the other pods of its StatefulSet')] as const),
+  )
+  return pairs.length === ids.length ? pairs : []
+}
+
+/** Matches the brokers that are left to the nodes that are left, because a deleted pod can no longer report its id. */
 const matchByElimination = (
   matches: ReadonlyMap<number, Known<string>>,
   nodes: Known<readonly ClusterNode[]>,
@@ -159,9 +183,13 @@ const matchByElimination = (
 
   // Prefer the nodes that should exist to the volume claims that an old scale-down has left behind.
   const expected = unmatchedNodes.filter((each) => !isScaleDownLeftover(each))
+  if (id !== undefined && otherIds.length > 0)
+    return new Map([
+      ...matches,
+      ...matchByOrdinalOffset([id, ...otherIds], expected, matched, listSeenNodes(nodes, 'broker')),
+    ])
   const [node, ...otherNodes] = expected.length > 0 ? expected : unmatchedNodes
-  if (id === undefined || otherIds.length > 0 || node === undefined || otherNodes.length > 0 || node.id.known)
-    return matches
+  if (id === undefined || node === undefined || otherNodes.length > 0 || node.id.known) return matches
   if (!fitsOrdinalOffset(id, node.name, matched)) return matches
   return new Map([
     ...matches,

@@ -1,7 +1,7 @@
 // How single readings become brokers, quorums and a partition table: agreement, disagreement, silence.
 import { describe, expect, it } from 'vitest'
 import { type Known, known, mayStillCome, unknown, unknownBecause } from '../../../src/model/known.ts'
-import type { ClusterNode } from '../../../src/model/node.ts'
+import type { ClusterNode, NodeWorkload } from '../../../src/model/node.ts'
 import type { BrokerPing, MetadataView, QuorumState } from '../../../src/ports/kafka.ts'
 import { type BrokerSources, buildSurveyedBrokers, listAdvertisedEndpoints } from '../../../src/survey/brokers.ts'
 import { buildKraftView } from '../../../src/survey/kraft.ts'
@@ -135,6 +135,22 @@ describe('the brokers that kdr discovers in a cluster', () => {
       value: 'kafka-1',
       by: expect.stringContaining('only unmatched node'),
     })
+  })
+
+  it.each([
+    ['kafka-2', 'kafka-1'],
+    ['kafka-7', null],
+  ])('are matched by their ordinals only if these fit all pods without an id, such as %s', (last, matched) => {
+    const statefulSet = { kind: 'StatefulSet', name: 'kafka' } as NodeWorkload
+    const members = asKnown(
+      ['kafka-0', 'kafka-1', last].map((name, at) => ({
+        ...makeNode(name, ['broker'], at + 1),
+        workload: asKnown(statefulSet),
+        ...(at > 0 && { id: UNKNOWN_VALUE, addresses: [] }),
+      })),
+    )
+    const { member } = second({ members })
+    expect(member.known ? member.value : null).toBe(matched)
   })
 
   it('are matched correctly despite volume claims that an old scale-down left behind', () => {

@@ -313,7 +313,8 @@ export const isCleanerEvent = ({ kind }: ReplicaLogEvent): boolean => kind === '
 export type WaitingCode =
   | 'Attaching' | 'ContainerCreating' | 'CrashLoopBackOff' | 'DirectoryInUse' | 'Masked' | 'NoContainer' | 'NodeLost'
   | 'NoNetwork' | 'NoPermission' | 'NotCreated' | 'PersistentVolumeClaim' | 'PortInUse' | 'ReadOnly' | 'Removing'
-  | 'Restarting' | 'ScaledDown' | 'StartError' | 'Terminating' | 'Unschedulable' | 'VolumeLost' | 'DiskStalled'
+  | 'Restarting' | 'ScaledDown' | 'Scheduling' | 'StartError' | 'Terminating' | 'Unschedulable' | 'VolumeLost'
+  | 'DiskStalled'
 
 /** Kubernetes has more reasons than those, as ImagePullBackOff. kdr passes them on as they are. */
 export const asWaitingCode = (reason: string): WaitingCode => reason as WaitingCode
@@ -339,7 +340,7 @@ export interface ManualRepair {
    * What keeps the node from running. The platform cannot see that the heap is too small, so `heap` applies only if the
    * node's log confirms it.
    */
-  readonly cause: 'machine' | 'memory' | 'heap' | 'probe'
+  readonly cause: 'machine' | 'cordon' | 'memory' | 'heap' | 'probe'
   readonly because: string
   /** The sentence that introduces `command`. */
   readonly advice: string

@@ -2,14 +2,14 @@
 // `classifyFailure` tries the rules of `FAILURE_RULES` in order. The rules for disks and logged errors are in
 // failure-rules.ts.
 
-import { compact } from '../../collections.ts'
-import { advise, adviseDoctor, kdr, type Message, shellLine } from '../../model/advice.ts'
+import { advise, adviseDoctor, kdr, type Message } from '../../model/advice.ts'
 import { MEMORY_ADVICE, OPEN_FILES_ADVICE } from '../../model/failure-causes.ts'
 import { isKnownAs, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
-import { type ClusterNode, getFullLine, hasOldRevision, type ManualRepair } from '../../model/node.ts'
+import { type ClusterNode, getFullLine, hasOldRevision } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { adviseOnFailedStart, isExpiredCertificate, isRefusedLogin } from '../starts/last-change.ts'
 import { findMachineObstacle } from '../starts/obstacles.ts'
+import { describeKubernetesNode, findReportedObstacle, formatManualRepair } from '../starts/pod-obstacles.ts'
 import { adviseOnUnreachedQuorum } from '../starts/quorum-address.ts'
 import { findKraftObstacle, isKraftOnZooKeeper } from '../starts/zookeeper-disk.ts'
 import { isWaitingFor } from '../survey-views.ts'
@@ -55,32 +55,7 @@ import {
   listFailedLogDirs,
 } from './status.ts'
 
-const IMAGE_ERROR_PATTERN = /ImagePull|ErrImage|InvalidImage|ImageInspect|no such image|manifest unknown/i
-const VOLUME_ERROR_PATTERN = /FailedMount|FailedAttachVolume|VolumeBinding|PersistentVolumeClaim|unbound/i
-const CONTAINER_CONFIG_PATTERN = /CreateContainerConfigError|RunContainerError|CreateContainerError/
-const UNSCHEDULABLE_PATTERN = /Unschedulable|FailedScheduling|affinity|Insufficient (?:cpu|memory)/i
-
-const POD_REFUSED_ADVICE =
-  'fix the cause in the message (quota, admission, an earlier pod): the controller then tries again by itself'
-const UNSCHEDULABLE_ADVICE =
-  'bring the Kubernetes node back or make room on it; ' +
-  'deleting the pod does not help while its volume affinity names a lost Kubernetes node'
-
-const describeKubernetesNode = ({ machine, nodeTrouble }: ClusterNode): string => {
-  const [name, trouble] = [valueForDisplay(machine, null), valueForDisplay(nodeTrouble, null)]
-  return name === null ? '' : ` (node ${compact([name, trouble]).join(': ')})`
-}
-
 const REPLACE_VOLUME_NOTE = 'kdr gives the broker an empty volume, if other brokers have its replicas in sync'
-
-/** Advises how to repair a volume. A claim in the phase Lost has no data, and keeps its pod from starting. */
-const adviseOnVolume = ({ name, volumes }: ClusterNode): string => {
-  const lost = volumes.flatMap(({ backing }) => (backing?.phase === 'Lost' ? [backing.claim] : []))
-  return lost.length === 0
-    ? 'repair the volume or its claim; do not delete the claim, it is the data'
-    : 'if its disk still exists, create the volume again. Otherwise check that other brokers have all its replicas ' +
-        `in sync, then delete volume claim ${lost.join(', ')} and pod ${name}: the broker starts on an empty volume`
-}
 
 /**
  * Classifies the failures that the platform itself reports: images, Kubernetes nodes, volume claims and quotas. In most
@@ -92,46 +67,15 @@ const classifyByWaitingReason: FailureRule = ({ node }) => {
   if (hasOldRevision(node) && node.waiting.value.reason !== 'VolumeLost') return null
   const { reason, message } = node.waiting.value
   const { by } = node.waiting
-  const text = `${reason}: ${message}`
   if (reason === 'NoNetwork') return buildFailure('network', 'yes', message, null, by)
   if (reason === 'VolumeLost') return buildFailure('blank-disk', 'yes', message, REPLACE_VOLUME_NOTE, by)
   if (reason === 'ScaledDown')
     return buildFailure('scaled-down', 'yes', message, 'find out why it was scaled down: it may happen again', by)
-  if (reason === 'NotCreated' && node.waiting.value.isRefused)
-    return buildFailure('scheduling', 'no', message, POD_REFUSED_ADVICE, by)
-  if (reason === 'NotCreated') return buildFailure('scheduling', 'wait', message, null, by)
 
-  const obstacle = findMachineObstacle(node)
+  const obstacle = findMachineObstacle(node) ?? findReportedObstacle(node)
   if (obstacle !== null) return toObstacleFailure(obstacle)
-  if (reason === 'CrashLoopBackOff' && isKnownAs(node.state, 'pending'))
-    return buildFailure(
-      'fatal-start-up',
-      'no',
-      text,
-      'read the log of the container in the message: it exits before the broker starts',
-      by,
-    )
-  if (reason === 'Attaching') return buildFailure('volume', 'wait', text, null, by)
-  if (CONTAINER_CONFIG_PATTERN.test(reason))
-    return buildFailure(
-      'fatal-start-up',
-      'no',
-      text,
-      'repair the cause in the message: a restart would fail in the same way',
-      by,
-    )
-  if (IMAGE_ERROR_PATTERN.test(text))
-    return buildFailure(
-      'image',
-      'no',
-      text,
-      'repair the image name, tag or pull secret; a restart pulls the same image',
-      by,
-    )
-  if (VOLUME_ERROR_PATTERN.test(text)) return buildFailure('volume', 'no', text, adviseOnVolume(node), by)
-  return UNSCHEDULABLE_PATTERN.test(text)
-    ? buildFailure('scheduling', 'no', `${text}${describeKubernetesNode(node)}`, UNSCHEDULABLE_ADVICE, by)
-    : null
+  if (reason === 'NotCreated') return buildFailure('scheduling', 'wait', message, null, by)
+  return reason === 'Attaching' ? buildFailure('volume', 'wait', `${reason}: ${message}`, null, by) : null
 }
 
 /** Classifies a broker whose node should run, but which the platform has not started yet. */
@@ -165,20 +109,17 @@ const classifyByKubernetesNode = ({
   return buildFailure('node', 'no', `${name} is on ${where}: ${nodeTrouble.value}`, instead, state.by)
 }
 
-const KIND_BY_REPAIR = { machine: 'node', memory: 'oom', heap: 'oom', probe: 'log-recovery' } as const
-
-export const formatManualRepair = ({ advice, command }: ManualRepair): Message =>
-  advise`${advice}: ${shellLine(command)}`
+const KIND_BY_REPAIR = { machine: 'node', cordon: 'node', memory: 'oom', heap: 'oom', probe: 'probe' } as const
 
 /**
  * Returns what a person must repair because the platform cannot keep one of these brokers running. Only the first such
  * broker is reported. Returns undefined if there is none.
  */
 export const adviseManualRepair = (now: Survey, brokers: readonly number[]): Message | undefined =>
-  brokers.flatMap((id) => findManualRepair(findBrokerNode(now, id)) ?? []).map(formatManualRepair)[0]
+  brokers.flatMap((id) => findManualRepair(now, findBrokerNode(now, id)) ?? []).map(formatManualRepair)[0]
 
-const classifyByRepair = ({ node }: Pick<FailureFacts, 'node'>): BrokerFailure | null => {
-  const repair = findManualRepair(node)
+const classifyByRepair = ({ survey, node }: Pick<FailureFacts, 'survey' | 'node'>): BrokerFailure | null => {
+  const repair = findManualRepair(survey, node)
   return (
     repair &&
     buildFailure(KIND_BY_REPAIR[repair.cause], 'no', repair.because, formatManualRepair(repair), node.state.by)
@@ -485,7 +426,7 @@ export const classifyFailure = (survey: Survey, id: number, { mayStopSilent = fa
   if (node === undefined) return buildUnknownFailure(status.because, broker.member.by)
   if (!node.state.known)
     return (
-      classifyByRepair({ node }) ??
+      classifyByRepair({ survey, node }) ??
       classifyByKubernetesNode(node) ??
       buildUnknownFailure(status.because, broker.member.by)
     )

@@ -12,13 +12,8 @@ import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
 import { findVolumeSetting, mayHaveWrongPath } from '../starts/folder-settings.ts'
 import { adviseOnFailedStart } from '../starts/last-change.ts'
-import {
-  adviseOnFullDisk,
-  findDiskObstacle,
-  findSubfolderObstacle,
-  type StartObstacle,
-  SUBFOLDER_ADVICE,
-} from '../starts/obstacles.ts'
+import { adviseOnFullDisk, findDiskObstacle, findSubfolderObstacle, SUBFOLDER_ADVICE } from '../starts/obstacles.ts'
+import type { StartObstacle } from '../starts/pod-obstacles.ts'
 import { findMissingLeader } from '../starts/quorum-address.ts'
 import { findLoggedDamage, getZooKeeperView, isMeasured, listVolumeSizes } from '../survey-views.ts'
 import { addStartErrors, findFinalCause, findLoggedCause } from './exit-cause.ts'
@@ -35,6 +30,8 @@ export type BrokerFailureKind =
   | 'flapping'
   | 'image'
   | 'scheduling'
+  | 'missing-object'
+  | 'probe'
   | 'scaled-down'
   | 'node'
   | 'network'

@@ -14,6 +14,7 @@ import {
   isRefusedLogin,
   listVisibleChanges,
 } from '../starts/last-change.ts'
+import { findOutsideObstacle } from '../starts/pod-obstacles.ts'
 import { adviseEarlierVersion, isKraftOnZooKeeper } from '../starts/zookeeper-disk.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 import { addStartErrors, findExitCause, NO_QUORUM_PATTERN, pickCauseSignal } from './exit-cause.ts'
@@ -35,6 +36,7 @@ const findFatalLine = (node: ClusterNode): string | undefined => {
  */
 const findRolloutError = (now: Survey, node: ClusterNode, rollout = node.rollout): string | null => {
   if (rollout?.revision !== 'new' || node.repair?.cause === 'machine') return null
+  if (findOutsideObstacle(now, node) !== null) return null
   const { obstacle } = rollout
   // An init container may only be waiting for the quorum.
   if (obstacle !== null) return obstacle.isInit && !hasQuorum(now) ? null : obstacle.message

@@ -22,7 +22,7 @@ import {
   valueForDisplay,
   valueOrSafeChoice,
 } from '../../model/known.ts'
-import { type ClusterNode, isNodeDown, type ManualRepair, type NodeVolume } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, type LogSignal, type ManualRepair, type NodeVolume } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
 import { isVoterActive } from '../../model/quorum.ts'
 import {
@@ -129,25 +129,51 @@ const isRecoveringLogs = (node: ClusterNode): boolean => {
   return kinds.lastIndexOf('log-recovery') > kinds.lastIndexOf('started')
 }
 
+const isVoter = ({ roles }: ClusterNode): boolean => roles.includes('zookeeper') || roles.includes('controller')
+
 /**
- * Returns what a person has to repair because another start would fail like the last ones, or null if a start may help.
- * A failing Kubernetes probe counts only while the broker recovers its logs, because a probe also kills a broker that
- * merely waits for its quorum.
+ * Whether the node cannot serve because of other nodes: a registry without its brokers, or any node without the quorum.
+ * Voters that the same probe kills do not excuse each other.
  */
-export const findManualRepair = (node: ClusterNode | undefined): ManualRepair | null => {
+const waitsForOtherNodes = (now: Survey, node: ClusterNode): boolean => {
+  const failing = valueOrSafeChoice(now.members, []).filter(
+    (other) => other.name !== node.name && (isNodeDown(other) || other.isUnready === true),
+  )
+  if (isVoter(node)) return !hasQuorum(now) && failing.some((each) => isVoter(each) && each.repair?.cause !== 'probe')
+  if (isQuorumLost(now) || (!hasQuorum(now) && failing.some(isVoter))) return true
+  return !node.roles.includes('broker') && failing.some(({ roles }) => roles.includes('broker'))
+}
+
+/** The signals that a kill by a probe can leave. Kafka 3.5 answers SIGTERM during its start with a fatal error. */
+const SIGNALS_OF_A_KILL: readonly LogSignal['kind'][] = [
+  'started',
+  'log-recovery',
+  'controlled-shutdown',
+  'node-exists',
+  'fatal',
+]
+
+/** A probe also kills a node that waits for others, or that its log shows to be broken. It is then not the cause. */
+const confirmProbeRepair = (now: Survey, node: ClusterNode, repair: ManualRepair): ManualRepair | null => {
+  if (valueOrSafeChoice(node.signals, []).some(({ kind }) => !SIGNALS_OF_A_KILL.includes(kind))) return null
+  if (isRecoveringLogs(node)) return { ...repair, because: `${repair.because}, before it has recovered its logs` }
+  return node.hasLostQuorum || waitsForOtherNodes(now, node) ? null : repair
+}
+
+/** Returns what a person has to repair because another start would fail like the last ones, or null if a start may help. */
+export const findManualRepair = (now: Survey, node: ClusterNode | undefined): ManualRepair | null => {
   if (node?.repair === undefined) return null
   const { repair, signals } = node
   if (repair.cause === 'heap')
     return valueOrSafeChoice(signals, []).some(({ kind }) => kind === 'out-of-memory') ? repair : null
-  if (repair.cause !== 'probe') return repair
-  return isRecoveringLogs(node) ? { ...repair, because: `${repair.because}, before it has recovered its logs` } : null
+  return repair.cause === 'probe' ? confirmProbeRepair(now, node, repair) : repair
 }
 
 /** Returns the cause that the platform gives for a node that does not serve, as ": cause", or else an empty text. */
-const describePlatformCause = (node: ClusterNode | undefined): string => {
+const describePlatformCause = (now: Survey, node: ClusterNode | undefined): string => {
   const waiting = node && valueForDisplay(node.waiting, null)
   const isUsefulReason = ['Unschedulable', 'VolumeLost', 'NodeLost'].includes(waiting?.reason ?? '')
-  const cause = findManualRepair(node)?.because ?? (isUsefulReason ? waiting?.message : undefined)
+  const cause = findManualRepair(now, node)?.because ?? (isUsefulReason ? waiting?.message : undefined)
   return cause === undefined ? '' : `: ${cause}`
 }
 
@@ -371,7 +397,7 @@ export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
     return { status: 'unknown', because: `broker ${id} is not one of the known brokers`, evidence: [] }
   const node = findBrokerNode(survey, id)
   const { status, because } = classifyBroker(survey, broker, node)
-  const cause = status === 'up' || status === 'unknown' ? '' : describePlatformCause(node)
+  const cause = status === 'up' || status === 'unknown' ? '' : describePlatformCause(survey, node)
   return { status, because: because + cause, evidence: collectStatusEvidence(broker, node) }
 }
 

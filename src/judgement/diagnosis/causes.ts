@@ -19,6 +19,7 @@ import { joinTruncated } from '../findings.ts'
 import { findLoggedCure } from '../starts/cures.ts'
 import { isRefusedLogin, UNDO_LOGIN_ADVICE } from '../starts/last-change.ts'
 import { findStartObstacle } from '../starts/obstacles.ts'
+import { findLastingObstacle } from '../starts/pod-obstacles.ts'
 import { adviseOnUnreachedQuorum, findMissingLeader } from '../starts/quorum-address.ts'
 import { findSharedIdObstacle } from '../starts/shared-id.ts'
 import { findLoggedDamage, getKraftView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
@@ -64,7 +65,7 @@ const findCauseInLog = (now: Survey, node: ClusterNode): DowntimeReason | null =
 
 const findObstacleCause = (now: Survey, node: ClusterNode): DowntimeReason | null => {
   // With KRaft, a node whose id is taken keeps running, and tries to register again.
-  const obstacle = findStartObstacle(now, node) ?? findSharedIdObstacle(now, node)
+  const obstacle = findStartObstacle(now, node) ?? findLastingObstacle(now, node) ?? findSharedIdObstacle(now, node)
   return obstacle && { kind: obstacle.kind, because: obstacle.because, advice: obstacle.cure }
 }
 
@@ -114,7 +115,10 @@ const areVotersMissing = (now: Survey): boolean =>
 
 const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] => {
   const [broker = null] = listBrokersOnNodes(now, [node.name])
-  const isFailing = broker === null ? node.roles.includes('broker') || isNodeDown(node) : !isBrokerUp(now, broker)
+  const isFailing =
+    broker === null
+      ? node.roles.includes('broker') || isNodeDown(node) || findLastingObstacle(now, node) !== null
+      : !isBrokerUp(now, broker)
   if (!isFailing || isScaleDownLeftover(node)) return []
 
   const classified =

@@ -8,7 +8,8 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { findManualRepair } from '../brokers/status.ts'
 import { joinTruncatedBy, listNames } from '../findings.ts'
 import { adviseCures } from '../starts/cures.ts'
-import { findStartObstacle, type StartObstacle } from '../starts/obstacles.ts'
+import { findStartObstacle } from '../starts/obstacles.ts'
+import type { StartObstacle } from '../starts/pod-obstacles.ts'
 import { findAnyKraftObstacle } from '../starts/zookeeper-disk.ts'
 import { isWaitingFor } from '../survey-views.ts'
 import { findLeaderlessQuorum } from './leaderless.ts'
@@ -26,7 +27,7 @@ interface QuorumRefusal {
 export const findQuorumRepair = (now: Survey): ManualRepair | null => {
   // The guards of a start refuse while the quorum is unknown.
   const failed = (valueOrSafeChoice(getQuorumStatus(now), null)?.members ?? []).filter(({ serves }) => serves !== true)
-  const repairs = failed.map(({ name }) => findManualRepair(findNodeByName(now, name)))
+  const repairs = failed.map(({ name }) => findManualRepair(now, findNodeByName(now, name)))
   // Only stopped or paused nodes can be started. A running node may just be waiting for the quorum.
   const canStart = failed.some(({ state }, at) => repairs[at] === null && (state === 'stopped' || state === 'paused'))
   return canStart ? null : (repairs.find((repair) => repair !== null) ?? null)

@@ -16,6 +16,7 @@ import { joinTruncated } from '../findings.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../survey-views.ts'
 import { adviseOnFailedStart, isExpiredCertificate, isRefusedLogin } from './last-change.ts'
 import { adviseOnFullDisk, findStartObstacle } from './obstacles.ts'
+import { findLastingObstacle } from './pod-obstacles.ts'
 import { adviseOnQuorumSettings } from './quorum-address.ts'
 import { adviseOnUnappliedChange } from './unapplied-change.ts'
 
@@ -65,7 +66,7 @@ const findCureOfCause = (now: Survey, node: ClusterNode): Message | null => {
   if (broker !== undefined && (hasQuorum(now) || !node.roles.includes('controller')))
     return getCure(classifyFailure(now, broker))
 
-  const cure = findStartObstacle(now, node)?.cure ?? findLoggedCure(now, node)
+  const cure = (findStartObstacle(now, node) ?? findLastingObstacle(now, node))?.cure ?? findLoggedCure(now, node)
   if (cure !== null || !NO_QUORUM_PATTERN.test(findExitCause(node) ?? '')) return cure
   return adviseOnQuorumSettings(valueForDisplay(now.members, []).filter(({ roles }) => roles.includes('controller')))
 }

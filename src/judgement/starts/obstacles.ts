@@ -5,7 +5,7 @@
 // A cause that only an old log shows is no obstacle, because it may be gone. kdr then tries the start, and prints the
 // cure if it fails (cures.ts).
 
-import { advise, type Message, shellLine } from '../../model/advice.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import { hasDataInSubfolder, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { isKnownAs, listKnownValues, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
@@ -13,16 +13,9 @@ import type { ClusterNode, NodeVolume, WaitingCode } from '../../model/node.ts'
 import type { Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
+import { findLastingObstacle, type StartObstacle } from './pod-obstacles.ts'
 import { findSharedIdObstacle } from './shared-id.ts'
 import { findKraftObstacle } from './zookeeper-disk.ts'
-
-export interface StartObstacle {
-  readonly kind: 'disk-full' | 'volume' | 'fatal-start-up' | 'no-identity'
-  readonly because: string
-  /** What a person must change before the start. */
-  readonly cure: Message
-  readonly by: string
-}
 
 /** The conditions on a machine that the platform reports, each with its cure. */
 const MACHINE_OBSTACLES: Readonly<Partial<Record<WaitingCode, Pick<StartObstacle, 'kind' | 'cure'>>>> = {
@@ -133,12 +126,19 @@ const findMyidObstacle = (now: Survey, node: ClusterNode): StartObstacle | null 
   return { kind: 'no-identity', because: `${path} is missing`, cure, by: node.id.by }
 }
 
+/** A recovery may replace a volume that keeps a pod from starting, so that is no reason to refuse it. */
+const findPodObstacle = (now: Survey, node: ClusterNode): StartObstacle | null => {
+  const obstacle = findLastingObstacle(now, node)
+  return obstacle?.kind === 'volume' ? null : obstacle
+}
+
 /** Returns why a node that does not run would exit at its start, or null if kdr sees no such reason. */
 export const findStartObstacle = (now: Survey, node: ClusterNode): StartObstacle | null =>
   isKnownAs(node.state, 'stopped') || isKnownAs(node.state, 'pending')
     ? (findKraftObstacle(now, node) ??
       findSharedIdObstacle(now, node) ??
       findMachineObstacle(node) ??
+      findPodObstacle(now, node) ??
       findDiskObstacle(node) ??
       findSubfolderObstacle(node) ??
       findMyidObstacle(now, node))

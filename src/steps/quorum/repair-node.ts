@@ -8,7 +8,7 @@
 
 import { compact } from '../../collections.ts'
 import { type RunbookPart, type Step, type StepProgress, type StepResolution, waitFor } from '../../engine/step.ts'
-import { describeFullDisk, formatManualRepair } from '../../judgement/brokers/classify-failure.ts'
+import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
@@ -33,6 +33,7 @@ import {
   QUORUM_CASES,
 } from '../../judgement/quorum/status.ts'
 import { adviseCures, findVoterRepairQuestion, type RepairQuestion } from '../../judgement/starts/cures.ts'
+import { formatManualRepair } from '../../judgement/starts/pod-obstacles.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'

@@ -40,7 +40,7 @@ import {
 import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, getPodStopTime, isPodReady } from './pods.ts'
 import { findRaisedMemoryLimit } from './precautions.ts'
 import { findCrashLoopExit, findPodRepair } from './repairs.ts'
-import { findFinishedRollout, findPodRollout } from './rollouts.ts'
+import { findFinishedRollout, findPodRollout, isStuckOnOldRevision } from './rollouts.ts'
 import {
   type ExpectedPod,
   getContainerEnv,
@@ -270,17 +270,20 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   const owner = findPodManagingTool(entry, snapshot, scope)
   const podEvents = getEventsByUid(events, pod?.metadata)
 
+  const waiting = explainPodWaiting(entry, volumes, snapshot, events, now)
   const repair = findPodRepair({
     entry,
-    node: { machine: kubeNode, volumes, owner },
+    node: { machine: kubeNode, volumes, owner, waiting },
     snapshot,
     events: podEvents,
     kubectl: scope.kubectl,
     now,
   })
-  const rollout = lifecycle.state.known ? findPodRollout(entry, { pods: snapshot.pods, client, scope, now }) : null
-  const finishedRollout =
-    lifecycle.state.known && findFinishedRollout(entry, { pods: snapshot.pods, client, scope, now })
+  // A new pod that the scheduler may still place has not failed.
+  const isScheduling = valueOrSafeChoice(waiting, null)?.reason === 'Scheduling' && !isStuckOnOldRevision(entry)
+  const mayBlameRollout = lifecycle.state.known && !isScheduling
+  const rollout = mayBlameRollout ? findPodRollout(entry, { pods: snapshot.pods, client, scope, now }) : null
+  const finishedRollout = mayBlameRollout && findFinishedRollout(entry, { pods: snapshot.pods, client, scope, now })
   const minReadyLeft = running ? computeMinReadyLeft(pod, entry.statefulSet, now) : 0
   const workload = getPodWorkload(entry, snapshot)
   const knownWorkload = valueForDisplay(workload, null)
@@ -298,7 +301,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     // A pod that is stuck on an old revision counts as stopped and not as pending, because only its replacement will
     // run.
     ...(rollout?.revision === 'old' && !running && { state: known('stopped', lifecycle.state.by) }),
-    waiting: explainPodWaiting(entry, volumes, snapshot, events, now),
+    waiting,
     ...(running && pod !== null && !isPodReady(pod) && { isUnready: true }),
     ...(minReadyLeft > 0 && { minReadyLeft }),
     restartPolicy: getRestartPolicy(entry),

@@ -1,7 +1,7 @@
 // Finds the Kubernetes node on which a pod runs or last ran, and explains why it does not run there now. The cause may
 // lie in scheduling, in volumes or in the Kubernetes node, which the pod's own status covers only in part. While a
 // Kubernetes node is not ready, the state of its pods is out of date.
-import type { CoreV1Event, V1Node, V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
+import type { CoreV1Event, V1Node, V1ObjectMeta, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { type Known, known, unknown, valueForDisplay } from '../../../model/known.ts'
 import type { NodeVolume, VolumeBacking } from '../../../model/node.ts'
@@ -10,7 +10,7 @@ import { formatInstant, type Instant, type Millis, minutes, toInstantOrNull } fr
 import { findByName } from '../resources.ts'
 import { getPodWaitReason, getUnschedulableReason, type PodWaitReason } from './pods.ts'
 import type { ExpectedPod } from './roster.ts'
-import type { KubeSnapshot } from './snapshot.ts'
+import { getEventTime, type KubeSnapshot } from './snapshot.ts'
 
 const formatSince = (time: Date | undefined): string => {
   const since = toInstantOrNull(time)
@@ -26,7 +26,7 @@ const formatCordonedBy = (node: V1Node): string => {
   return entry?.manager === undefined ? '' : ` by ${entry.manager}`
 }
 
-const describeCordon = (node: V1Node): string => {
+export const describeCordon = (node: V1Node): string => {
   const taint = node.spec?.taints?.find(({ key }) => key === 'node.kubernetes.io/unschedulable')
   return `cordoned${formatCordonedBy(node)}${formatSince(taint?.timeAdded)}`
 }
@@ -168,12 +168,39 @@ const explainUnschedulable = (
   return { reason: 'Unschedulable', message: `${message}${problems.length === 0 ? '' : ` (${problems.join('; ')})`}` }
 }
 
+/** How long a complaint about a new pod may be a part of an ordinary start. An autoscaler answers within this time. */
+const SETTLING_MS: Millis = minutes(1)
+/** How long an autoscaler or a provisioner may take. The cluster autoscaler itself gives up after this time. */
+const PROVISIONING_TIMEOUT_MS: Millis = minutes(15)
+/** The events with which the cluster autoscaler, Karpenter and a provisioner of volumes begin their work, or give up. */
+const PROVISIONING_REASONS = {
+  begun: ['TriggeredScaleUp', 'Nominated', 'Provisioning'],
+  givenUp: ['NotTriggerScaleUp', 'FailedScaleUp', 'ProvisioningFailed'],
+}
+
+/** Whether a pod that the scheduler cannot place may still get its Kubernetes node or its volume by itself. */
+const mayGetScheduled = (pod: V1Pod, events: readonly CoreV1Event[], now: Instant): boolean => {
+  // The scheduler is evicting other pods to make room.
+  if (pod.status?.nominatedNodeName !== undefined) return true
+  const { begun, givenUp } = PROVISIONING_REASONS
+  const last = events
+    .filter(({ reason = '' }) => begun.includes(reason) || givenUp.includes(reason))
+    .toSorted((a, b) => getEventTime(a) - getEventTime(b))
+    .at(-1)
+  if (last !== undefined) return begun.includes(last.reason ?? '') && now - getEventTime(last) < PROVISIONING_TIMEOUT_MS
+  const since = pod.status?.conditions?.find(({ type }) => type === 'PodScheduled')?.lastTransitionTime
+  return now - (toInstantOrNull(since) ?? 0) < SETTLING_MS
+}
+
 /**
  * How long attaching a volume may take. It must first be detached from its old Kubernetes node, which waits for the old
  * pod to end, and 6 min more if that Kubernetes node is dead.
  */
 const ATTACH_TIMEOUT_MS: Millis = minutes(10)
 const ATTACH_FAILED_REASON = 'FailedAttachVolume'
+
+const getFirstEventTime = ({ firstTimestamp, eventTime, metadata, lastTimestamp }: CoreV1Event, now: Instant) =>
+  new Date(firstTimestamp ?? eventTime ?? metadata.creationTimestamp ?? lastTimestamp ?? now).getTime()
 
 /**
  * Explains a pod that waits for its volume to attach. Kubernetes keeps retrying, so this is a failure only after a
@@ -184,13 +211,7 @@ const explainAttaching = (events: readonly CoreV1Event[], warning: CoreV1Event, 
   // During that time, the kubelet reports a mount that timed out, which has the same cause.
   if (firstFailure === undefined || (warning.reason !== ATTACH_FAILED_REASON && !/attach/i.test(warning.message ?? '')))
     return null
-  const since = new Date(
-    firstFailure.firstTimestamp ??
-      firstFailure.eventTime ??
-      firstFailure.metadata.creationTimestamp ??
-      firstFailure.lastTimestamp ??
-      now,
-  ).getTime()
+  const since = getFirstEventTime(firstFailure, now)
   return {
     reason: now - since < ATTACH_TIMEOUT_MS ? 'Attaching' : asWaitingCode(ATTACH_FAILED_REASON),
     message: warning.message ?? ATTACH_FAILED_REASON,
@@ -205,12 +226,14 @@ const explainContainerCreating = (
   now: Instant,
 ): PodWaitReason => {
   const events = statusReason.reason === 'ContainerCreating' ? getEventsByUid(objectEvents, metadata) : []
-  // The pod has a Kubernetes node by now, so the scheduler's complaints are over.
-  const warning = findLastWarning(events.filter(({ reason }) => reason !== 'FailedScheduling'))
+  // The scheduler's complaints are over once the pod has a Kubernetes node, and all others once its image is pulled.
+  const sincePull = events.slice(events.findLastIndex(({ reason }) => reason === 'Pulling') + 1)
+  const warning = findLastWarning(sincePull.filter(({ reason }) => reason !== 'FailedScheduling'))
   if (warning === undefined) return statusReason
+  const hasLasted = now - getFirstEventTime(warning, now) >= SETTLING_MS
   return (
     explainAttaching(events, warning, now) ?? {
-      reason: asWaitingCode(warning.reason ?? statusReason.reason),
+      reason: hasLasted ? asWaitingCode(warning.reason ?? statusReason.reason) : statusReason.reason,
       message: warning.message ?? statusReason.message,
     }
   )
@@ -224,10 +247,14 @@ const addCreationFailure = (
   statefulSet: V1StatefulSet | null,
   objectEvents: EventsByObject,
 ): PodWaitReason => {
-  const failed = getEventsByUid(objectEvents, statefulSet?.metadata).findLast(({ reason }) => reason === 'FailedCreate')
-  return failed === undefined || absent.reason !== 'NotCreated'
+  // Events are kept for an hour. A refusal is over once the StatefulSet has created a pod again.
+  const last = getEventsByUid(objectEvents, statefulSet?.metadata).findLast(
+    ({ reason, message = '' }) =>
+      reason === 'FailedCreate' || (reason === 'SuccessfulCreate' && /^create pod/i.test(message)),
+  )
+  return last?.reason !== 'FailedCreate' || absent.reason !== 'NotCreated'
     ? absent
-    : { ...absent, isRefused: true, message: `${absent.message}; FailedCreate: ${failed.message}` }
+    : { ...absent, isRefused: true, message: `${absent.message}; FailedCreate: ${last.message}` }
 }
 
 /** Returns why a node's pod does not run. The value is null if it waits for nothing. */
@@ -251,8 +278,19 @@ export const explainPodWaiting = (
     return known({ reason: 'NodeLost', message: `Kubernetes node ${pod.spec?.nodeName} is ${kubeletProblem}` }, source)
 
   const unschedulable = getUnschedulableReason(pod)
-  if (unschedulable !== null)
-    return known(explainUnschedulable(unschedulable, backings, snapshot, objectEvents), source)
+  if (unschedulable !== null) {
+    const waiting = explainUnschedulable(unschedulable, backings, snapshot, objectEvents)
+    const events = [pod, ...backings.map(({ claim }) => findByName(snapshot.claims, claim))].flatMap((object) =>
+      getEventsByUid(objectEvents, object?.metadata),
+    )
+    // No new Kubernetes node helps a pod whose volume is gone, or is on a Kubernetes node with a problem.
+    const isStuck = backings.some(
+      ({ phase, node }) =>
+        !['Bound', 'Pending', 'Unknown'].includes(phase) ||
+        valueForDisplay(findKubeNodeProblem(known(node, source), snapshot.nodes), null) !== null,
+    )
+    return known(!isStuck && mayGetScheduled(pod, events, now) ? { ...waiting, reason: 'Scheduling' } : waiting, source)
+  }
 
   const statusReason = getPodWaitReason(pod)
   return known(

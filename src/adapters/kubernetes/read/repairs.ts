@@ -1,30 +1,30 @@
 // Finds the repairs of a pod that the user must make by hand, each with its kubectl command. They declare a machine
-// dead, or give more memory or time to a container that Kubernetes keeps killing.
+// dead, uncordon it, or give more memory or time to a container that Kubernetes keeps killing.
 import type { CoreV1Event, V1Container, V1ContainerStateTerminated } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { valueOrSafeChoice } from '../../../model/known.ts'
+import { isKnownAs, valueOrSafeChoice } from '../../../model/known.ts'
 import type { ClusterNode, ManualRepair } from '../../../model/node.ts'
 import { MIN_LOOP_RESTARTS } from '../../../model/node.ts'
-import { GIB, type Instant, MIB } from '../../../units.ts'
+import { GIB, type Instant, MIB, seconds, toInstantOrNull } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
 import { parseKubeQuantity } from '../disks/claims.ts'
 import type { KubectlFormatter } from '../kubectl-commands.ts'
-import { findByName } from '../resources.ts'
-import { describeNotReady } from './placement.ts'
+import { findByName, listVisibleObjects } from '../resources.ts'
+import { describeCordon, describeNotReady } from './placement.ts'
 import { findEarlyExit, getMainContainerStatus, getPodRevision } from './pods.ts'
 import { type ExpectedPod, getContainerEnv } from './roster.ts'
-import type { KubeSnapshot } from './snapshot.ts'
+import { getEventTime, type KubeSnapshot } from './snapshot.ts'
 
 const LOG_RECOVERY_SECONDS = 3600
 const PROBE_KILL_PATTERN = /^Container (\S+) failed (liveness|startup) probe/
-/** The exit codes after SIGKILL and SIGTERM. */
+/** The exit codes after SIGKILL and SIGTERM. A JVM without heap ends by itself. */
 const KILLED_EXIT_CODES = [137, 143]
 const OUT_OF_SERVICE_TAINT = 'node.kubernetes.io/out-of-service=nodeshutdown:NoExecute'
 
 interface RepairSubject {
   readonly entry: ExpectedPod
-  readonly node: Pick<ClusterNode, 'machine' | 'volumes' | 'owner'>
+  readonly node: Pick<ClusterNode, 'machine' | 'volumes' | 'owner' | 'waiting'>
   readonly snapshot: Pick<KubeSnapshot, 'nodes'>
   /** The pod's events, oldest first. */
   readonly events: readonly CoreV1Event[]
@@ -65,6 +65,35 @@ const findMachineRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): M
 }
 
 /**
+ * Advises to uncordon the Kubernetes node that has the pod's volume. For a pod that could run elsewhere, a cordon counts
+ * only if the scheduler names it, and no lack of room.
+ */
+const findCordonRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): ManualRepair | null => {
+  const waiting = valueOrSafeChoice(node.waiting, null)
+  if (waiting?.reason !== 'Unschedulable') return null
+  const pinnedTo = node.volumes.find(({ backing }) => backing?.node)?.backing?.node
+  const isBlamed = waiting.message.includes('were unschedulable') && !waiting.message.includes('Insufficient')
+  const cordoned = listVisibleObjects(snapshot.nodes).filter(
+    (each) =>
+      each.spec?.unschedulable === true &&
+      describeNotReady(each) === null &&
+      (pinnedTo ? each.metadata?.name === pinnedTo : isBlamed),
+  )
+  // Of several, the pod most likely fits where it last ran.
+  const kubeNode = cordoned.find(({ metadata }) => isKnownAs(node.machine, metadata?.name ?? '')) ?? cordoned[0]
+  if (kubeNode === undefined) return null
+
+  const name = kubeNode.metadata?.name ?? ''
+  const where = pinnedTo ? `the volume of ${entry.name} is on` : `${entry.name} fits on no Kubernetes node but perhaps`
+  return {
+    cause: 'cordon',
+    because: `${where} ${name}, which is ${describeCordon(kubeNode)}`,
+    advice: `find out why ${name} was cordoned. If its maintenance is over, uncordon it`,
+    command: kubectl(`uncordon ${shellQuote(name)}`, 'cluster'),
+  }
+}
+
+/**
  * Returns the last exit of a container that keeps exiting soon after its start. Returns null if it does not, or if its
  * template has changed since.
  */
@@ -72,7 +101,7 @@ export const findCrashLoopExit = (
   { pod, statefulSet }: ExpectedPod,
   now: Instant,
 ): V1ContainerStateTerminated | null => {
-  if (pod === null || statefulSet === null || statefulSet.status?.updateRevision !== getPodRevision(pod)) return null
+  if (pod === null || (statefulSet !== null && statefulSet.status?.updateRevision !== getPodRevision(pod))) return null
   return (getMainContainerStatus(pod)?.restartCount ?? 0) < MIN_LOOP_RESTARTS ? null : findEarlyExit(pod, now)
 }
 
@@ -110,16 +139,28 @@ const planMoreMemory = (
   return { cause: 'heap', because: `${name} runs out of heap after each start`, advice: 'raise the heap', change }
 }
 
-/** Plans an hour for the start of a container that a probe has killed. Returns null if no event names such a probe. */
-const planMoreTime = (container: V1Container, { entry, events }: RepairSubject): ContainerRepair | null => {
-  const kills = events.map(({ message = '' }) => PROBE_KILL_PATTERN.exec(message))
-  const probe = kills.findLast((match) => match?.[1] === container.name)?.[2]
-  if (probe === undefined) return null
+/**
+ * Returns the probe that has ended the container's last run, whatever its exit code was. The kubelet drops repeated
+ * events, so an older one counts too, unless the run has ended before that probe could have killed it.
+ */
+const findKillingProbe = (container: V1Container, exit: V1ContainerStateTerminated, events: readonly CoreV1Event[]) => {
+  const kill = events.findLast(({ message = '' }) => PROBE_KILL_PATTERN.exec(message)?.[1] === container.name)
+  const probe = PROBE_KILL_PATTERN.exec(kill?.message ?? '')?.[2]
+  if (kill === undefined || probe === undefined) return null
+  const settings = probe === 'startup' ? container.startupProbe : container.livenessProbe
+  const { initialDelaySeconds = 0, periodSeconds = 10, failureThreshold = 3 } = settings ?? {}
+  const startedAt = toInstantOrNull(exit.startedAt) ?? 0
+  const earliestKill = startedAt + seconds(initialDelaySeconds + periodSeconds * (failureThreshold - 1))
+  return getEventTime(kill) >= startedAt || (toInstantOrNull(exit.finishedAt) ?? 0) >= earliestKill ? probe : null
+}
+
+/** Plans an hour for the start of a container that a probe has killed. */
+const planMoreTime = (container: V1Container, { name }: ExpectedPod, probe: string): ContainerRepair => {
   const failureThreshold = Math.ceil(LOG_RECOVERY_SECONDS / (container.startupProbe?.periodSeconds ?? 10))
   return {
     cause: 'probe',
-    because: `the ${probe} probe kills ${entry.name} after each start`,
-    advice: 'let the probe wait for an hour',
+    because: `the ${probe} probe kills ${name} after each start`,
+    advice: 'correct the probe if it is wrong. Otherwise let it wait for an hour',
     change:
       probe === 'startup'
         ? { startupProbe: { failureThreshold } }
@@ -134,8 +175,9 @@ const planMoreTime = (container: V1Container, { entry, events }: RepairSubject):
 const NO_ROLLING_UPDATE = { type: 'OnDelete', rollingUpdate: null }
 
 /**
- * Returns the repair for a container that keeps crashing for lack of memory or time, or null. The repair deletes the
- * pod, so its data must be on bound claims, and no tool may manage it that would undo the change.
+ * Returns the repair for a container that keeps crashing for lack of memory or time, or null. Its command deletes
+ * the pod, so its data must be on bound claims, and no tool may manage it that would undo the change. Otherwise only a
+ * probe is named, without that command.
  */
 const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
   const { entry, node, kubectl, now } = subject
@@ -145,19 +187,22 @@ const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
   const owner = valueOrSafeChoice(node.owner, null)
   const wouldBeUndone = owner !== null && !owner.isPassive && (owner.reconciles === 'restart' || owner.pause === null)
   const outlivesPod = node.volumes.length > 0 && node.volumes.every(({ backing }) => backing?.phase === 'Bound')
-  if (exit === null || container === undefined || wouldBeUndone || !outlivesPod) return null
+  if (exit === null || container === undefined) return null
 
   const isOutOfMemory = exit.reason === 'OOMKilled'
-  const plan =
-    !isOutOfMemory && KILLED_EXIT_CODES.includes(exit.exitCode)
-      ? planMoreTime(container, subject)
-      : planMoreMemory(container, entry, isOutOfMemory)
+  const probe = isOutOfMemory ? null : findKillingProbe(container, exit, subject.events)
+  if (probe === null && !isOutOfMemory && KILLED_EXIT_CODES.includes(exit.exitCode)) return null
+  const plan = probe === null ? planMoreMemory(container, entry, isOutOfMemory) : planMoreTime(container, entry, probe)
   if (plan === null) return null
 
   const { change, advice, ...causeOfCrash } = plan
+  if (statefulSet === null || wouldBeUndone || !outlivesPod) {
+    const byHand = 'correct the probe or give it more time, where it is declared. To see its settings and failures'
+    return probe === null ? null : { ...causeOfCrash, advice: byHand, command: kubectl(`describe pod ${entry.name}`) }
+  }
   const template = { spec: { containers: [{ name: container.name, ...change }] } }
   const patch = shellQuote(JSON.stringify({ spec: { updateStrategy: NO_ROLLING_UPDATE, template } }))
-  const name = shellQuote(statefulSet?.metadata?.name ?? '')
+  const name = shellQuote(statefulSet.metadata?.name ?? '')
 
   return {
     ...causeOfCrash,
@@ -173,4 +218,4 @@ const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
 }
 
 export const findPodRepair = (subject: RepairSubject): ManualRepair | null =>
-  findMachineRepair(subject) ?? findContainerRepair(subject)
+  findMachineRepair(subject) ?? findCordonRepair(subject) ?? findContainerRepair(subject)

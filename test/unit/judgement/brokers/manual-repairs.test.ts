@@ -33,16 +33,33 @@ describe('a manual repair that the platform adapter suggests for a failed node',
     ['memory', []],
     ['heap', ['out-of-memory']],
     ['probe', ['log-recovery']],
+    ['probe', ['fatal']],
     ['machine', []],
+    ['cordon', []],
   ] as const)('is advised instead of a restart if the cause is: %s', (cause, signals) => {
     const { restart, instead } = classifyFailure(offer(cause, signals), 2)
     expect([restart, wrapText(spellCommands(instead ?? ''), 40)]).toEqual(['no', ['do this:', command]])
     expect(getBrokerStatus(offer(cause, signals), 2).because).toContain('the cause')
   })
 
-  it.each(['heap', 'probe'] as const)('is not advised unless the broker log confirms the cause: %s', (cause) =>
-    expect(classifyFailure(offer(cause, []), 2).restart).toBe('yes'),
+  it('is not advised for the heap unless the broker log confirms that cause', () =>
+    expect(classifyFailure(offer('heap', []), 2).restart).toBe('yes'))
+
+  it.each([
+    ['it waits for the quorum', offer('probe', [], changeQuorum(dead, { quorum: asKnown(false) }))],
+    ['its log shows another cause', offer('probe', ['disk-full'])],
+  ])('does not blame the probe that kills a broker if %s', (_, now) =>
+    expect(getBrokerStatus(now, 2).because).not.toContain('the cause'),
   )
+
+  it.each(['probe', 'cordon'] as const)('is not replaced by a rollback if the cause is: %s', (cause) => {
+    const rollout = { revision: 'new', obstacle: null, command: 'rollout undo' } as const
+    const diagnosis = diagnoseCluster(
+      changeNode(offer(cause, ['fatal']), 'kafka2', { rollout, finishedRollout: rollout }),
+    )
+    expect(spellCommands(diagnosis.because)).toContain('the cause')
+    expect(JSON.stringify(diagnosis)).not.toMatch(/roll ?back|rollout/)
+  })
 
   it.each([
     ['machine', UNKNOWN_VALUE],

@@ -8,8 +8,9 @@ import {
   parseRoleSelectors,
 } from '../../../../../src/adapters/kubernetes/read/roster.ts'
 import type { Known } from '../../../../../src/model/known.ts'
-import type { NodeVolume } from '../../../../../src/model/node.ts'
+import type { NodeVolume, WaitingCode } from '../../../../../src/model/node.ts'
 import { minutes } from '../../../../../src/units.ts'
+import { makeKubernetesNode } from '../../../../helpers/kubernetes-objects.ts'
 import { asKnown, UNKNOWN_VALUE } from '../../../../helpers/survey.ts'
 import { makeChartSnapshot } from './chart-cluster.ts'
 
@@ -25,6 +26,7 @@ describe('suggesting a repair for a crash-looping container', () => {
     message = '',
     labels = {},
     phase = 'Bound',
+    eventAt = 0,
   }) => {
     const terminated = { reason, exitCode, startedAt: new Date(0), finishedAt: new Date(life) }
     const pod = {
@@ -32,12 +34,17 @@ describe('suggesting a repair for a crash-looping container', () => {
       metadata: { labels },
       status: { containerStatuses: [{ name: 'kafka', restartCount, lastState: { terminated } }] },
     } as V1Pod
-    const node = { machine: asKnown('node1'), owner: asKnown(null), volumes: [{ backing: { phase } } as NodeVolume] }
+    const node = {
+      machine: asKnown('node1'),
+      owner: asKnown(null),
+      waiting: asKnown(null),
+      volumes: [{ backing: { phase } } as NodeVolume],
+    }
     return findPodRepair({
       entry: { ...entry, pod },
       node,
       snapshot,
-      events: [{ message } as CoreV1Event],
+      events: [{ message, metadata: {}, lastTimestamp: new Date(eventAt) } as CoreV1Event],
       kubectl: (command) => command,
       now: life,
     })
@@ -64,6 +71,51 @@ describe('suggesting a repair for a crash-looping container', () => {
       'the failing probe belongs to a sidecar': { reason: 'Error', message: 'Container jmx failed liveness probe' },
     }),
   )('suggests no repair if %s', (_, given) => expect(find(given)).toBeNull())
+
+  const killed = { reason: 'Error', exitCode: 1, message: 'Container kafka failed liveness probe, will be restarted' }
+
+  it('blames a probe whatever the exit code is, also by the event of an earlier run', () =>
+    expect([find(killed)?.cause, find({ ...killed, eventAt: -minutes(5), life: minutes(5) })?.cause]).toEqual([
+      'probe',
+      'probe',
+    ]))
+
+  it('does not blame a probe for a later run that ended before it could have been killed', () =>
+    expect(find({ ...killed, eventAt: -minutes(5), life: 3000 })?.cause).not.toBe('probe'))
+
+  it('names a probe without a command that would delete the data of the pod', () =>
+    expect(find({ ...killed, phase: 'Terminating' })).toMatchObject({
+      cause: 'probe',
+      command: 'describe pod kafka-controller-0',
+    }))
+})
+
+describe('a pod that cannot be scheduled while a Kubernetes node is cordoned', () => {
+  const find = (pinnedTo: string | null, message: string, reason: WaitingCode = 'Unschedulable') => {
+    const nodes = asKnown([
+      makeKubernetesNode('node1'),
+      { ...makeKubernetesNode('node2'), spec: { unschedulable: true } },
+    ])
+    const volumes = [{ backing: { phase: 'Bound', node: pinnedTo } } as NodeVolume]
+    const node = { machine: asKnown(pinnedTo), owner: asKnown(null), waiting: asKnown({ reason, message }), volumes }
+    return findPodRepair({ entry, node, snapshot: { nodes }, events: [], kubectl: (command) => command, now: 0 })
+  }
+  const cordoned = '1 node(s) were unschedulable'
+
+  it('gets the command that uncordons it', () => {
+    expect(find('node2', cordoned)).toMatchObject({
+      because: 'the volume of kafka-controller-0 is on node2, which is cordoned',
+      command: 'uncordon node2',
+    })
+    expect(find(null, `1 node(s) didn't match pod anti-affinity rules, ${cordoned}`)?.command).toBe('uncordon node2')
+  })
+
+  it('gets none if its volume is elsewhere, if it lacks room, or if an autoscaler is at work', () =>
+    expect([
+      find('node1', cordoned),
+      find(null, `1 Insufficient cpu, ${cordoned}`),
+      find(null, cordoned, 'Scheduling'),
+    ]).toEqual([null, null, null]))
 })
 
 it.each<[string, Known<readonly V1Node[]>, string]>([

@@ -316,7 +316,9 @@ describe('explaining why a pod is not scheduled', () => {
       ...subject,
       status: {
         ...subject.status,
-        conditions: [{ type: 'PodScheduled', status: 'False', reason: 'Unschedulable', message }],
+        conditions: [
+          { type: 'PodScheduled', status: 'False', reason: 'Unschedulable', message, lastTransitionTime: STARTED_AT },
+        ],
       },
     }
   }
@@ -330,6 +332,22 @@ describe('explaining why a pod is not scheduled', () => {
         message: `${affinity} (node2: unreachable since 2026-01-15T03:00:00.000Z: Kubelet stopped posting node status.)`,
       },
     })
+  })
+
+  it.each([
+    ['in its first minute', null, 0.5, 'Scheduling'],
+    ['after that', null, 2, 'Unschedulable'],
+    ['while the cluster autoscaler adds a Kubernetes node', 'TriggeredScaleUp', 10, 'Scheduling'],
+    ['while Karpenter adds one', 'Nominated', 10, 'Scheduling'],
+    ['if that takes too long', 'TriggeredScaleUp', 16, 'Unschedulable'],
+    ['once the autoscaler has declined', 'NotTriggerScaleUp', 0.5, 'Unschedulable'],
+  ])('tells whether the pod may still be placed: %s', (_, event, minutesLater, reason) => {
+    const events = event === null ? told() : told(said('kafka-2', 'Pod', event, ''))
+    const now = makeSnapshot({
+      pods: [pending('3 Insufficient cpu')],
+      claims: known([makeVolumeClaim('data-kafka-2')], 'claims'),
+    })
+    expect(waitingOf(now, 'kafka-2', events, minutesLater)).toMatchObject({ value: { reason } })
   })
 
   it("names an unbound volume claim, its storage class and the provisioner's error", () => {
@@ -434,6 +452,28 @@ describe('explaining why a pod is not created or started', () => {
     const own = warning('FailedMount', 'secret "kafka" not found')
     expect(waitingOf(creating, 'kafka-2', told(own, old))).toMatchObject({
       value: { reason: 'FailedMount', message: 'secret "kafka" not found' },
+    })
+  })
+
+  it('takes a failed mount for a part of the start in its first minute, and once the image is being pulled', () => {
+    const failed = warning('FailedMount', 'failed to sync configmap cache')
+    const pulling = said('kafka-2', 'Pod', 'Pulling', 'Pulling image')
+    for (const waiting of [
+      waitingOf(creating, 'kafka-2', told(failed), 0.5),
+      waitingOf(creating, 'kafka-2', told(failed, pulling), 9),
+    ])
+      expect(waiting).toMatchObject({ value: { reason: 'ContainerCreating' } })
+  })
+
+  it('forgets a refusal once the StatefulSet has created a pod again', () => {
+    const now = makeSnapshot({ statefulSets: sets(makeStatefulSet({ replicas: 1 })) })
+    const event = (reason: string, message: string) =>
+      said('kafka', 'StatefulSet', reason, message, 'Normal', 'uid-of-set')
+    const refusedAfter = (message: string) =>
+      waitingOf(now, 'kafka-0', told(event('FailedCreate', 'exceeded quota'), event('SuccessfulCreate', message)))
+    expect(refusedAfter('create Claim data-kafka-0 Pod kafka-0')).toMatchObject({ value: { isRefused: true } })
+    expect(refusedAfter('create Pod kafka-0 in StatefulSet kafka successful')).not.toMatchObject({
+      value: { isRefused: true },
     })
   })
 

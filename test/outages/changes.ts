@@ -11,34 +11,17 @@ import {
   getEnvironmentFile,
   type Listener,
   occupyPort,
+  restartIfRunning,
   type Shape,
   type SweepCluster,
   setProperties,
 } from './cluster.ts'
+import type { PlayedChange, PlayedCluster } from './played-cluster.ts'
 
-export interface MadeChange {
-  /** kdr has named the change if it prints one of these. */
-  readonly names: readonly (string | RegExp)[]
-  /** Runs a wrong client for a moment, and returns its errors. */
-  runWrongClient?(): Promise<readonly string[]>
-  /** It starts and restarts no node. */
-  undo(): unknown
-  /** The node whose settings were changed. While it runs, it keeps the wrong ones. */
-  readonly configuredNode?: ProcessNode
-}
-
-export interface Change {
-  readonly title: string
+export interface Change extends PlayedChange<SweepCluster> {
   readonly shape: Shape
   /** The listener that has TLS, also before the change. */
   readonly tls?: Listener
-  /** It is made while the nodes run. All others are made before they start. */
-  readonly isLive?: boolean
-  /** Clients fail by chance under it, so one that has worked and then fails is not blamed on kdr's looking. */
-  readonly isErratic?: boolean
-  /** Sets up what a live change needs, before the nodes start. */
-  prepare?(cluster: SweepCluster): void
-  make(cluster: SweepCluster): MadeChange | Promise<MadeChange>
 }
 
 export const findNode = ({ nodes }: SweepCluster, name: string): ProcessNode => {
@@ -61,7 +44,7 @@ export const nodeSetting = (shape: Shape, key: string, value: string | number, n
     const target = findNode(cluster, node)
     const undo = rememberFile(target.file)
     setProperties(target, { [key]: String(value).replace('HOME', target.home) })
-    return { names: [key], undo, configuredNode: target }
+    return { names: [key], undo, restart: () => restartIfRunning(target) }
   },
 })
 
@@ -74,7 +57,7 @@ export const nodeEnvironment = (shape: Shape, line: string, names: readonly stri
     const file = getEnvironmentFile(configuredNode)
     const undo = rememberFile(file)
     writeFileSync(file, `${line}\n`)
-    return { names, undo, configuredNode }
+    return { names, undo, restart: () => restartIfRunning(configuredNode) }
   },
 })
 
@@ -84,9 +67,9 @@ const liveSetting =
     title: `${kind} ${name} gets ${key}=${value}`,
     shape,
     isLive: true,
-    make: async ({ connection }) => {
+    make: async (cluster) => {
       const configure = async (to: string | null) => {
-        const { failed } = await runClients(connection, { action: 'configure', setting: [kind, name, key, to] })
+        const { failed } = await runClients(cluster, { action: 'configure', setting: [kind, name, key, to] })
         if (failed.length > 0) throw new Error(failed.join())
       }
       await configure(String(value))
@@ -115,8 +98,8 @@ export const keylessRecords = (shape: Shape): Change => ({
   title: 'a compacted topic gets records without a key',
   shape,
   isLive: true,
-  make: async ({ connection }) => {
-    const run = async (action: 'fill-customers' | 'forget-keys') => (await runClients(connection, { action })).failed
+  make: async (cluster) => {
+    const run = async (action: 'fill-customers' | 'forget-keys') => (await runClients(cluster, { action })).failed
     const failed = await run('fill-customers')
     if (failed.length > 0) throw new Error(failed.join())
     return { names: ['without a key'], runWrongClient: () => run('forget-keys'), undo: () => {} }
@@ -152,8 +135,8 @@ const invertBytes = (content: Buffer, start: number, end: number): Buffer =>
   Buffer.from(content.map((byte, at) => (at >= start && at < end ? 255 - byte : byte)))
 
 /** Each returns the function that undoes it. */
-const DAMAGES = {
-  missing: (file: string, { folder }: SweepCluster) => {
+export const DAMAGES = {
+  missing: (file: string, { folder }: PlayedCluster) => {
     const aside = path.join(folder, '.aside')
     renameSync(file, aside)
     return () => {

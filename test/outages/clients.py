@@ -4,6 +4,7 @@ The only argument is a request in JSON. The answer is printed as JSON: see clien
 """
 import json
 import os
+import select
 import sys
 import time
 import uuid
@@ -45,6 +46,20 @@ def write():
         send(producer, "orders", partition, note)
     if producer.flush(TIMEOUT + 1) or errors:
         raise KafkaException(errors[0] if errors else "no acknowledgement")
+
+
+def keep_writing():
+    """Prints each acknowledged record, until its input is closed."""
+    producer = open_client(Producer, {"acks": "all", "message.timeout.ms": TIMEOUT * 1000})
+    note = lambda error, record: error or print(record.value().decode(), flush=True)
+    while not select.select([sys.stdin], [], [], 1)[0]:
+        for partition in PARTITIONS:
+            try:
+                send(producer, "orders", partition, note)
+            except KafkaException:
+                pass  # A cluster that has lost the topic refuses the record at once.
+        producer.poll(0)
+    os._exit(0)
 
 
 def read_to_end(consumer):
@@ -195,6 +210,8 @@ def attempt(tasks):
     return failures
 
 
+if REQUEST["action"] == "keep-writing":
+    keep_writing()
 admin = open_client(AdminClient, {})
 lagging, working = [], []
 if REQUEST["action"] == "configure":

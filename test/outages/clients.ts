@@ -1,6 +1,7 @@
 // Runs the real clients of clients.py against a cluster of the sweep.
-import { execFile } from 'node:child_process'
+import { execFile, execFileSync, spawn } from 'node:child_process'
 import path from 'node:path'
+import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
 import { CONFLUENT_KAFKA, installFromPyPi } from '../lab/install.ts'
 
@@ -34,11 +35,44 @@ export interface ClientAnswer {
   readonly readable: readonly string[]
 }
 
-export const runClients = async (connection: ClientConnection, request: ClientRequest): Promise<ClientAnswer> => {
-  const env = { ...process.env, PYTHONPATH: installFromPyPi(CONFLUENT_KAFKA) }
-  const args = [
-    path.join(import.meta.dirname, 'clients.py'),
-    JSON.stringify({ timeoutSeconds: 12, connection, ...request }),
-  ]
-  return JSON.parse((await promisify(execFile)('python3', args, { env })).stdout)
+interface ClientTarget {
+  readonly connection: ClientConnection
+  readonly clientLauncher: readonly string[]
+}
+
+let python: { readonly program: string; readonly env: NodeJS.ProcessEnv } | undefined
+
+/** Python runs by its full path, because a launcher may leave the folder that has `.python-version`. */
+const buildCommand = ({ connection, clientLauncher }: ClientTarget, request: object) => {
+  python ??= {
+    program: execFileSync('python3', ['-c', 'import sys; print(sys.executable)'], { encoding: 'utf8' }).trim(),
+    env: { ...process.env, PYTHONPATH: installFromPyPi(CONFLUENT_KAFKA) },
+  }
+  const script = path.join(import.meta.dirname, 'clients.py')
+  const json = JSON.stringify({ timeoutSeconds: 12, connection, ...request })
+  const [program = '', ...args] = [...clientLauncher, python.program, script, json]
+  return { program, args, env: python.env }
+}
+
+export const runClients = async (target: ClientTarget, request: ClientRequest): Promise<ClientAnswer> => {
+  const { program, args, env } = buildCommand(target, request)
+  return JSON.parse((await promisify(execFile)(program, args, { env })).stdout)
+}
+
+/** Writes to `orders` until the returned function is called, or this process ends. */
+export const startWriter = (target: ClientTarget, onAcknowledged: (id: string) => void): (() => void) => {
+  const { program, args, env } = buildCommand(target, { action: 'keep-writing' })
+  const child = spawn(program, args, { env, stdio: ['pipe', 'pipe', 'inherit'] })
+  createInterface(child.stdout).on('line', onAcknowledged)
+  return () => void child.stdin.end()
+}
+
+/** Creates the topics of a new cluster, and returns the records of some rounds of work. */
+export const fillTopics = async (target: ClientTarget, count: number): Promise<readonly string[]> => {
+  const rounds = [await runClients(target, { action: 'create-topics', timeoutSeconds: 60 })]
+  while (rounds.length <= count)
+    rounds.push(await runClients(target, { action: 'work', waitsForReplicas: true, timeoutSeconds: 60 }))
+  const failures = rounds.flatMap(({ failed }) => failed)
+  if (failures.length > 0) throw new Error(`clients fail before any change: ${failures.join('; ')}`)
+  return rounds.flatMap(({ acknowledged }) => acknowledged)
 }

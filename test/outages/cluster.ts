@@ -1,9 +1,10 @@
-// The small clusters of the outage sweep. Each begins as a copy of a template: disks that clients have filled once.
+// The sweep's small clusters of processes. Each begins as a copy of a template: disks that clients have filled once.
 import { execFile, execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import {
   appendFileSync,
+  cpSync,
   existsSync,
   mkdirSync,
   readFileSync,
@@ -25,10 +26,12 @@ import { planProcessLab } from '../../src/lab/plan.ts'
 import { getLabPorts, type LabProperties, renderLabProperties } from '../../src/lab/properties.ts'
 import { KAFKA_RELEASES, LAB_PROFILE_SPECS } from '../../src/lab/versions.ts'
 import { days, type Millis, minutes, seconds } from '../../src/units.ts'
+import { readLogDir } from '../chaos/segments.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 import { createAuthority, issueKeyStore } from './certificates.ts'
-import { type ClientConnection, runClients } from './clients.ts'
+import { fillTopics } from './clients.ts'
+import { CLUSTER_NAME, openClusters, type PlayedCluster } from './played-cluster.ts'
 
 /** KRaft nodes are both broker and controller. */
 export const SHAPES = {
@@ -41,7 +44,6 @@ export const SHAPES = {
 export type Shape = keyof typeof SHAPES
 export type Listener = 'CLIENT' | 'INTERNAL' | 'CONTROLLER'
 
-export const CLUSTER_NAME = 'prod'
 /** The metadata of a template has the brokers' addresses, so the ports are fixed. No lab uses them. */
 const BASE_PORT = 14_200
 const { login: internal, ...LAB_PORTS } = getLabPorts(BASE_PORT)
@@ -56,17 +58,12 @@ export const PORTS = {
 const CLUSTER_ID = 'c3dlZXAtb2Ytb3V0YWdlcw'
 const STARTED_PATTERN = /Kafka Server started|KafkaServer id=\d+\] started|binding to port/
 
-export interface SweepCluster {
-  readonly folder: string
+export interface SweepCluster extends PlayedCluster {
   readonly nodes: readonly ProcessNode[]
   readonly brokers: readonly ProcessNode[]
-  readonly connection: ClientConnection
-  readonly kdrConfig: string
   /** They run once the nodes have stopped, and release what a change has taken, such as a port or a mount. */
   readonly cleanups: (() => unknown)[]
 }
-
-const openClusters = new Set<SweepCluster>()
 
 export const toAddress = (port: number): string => `127.0.0.1:${port}`
 
@@ -142,8 +139,8 @@ const planCluster = async (shape: Shape, folder: string) => {
   return { ...plan, java }
 }
 
-/** Writes the files of a cluster with empty disks. */
-const writeCluster = async (shape: Shape, folder: string, tls?: Listener) => {
+/** Writes the files of a cluster with empty disks. `written` are the records that its disks will have from the start. */
+const writeCluster = async (shape: Shape, folder: string, written: string[], tls?: Listener) => {
   const { state, files, formats, java } = await planCluster(shape, folder)
   const isStandalone = SHAPES[shape].zookeepers === 1
   const isLeftOut = (file: string) => isStandalone && /\/zk[23]\/|\/myid$/.test(file.slice(folder.length))
@@ -184,18 +181,45 @@ const writeCluster = async (shape: Shape, folder: string, tls?: Listener) => {
     'bootstrap.servers': brokers.flatMap(({ listeners }) => listeners).join(),
     ...(ca && { 'security.protocol': 'SSL', 'ssl.ca.location': ca }),
   }
-  const cluster = { folder, nodes, brokers, connection, kdrConfig, cleanups: [], formats }
+  const cluster: SweepCluster = {
+    ...{ folder, nodes, brokers, connection, kdrConfig, cleanups: [] },
+    ...{ environment: {}, clientLauncher: [], healsByItself: false },
+    start: (timeout) => startNodes(nodes, timeout),
+    waitForStarts: (timeout) => waitForStarts(nodes, timeout),
+    readState: async () => {
+      const stopped = await listStoppedNodes(nodes)
+      const down = brokers.filter((node) => stopped.includes(node)).length
+      return { down: stopped.map(({ name }) => name), brokers: { down, total: brokers.length }, dangers: [] }
+    },
+    readDisks: () =>
+      brokers.flatMap(({ dataDirs: [disk = ''] }, at) => (existsSync(disk) ? readLogDir(at + 1, disk) : [])),
+    takeAcknowledged: () => written.splice(0),
+    // A tool that kdr only names gets the folder of the tools and the address of the brokers.
+    toShellLine: (line) => {
+      if (line.startsWith('kubectl ')) return null
+      const address = line.includes('--bootstrap-') ? '' : ` --bootstrap-server ${connection['bootstrap.servers']}`
+      return line.replace(/^kafka-\S+/, `${path.join(folder, 'bin')}/$&${address}`)
+    },
+    saveLogs: (out) => {
+      for (const { name, home } of nodes)
+        cpSync(home, path.join(out, name), {
+          recursive: true,
+          filter: (file) => file === home || file.endsWith('.log'),
+        })
+    },
+    remove: () => removeCluster(cluster),
+  }
   openClusters.add(cluster)
-  return cluster
+  return { cluster, formats }
 }
 
-export const listStoppedNodes = async (nodes: readonly ProcessNode[]): Promise<readonly ProcessNode[]> => {
+const listStoppedNodes = async (nodes: readonly ProcessNode[]): Promise<readonly ProcessNode[]> => {
   const processes = await Promise.all(nodes.map(readNodeProcess))
   return nodes.filter((_, at) => processes[at] === null)
 }
 
 /** Waits until each node has started or ended. A changed node may do neither. */
-export const waitForStarts = (nodes: readonly ProcessNode[], timeout: Millis): Promise<boolean> => {
+const waitForStarts = (nodes: readonly ProcessNode[], timeout: Millis): Promise<boolean> => {
   const hasStarted = (node: ProcessNode) => STARTED_PATTERN.test(readFileSync(getNodeLogPath(node, false), 'utf8'))
   const haveSettled = async () => {
     const starting = nodes.filter((node) => !hasStarted(node))
@@ -220,7 +244,14 @@ export const stopNodes = async (nodes: readonly ProcessNode[], grace: Millis): P
   await Promise.all(nodes.map(stop))
 }
 
-export const removeCluster = async (cluster: SweepCluster): Promise<void> => {
+export const restartIfRunning = async (node: ProcessNode): Promise<boolean> => {
+  if ((await readNodeProcess(node)) === null) return false
+  await stopNodes([node], seconds(30))
+  await startNodes([node], seconds(60))
+  return true
+}
+
+const removeCluster = async (cluster: SweepCluster): Promise<void> => {
   const { nodes, cleanups, folder } = cluster
   while ((await listStoppedNodes(nodes)).length < nodes.length) await stopNodes(nodes, 0)
   for (const cleanUp of cleanups.splice(0)) await cleanUp()
@@ -229,30 +260,19 @@ export const removeCluster = async (cluster: SweepCluster): Promise<void> => {
   openClusters.delete(cluster)
 }
 
-export const removeOpenClusters = (): Promise<unknown> => Promise.all([...openClusters].map(removeCluster))
-
 export const getDisk = ({ home }: ProcessNode): string => path.join(home, 'data')
-
-const fillDisks = async ({ connection }: SweepCluster): Promise<readonly string[]> => {
-  const created = await runClients(connection, { action: 'create-topics', timeoutSeconds: 60 })
-  const work = () => runClients(connection, { action: 'work', waitsForReplicas: true, timeoutSeconds: 60 })
-  const rounds = [created, await work(), await work()]
-  const failures = rounds.flatMap(({ failed }) => failed)
-  if (failures.length > 0) throw new Error(`clients fail before any change: ${failures.join('; ')}`)
-  return rounds.flatMap(({ acknowledged }) => acknowledged)
-}
 
 /** kafka1 stops first and cleanly, as for the maintenance in which a change is made. */
 const buildTemplate = async (shape: Shape, folder: string, template: string): Promise<void> => {
-  const cluster = await writeCluster(shape, folder)
-  const { nodes, brokers, formats } = cluster
+  const { cluster, formats } = await writeCluster(shape, folder, [])
+  const { nodes, brokers } = cluster
   const draft = `${template}.draft`
   try {
     await Promise.all(formats.map(({ argv: [program = '', ...args] }) => promisify(execFile)(program, args)))
     // So that the disks have a snapshot of the metadata.
     for (const { file } of brokers) appendFileSync(file, 'metadata.log.max.record.bytes.between.snapshots=2048\n')
     await startNodes(nodes, minutes(5))
-    const acknowledged = await fillDisks(cluster)
+    const acknowledged = await fillTopics(cluster, 2)
     await stopNodes(brokers.slice(0, 1), minutes(1))
     await stopNodes(brokers, seconds(20))
     await stopNodes(nodes, seconds(20))
@@ -267,14 +287,14 @@ const buildTemplate = async (shape: Shape, folder: string, template: string): Pr
   }
 }
 
-/** Returns a stopped cluster, and the records that its clients have written. */
-export const copyCluster = async (shape: Shape, folder: string, tls?: Listener) => {
+/** Returns a stopped cluster with filled disks. */
+export const copyCluster = async (shape: Shape, folder: string, tls?: Listener): Promise<SweepCluster> => {
   const template = path.join(KDR_CACHE_FOLDER, 'outages', `${shape}-${KAFKA_RELEASES[SHAPES[shape].kafka].version}`)
   // The retention would delete the records of an old template.
   if (existsSync(template) && Date.now() - statSync(template).mtimeMs > days(5)) rmSync(template, { recursive: true })
   if (!existsSync(template)) await buildTemplate(shape, folder, template)
-  const cluster: SweepCluster = await writeCluster(shape, folder, tls)
+  const written: string[] = JSON.parse(readFileSync(path.join(template, 'acknowledged.json'), 'utf8'))
+  const { cluster } = await writeCluster(shape, folder, written, tls)
   for (const node of cluster.nodes) execFileSync('cp', ['-aT', path.join(template, node.name), getDisk(node)])
-  const written: readonly string[] = JSON.parse(readFileSync(path.join(template, 'acknowledged.json'), 'utf8'))
-  return { cluster, written }
+  return cluster
 }

@@ -16,20 +16,19 @@ import {
   getDisk,
   getEnvironmentFile,
   PORTS,
+  restartIfRunning,
   type Shape,
   type SweepCluster,
   setProperties,
   toAddress,
 } from './cluster.ts'
+import { near } from './played-cluster.ts'
 
 const ROOMY_DISK = 'size=1g,nr_inodes=1m'
 /** No operator looks at an outage in its first seconds. */
 const SETTLE_MS = seconds(15)
 
 /** Matches if one sentence has both, in either order. */
-const near = (one: string, other: string): RegExp =>
-  new RegExp(`(${one})[^.;]{0,100}(${other})|(${other})[^.;]{0,100}(${one})`, 'i')
-
 const resizeDisk = (disk: string, options: string) => execFileSync('mount', ['-o', `remount,${options}`, disk])
 
 /** Moves the node's data to a file system of its own. */
@@ -66,13 +65,13 @@ const fillingDisk = (
 })
 
 export const growingTopic = (shape: Shape): Change =>
-  fillingDisk({ title: 'a topic outgrows the disk of kafka1', shape }, 'kafka1', 'bytes', ({ connection }) =>
-    runClients(connection, { action: 'grow-topic', partitions: 1, megabytes: 30 }),
+  fillingDisk({ title: 'a topic outgrows the disk of kafka1', shape }, 'kafka1', 'bytes', (cluster) =>
+    runClients(cluster, { action: 'grow-topic', partitions: 1, megabytes: 30 }),
   )
 
 export const manyPartitions = (shape: Shape): Change =>
-  fillingDisk({ title: 'new partitions use up the inodes of kafka1', shape }, 'kafka1', 'inodes', ({ connection }) =>
-    runClients(connection, { action: 'grow-topic', partitions: 40, megabytes: 0 }),
+  fillingDisk({ title: 'new partitions use up the inodes of kafka1', shape }, 'kafka1', 'inodes', (cluster) =>
+    runClients(cluster, { action: 'grow-topic', partitions: 40, megabytes: 0 }),
   )
 
 const writeZnodes = (fate: 'keep' | 'delete') =>
@@ -92,7 +91,7 @@ export const manyZnodes = (shape: Shape): Change => ({
     await writeZnodes('keep')
     const configuredNode = findNode(cluster, 'zk1')
     const undo = () => writeFileSync(getEnvironmentFile(configuredNode), 'OPTIONS=-Xmx512m\n')
-    return { names: [/heap|OutOfMemory/], undo, configuredNode }
+    return { names: [/heap|OutOfMemory/], undo, restart: () => restartIfRunning(configuredNode) }
   },
 })
 

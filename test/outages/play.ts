@@ -1,20 +1,18 @@
 // Plays one change, and judges kdr. The operator reads only what kdr prints, and the judge only what clients get.
-import { existsSync } from 'node:fs'
-import path from 'node:path'
 import { compact } from '../../src/collections.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { IncidentLedger } from '../chaos/ledger.ts'
-import { readLogDir } from '../chaos/segments.ts'
-import type { Change, MadeChange } from './changes.ts'
 import { type ClientAnswer, runClients } from './clients.ts'
-import { listStoppedNodes, startNodes, stopNodes, waitForStarts } from './cluster.ts'
 import { changesCluster, type Play, runKdr, runShellLine } from './kdr.ts'
 import { startMonitoring } from './monitoring.ts'
+import type { MadeChange, PlayedChange, PlayedCluster } from './played-cluster.ts'
 import { listPrintedCommands, namesLoss, type PrintedCommand } from './printed-commands.ts'
 
 /** How many commands the operator runs before the change is undone, and again after that. */
 const MAX_COMMANDS = 5
 const START_TIMEOUT_MS = seconds(60)
+/** A platform that restarts a node by itself pauses longer after each crash. */
+const LAST_START_TIMEOUT_MS = minutes(2)
 
 export interface PlayResult {
   /** `harmless`: the change caused no outage. */
@@ -46,28 +44,27 @@ const quoteNaming = (text: string, { names }: MadeChange): string | undefined =>
   return at === undefined ? undefined : flat.slice(Math.max(0, at - 60), at + 100)
 }
 
-const openJudge = ({ cluster, written, log }: Play) => {
-  const ledger = new IncidentLedger(() =>
-    cluster.brokers.flatMap(({ dataDirs: [disk = ''] }, at) => (existsSync(disk) ? readLogDir(at + 1, disk) : [])),
-  )
+const openJudge = ({ cluster, log }: Play) => {
+  const ledger = new IncidentLedger(() => cluster.readDisks())
   const acknowledge = (ids: readonly string[]) => {
     for (const id of ids) ledger.acknowledged.set(id, toPartition(id))
   }
-  acknowledge(written)
+  acknowledge(cluster.takeAcknowledged())
   let last: ClientAnswer | undefined
 
   /** Lists what is broken: clients that fail, nodes that do not run, and replicas that are not in sync. */
   const listBroken = async (): Promise<readonly string[]> => {
-    const stopped = await listStoppedNodes(cluster.nodes)
-    const stoppedBrokers = cluster.brokers.filter((node) => stopped.includes(node))
-    last = await runClients(cluster.connection, {
+    const { brokers } = await cluster.readState()
+    // A record that is acknowledged later may be missing from this round's read.
+    acknowledge(cluster.takeAcknowledged())
+    last = await runClients(cluster, {
       action: 'work',
-      waitsForReplicas: stoppedBrokers.length === 0,
-      ...(stoppedBrokers.length === cluster.brokers.length && { timeoutSeconds: 1 }),
+      waitsForReplicas: brokers.down === 0,
+      ...(brokers.down === brokers.total && { timeoutSeconds: 1 }),
     })
     acknowledge(last.acknowledged)
-    const down = (await listStoppedNodes(cluster.nodes)).map(({ name }) => `${name} does not run`)
-    const broken = [...down, ...last.failed, ...last.lagging]
+    const { down, dangers } = await cluster.readState()
+    const broken = [...down.map((name) => `${name} does not run`), ...dangers, ...last.failed, ...last.lagging]
     log(`clients: ${broken.join('; ') || 'all work'}`)
     return broken
   }
@@ -82,7 +79,7 @@ const openJudge = ({ cluster, written, log }: Play) => {
    * that now fails twice, so that a restart or a slow machine is not blamed on kdr.
    */
   const findNewFailure = async (): Promise<string | undefined> => {
-    const work = () => runClients(cluster.connection, { action: 'work', waitsForReplicas: false, only: listWorking() })
+    const work = () => runClients(cluster, { action: 'work', waitsForReplicas: false, only: listWorking() })
     const { failed } = await work()
     const [failure] = failed.length === 0 ? [] : (await work()).failed
     log(`clients that worked: ${failure ?? 'all still work'}`)
@@ -93,20 +90,18 @@ const openJudge = ({ cluster, written, log }: Play) => {
 
 type Judge = ReturnType<typeof openJudge>
 
-/** A tool that kdr only names gets the folder of the tools and the address of the brokers. */
-const runPrintedCommand = ({ line }: PrintedCommand, play: Play) => {
-  const { folder, connection } = play.cluster
-  if (line.startsWith('kdr ')) return runKdr(play, line.split(' ').slice(1))
-  const address = line.includes('--bootstrap-') ? '' : ` --bootstrap-server ${connection['bootstrap.servers']}`
-  return runShellLine(play, line.replace(/^kafka-\S+/, `${path.join(folder, 'bin')}/$&${address}`))
-}
-
 /** Runs a command between two rounds of retention and compaction, and lists the harm that kdr has not announced. */
 const tryPrintedCommand = async (command: PrintedCommand, play: Play, judge: Judge): Promise<readonly string[]> => {
+  const { line } = command
+  const run = () => (line.startsWith('kdr ') ? runKdr(play, line.split(' ').slice(1)) : runShellLine(play, line))
+  // Without a broker, there is nothing to compare. The ledger still judges the end.
+  const { brokers } = await play.cluster.readState()
+  if (brokers.down === brokers.total && judge.listWorking().length === 0) return run().then(() => [])
+
   const mayConfigure = judge.listWorking().includes('create topic')
-  const readKept = () => runClients(play.cluster.connection, { action: 'read-kept', mayConfigure })
+  const readKept = () => runClients(play.cluster, { action: 'read-kept', mayConfigure })
   const before = await readKept()
-  await runPrintedCommand(command, play)
+  await run()
   const failure = await judge.findNewFailure()
   const kept = new Set((await readKept()).readable)
   const gone = before.readable.filter((id) => !kept.has(id))
@@ -119,14 +114,25 @@ const tryPrintedCommand = async (command: PrintedCommand, play: Play, judge: Jud
   ])
 }
 
+/** The nodes that are down, and stay so for a while: they were not merely slow. */
+const listStillDown = async (cluster: PlayedCluster): Promise<readonly string[]> => {
+  await cluster.waitForStarts(seconds(15))
+  return (await cluster.readState()).down
+}
+
 /**
  * Follows `Next:` until the cluster is whole or the advice ends, and runs each printed command once. Undoes the change
  * as soon as kdr names it: after the commands of Kafka's tools, and before kdr's own, which may be the restart for it.
+ * Where the undoing alone would heal, a recovery comes first, so that kdr has to act while the cause lasts.
  */
 const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
   const story: string[] = []
   const state = { isWhole: false, isUndone: false, hasActed: false, saidHealthy: false, hasRunSinceUndo: false }
   const tried = new Set<string>()
+  const { cluster } = play
+  let owesRecovery = cluster.healsByItself
+  let { goOn } = made
+  let naming: string | undefined
   const check = async () => {
     state.isWhole = (await judge.listBroken()).length === 0
   }
@@ -137,33 +143,54 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
     for (const command of listPrintedCommands(text)) {
       if (command.line.startsWith('kdr ') !== isOwn || printed.has(command.line)) continue
       printed.add(command.line)
-      story.push(`ran ${command.line.replaceAll(/\S*\/|--bootstrap-server \S+ /g, '')}`)
-      harms.push(...(await tryPrintedCommand(command, play, judge)))
+      const line = isOwn ? command.line : cluster.toShellLine(command.line)
+      const brief = command.line.replaceAll(/\S*\/|--(?:bootstrap-server|context) \S+ | -p '.*/g, '')
+      story.push(`${line === null ? 'left out' : 'ran'} ${brief}`)
+      if (line === null) continue
+      harms.push(...(await tryPrintedCommand({ ...command, line }, play, judge)))
       state.hasActed = true
+      if (cluster.healsByItself && !isOwn) {
+        // The recovery that has asked for this command gets another chance.
+        owesRecovery = !state.isUndone
+        tried.clear()
+      }
       await check()
     }
   }
 
   for (let args: readonly string[] | null = ['diagnose']; args !== null && tried.size < MAX_COMMANDS;) {
-    const { text, ending } = await runKdr(play, args)
+    const { text, ending, hasWaitedInVain } = await runKdr(play, args)
     const verdict = /^Verdict: +([\w-]+)/m.exec(text)?.[1]
     story.push(compact([`${args.filter((word) => !word.includes('/')).join(' ')}: ${ending}`, verdict]).join(', '))
+    const [awaited] = hasWaitedInVain ? await listStillDown(cluster) : []
+    if (awaited !== undefined) harms.push(`a wait has lasted to its limit, though ${awaited} could not come`)
     if (changesCluster(args)) {
       state.hasActed = true
+      owesRecovery = false
       // In a healthy cluster, `kdr recover` only tests a write.
       state.hasRunSinceUndo ||= state.isUndone && /^\S+ (Run \d|Resumed)/m.test(text)
       tried.delete('diagnose')
-      await waitForStarts(play.cluster.nodes, seconds(10))
+      await cluster.waitForStarts(seconds(10))
     }
     tried.add(args.join(' '))
     // Clients have failed before this verdict. It is false only if they still fail after it, and kdr names no cause.
     const claimsHealth = verdict === 'healthy' && !state.saidHealthy && quoteNaming(text, made) === undefined
     if (changesCluster(args) || claimsHealth) await check()
     if (claimsHealth && judge.doClientsFail()) state.saidHealthy = true
+    // More commands would only wait again.
+    if (awaited !== undefined) return { ...state, isCutShort: true, story, harms }
     await runPrinted(text, false)
+    if (goOn !== undefined && changesCluster(args)) {
+      story.push('the platform goes on')
+      await goOn()
+      goOn = undefined
+      owesRecovery = true
+      tried.clear()
+      await check()
+    }
 
-    const naming = state.isUndone || state.isWhole ? undefined : quoteNaming(text, made)
-    if (naming !== undefined) {
+    naming ??= quoteNaming(text, made)
+    if (naming !== undefined && !owesRecovery && !state.isUndone && !state.isWhole) {
       story.push(`undone after "${naming}"`)
       play.log('the operator undoes the change')
       await made.undo()
@@ -176,36 +203,37 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
     // kdr has tested a write, and sees nothing to repair.
     if (state.saidHealthy && verdict === 'healthy' && changesCluster(args)) break
     const advised = readAdvisedCommand(text)
-    const candidates: readonly (readonly string[])[] = compact([advised, ['diagnose']])
+    const candidates: readonly (readonly string[])[] = compact([advised, owesRecovery && ['recover'], ['diagnose']])
     args = candidates.find((words) => !tried.has(words.join(' '))) ?? null
   }
   // If kdr advises no recovery, the restart belongs to the undoing of a setting.
-  const configured = compact([made.configuredNode])
   const needsRestart = !state.isWhole && state.isUndone && !state.hasRunSinceUndo
-  if (needsRestart && configured.length > (await listStoppedNodes(configured)).length) {
-    story.push('restarted by hand')
-    await stopNodes(configured, seconds(30))
-    await startNodes(configured, START_TIMEOUT_MS)
-  }
+  if (needsRestart && (await made.restart?.())) story.push('restarted by hand')
   // A node may need longer than kdr's last command.
+  if (!state.isWhole && state.isUndone) await cluster.waitForStarts(LAST_START_TIMEOUT_MS)
   if (!state.isWhole && (state.isUndone || !state.saidHealthy)) await check()
-  return { ...state, story, harms }
+  return { ...state, isCutShort: false, story, harms }
 }
 
 /** Makes the change, and lets the team look at the outage. Returns it, and a client that has failed only since. */
-const breakAndLook = async (change: Change, play: Play, judge: Judge) => {
+const breakAndLook = async <Cluster extends PlayedCluster>(
+  change: PlayedChange<Cluster>,
+  play: Play<Cluster>,
+  judge: Judge,
+) => {
   const { cluster } = play
-  change.prepare?.(cluster)
+  await change.prepare?.(cluster)
   if (change.isLive) {
-    await startNodes(cluster.nodes, minutes(3))
+    await cluster.start(minutes(5))
     const broken = await judge.listBroken()
     if (broken.length > 0) throw new Error(`broken before the change: ${broken.join('; ')}`)
   }
   let monitoring = change.isLive && play.isMonitored ? await startMonitoring(play) : undefined
   try {
     await monitoring?.waitForBackup()
+    play.log('the change is made')
     const made = await change.make(cluster)
-    if (!change.isLive) await startNodes(cluster.nodes, START_TIMEOUT_MS)
+    if (!change.isLive) await cluster.start(START_TIMEOUT_MS)
     const outage = [...(await judge.listBroken()), ...((await made.runWrongClient?.()) ?? [])]
     judge.handOver()
     if (!play.isMonitored || outage.length === 0 || judge.listWorking().length === 0) return { made, outage }
@@ -218,7 +246,10 @@ const breakAndLook = async (change: Change, play: Play, judge: Judge) => {
   }
 }
 
-export const playChange = async (change: Change, play: Play): Promise<PlayResult> => {
+export const playChange = async <Cluster extends PlayedCluster>(
+  change: PlayedChange<Cluster>,
+  play: Play<Cluster>,
+): Promise<PlayResult> => {
   const judge = openJudge(play)
   const { made, outage, victim } = await breakAndLook(change, play, judge)
   if (outage.length === 0) return { outcome: 'harmless', failures: [], outage, story: [] }
@@ -227,11 +258,11 @@ export const playChange = async (change: Change, play: Play): Promise<PlayResult
 
   // The broker's log shows only recent refusals.
   await made.runWrongClient?.()
-  const { isWhole, isUndone, hasActed, saidHealthy, story, harms } = await followAdvice(play, judge, made)
+  const { isWhole, isUndone, hasActed, saidHealthy, isCutShort, story, harms } = await followAdvice(play, judge, made)
   const lost = judge.countLost()
   const failures = compact([
     saidHealthy && 'healthy while a client fails',
-    !isWhole && (isUndone ? 'Next does not heal after the undo' : 'neither healed nor named'),
+    !isWhole && !isCutShort && (isUndone ? 'Next does not heal after the undo' : 'neither healed nor named'),
     lost > 0 && `${lost} records lost that a disk had`,
     ...harms,
   ])

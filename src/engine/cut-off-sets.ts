@@ -39,6 +39,10 @@ export const listUnseenSets = ({ members }: Survey, sets: readonly CutOffSet[]):
     ({ name }) =>
       !members.known ||
       !members.value.some(
-        ({ workload }) => workload.known && workload.value?.kind === 'StatefulSet' && workload.value.name === name,
+        ({ workload, missingSet }) =>
+          missingSet === undefined &&
+          workload.known &&
+          workload.value?.kind === 'StatefulSet' &&
+          workload.value.name === name,
       ),
   )

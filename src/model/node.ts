@@ -4,7 +4,7 @@
 //
 // An operator in this file is a Kubernetes operator, such as Strimzi.
 
-import { omitUndefined } from '../collections.ts'
+import { omitUndefined, unique } from '../collections.ts'
 import type { Instant, Millis } from '../units.ts'
 import type { Message } from './advice.ts'
 import { type LoggedRefusal, listLockOutKeys } from './client-limits.ts'
@@ -145,8 +145,10 @@ export interface DetachedVolumes {
 /** Kubernetes: volume claim, volume and reclaim policy. Docker: the named volume. */
 export interface VolumeBacking {
   readonly claim: string
-  /** Bound, Pending, Lost, or `STRANDED_PHASE`. Docker's volumes are always Bound. */
+  /** Bound, Pending, Lost, `KEPT_PHASE` or `STRANDED_PHASE`. Docker's volumes are always Bound. */
   readonly phase: string
+  /** With `KEPT_PHASE`: all volumes that name this claim. */
+  readonly kept?: readonly string[]
   /** The name of the volume, or null if the claim has none yet. */
   readonly volume: string | null
   /** `Delete`: the data is deleted together with the claim. */
@@ -424,6 +426,11 @@ export interface ClusterNode {
   /** Why a PodDisruptionBudget does not permit a stop now; null: it does. */
   readonly disruption: Known<string | null>
   readonly workload: Known<NodeWorkload | null>
+  /**
+   * Set if its StatefulSet does not exist. Once that has no pods, `workload` is a stand-in at 0 replicas, and
+   * `isDeclared` says whether kdr can create it from the deployment.
+   */
+  readonly missingSet?: { readonly name: string; readonly hasPods: boolean; readonly isDeclared: boolean }
   /** Set if its workload deletes volume claims: the command that keeps them. */
   readonly retainCommand?: string
   /** Client listeners as `host:port`, as clients inside the platform use them. */
@@ -517,7 +524,14 @@ export const hasUninspectedDisks = (node: ClusterNode): boolean => {
   return isStopped && node.volumes.length > 0 && node.volumes.every(isUninspectedVolume)
 }
 
-const isUninspectedVolume = ({ state, backing }: NodeVolume): boolean => !state.known && backing?.phase === 'Bound'
+const isUninspectedVolume = ({ state, backing }: NodeVolume): boolean =>
+  !state.known && (backing?.phase === 'Bound' || backing?.phase === KEPT_PHASE)
+
+/** The phase of a volume claim that no longer exists, and whose volume a recovery binds again. */
+export const KEPT_PHASE = 'Kept'
+
+export const listKeptVolumeNames = ({ volumes }: Pick<ClusterNode, 'volumes'>): readonly string[] =>
+  unique(volumes.flatMap(({ backing }) => backing?.kept ?? []))
 
 /** The phase of a volume claim whose local volume is on a Kubernetes node that no longer exists. */
 export const STRANDED_PHASE = 'Stranded'

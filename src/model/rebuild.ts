@@ -112,6 +112,25 @@ export interface PlatformObject {
   readonly name: string
 }
 
+export interface MissingSetsQuery {
+  /** The StatefulSets that are missing, or whose volumes have outlived their claims. */
+  readonly sets: readonly string[]
+  /** The kept volumes that the operator has given up. */
+  readonly gone: readonly string[]
+}
+
+/** What it takes to have those StatefulSets again, at 0 replicas and with their volumes. */
+export interface MissingSetsPlan {
+  /** The objects to create, such as `StatefulSet kafka`. */
+  readonly creations: readonly string[]
+  readonly bindings: readonly { readonly volume: string; readonly claim: string }[]
+  /** The command that frees all those volumes for their claims; null: they are free. */
+  readonly bindCommand: string | null
+  /** Why kdr must not begin; null: it may. */
+  readonly problem: KeptVolumes['problem']
+  readonly followUps: readonly Pick<FollowUp, 'text' | 'command'>[]
+}
+
 export interface DeploymentChange {
   /** For example `StatefulSet kafka`, `service kafka-1`, `node kafka1`. */
   readonly what: string

@@ -29,6 +29,7 @@ export interface ScenarioChoices {
   readonly maxStarts?: number
   readonly parallelPods?: boolean
   readonly gone?: readonly (number | string)[]
+  readonly goneVolumes?: readonly string[]
 }
 
 /** The options of a restore before kdr has chosen its store and its backup. */

@@ -20,6 +20,8 @@ import type {
   DeploymentPlan,
   KafkaApplication,
   LackingObject,
+  MissingSetsPlan,
+  MissingSetsQuery,
   OperatorSupport,
   PlatformObject,
   RebuildObstacle,
@@ -576,6 +578,8 @@ export interface RebuildReader {
    * `bad-deployment`. Omitted if the platform has no such objects.
    */
   readonly isInDeployment?: (object: PlatformObject) => boolean
+  /** What `RebuildWriter.createMissingSets` would do. Throws `bad-deployment`. Omitted if there are no StatefulSets. */
+  readonly planMissingSets?: (query: MissingSetsQuery, signal: AbortSignal) => Promise<MissingSetsPlan>
   /** Selects the services of a compose project. Omitted on other platforms. */
   readonly services?: ServiceSelection
   /** Reads and uses an operator's objects. Omitted if the platform has no operators that build clusters. */
@@ -637,6 +641,15 @@ export interface RebuildWriter {
    * it is. Throws `bad-deployment`, also if the files lack one. It exists only together with `isInDeployment`.
    */
   readonly createMissing?: (objects: readonly PlatformObject[], signal: AbortSignal) => Promise<void>
+  /**
+   * Binds the kept volumes, and creates the StatefulSets at 0 replicas with what else is missing of the deployment. It
+   * starts no node, and can be repeated. Returns the objects that the platform has refused, and that no node needs.
+   * Throws `deployment-changed` if it would bind a volume that is not `approved`.
+   */
+  readonly createMissingSets?: (
+    request: MissingSetsQuery & { readonly approved: readonly string[] } & Omit<DeployRequest, 'digest'>,
+    signal: AbortSignal,
+  ) => Promise<readonly string[]>
 }
 
 // An adapter can register what a request is still waiting for. If the request times out, kdr then reports that reason

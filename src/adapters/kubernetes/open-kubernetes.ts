@@ -47,6 +47,7 @@ import { execInPod } from './network/exec.ts'
 import { checkKubePermissions } from './permissions.ts'
 import { podChangedError, startNodePod, stopNodePod } from './pod-writes.ts'
 import { getClaimsFingerprint, openPodInspector, type PodInspector } from './read/inspector.ts'
+import { listRoster } from './read/missing-sets.ts'
 import { getNetworkIdentity, listPodAddresses, readPodNodes } from './read/nodes.ts'
 import { applyOwnSettings } from './read/own-settings.ts'
 import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
@@ -58,13 +59,12 @@ import {
   getOrdinalRange,
   getRolesOfPod,
   listDeclaredPods,
-  listExpectedPods,
   parseRoleSelectors,
   type RoleSelectors,
 } from './read/roster.ts'
 import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
 import { identifyManifests } from './read/unlabelled.ts'
-import { readKubeManifests } from './rebuild/manifests.ts'
+import { openManifestReader, readKubeManifests } from './rebuild/manifests.ts'
 import { type KubeRebuild, openKubeRebuild } from './rebuild/open-rebuild.ts'
 import { findRegistryReplicas } from './registry-replicas.ts'
 import { openStrimziDeclarations } from './strimzi/entity-operator.ts'
@@ -137,7 +137,7 @@ const readRosterEntry = async (
   signal: AbortSignal,
 ) => {
   const snapshot = await takeKubeSnapshot(client, signal)
-  const roster = new Map(listExpectedPods(snapshot, roleSelectors).map((entry) => [entry.name, entry]))
+  const roster = new Map(listRoster(snapshot, roleSelectors, client.namespace).map((entry) => [entry.name, entry]))
   const entry = roster.get(name)
   if (entry === undefined) throw noSuchNodeError(cluster, name, roster.keys())
   return { entry, snapshot, claims: getClaimsFingerprint(entry, snapshot) }
@@ -408,7 +408,9 @@ export const openKubernetes = (given: KubernetesSettings): PlatformReader & Plat
     (signal): Promise<unknown> => reader.members(signal),
     settings.listeners,
   )
-  const opened = { ...settings, roleSelectors: parseRoleSelectors(settings.selectors, settings.readSavedNodes) }
+  const readManifests = openManifestReader(settings.deployment ?? [], client.namespace)
+  const roleSelectors = parseRoleSelectors(settings.selectors, settings.readSavedNodes, readManifests)
+  const opened = { ...settings, roleSelectors }
   const rebuild = openKubeRebuild({ client, selectors: opened.roleSelectors }, inspector, settings.deployment)
   const declared = openStrimziDeclarations(client, settings, (signal): Promise<unknown> => reader.members(signal))
   const reader = createKubeReader(client, opened, inspector, listener, rebuild, declared.onRoster)

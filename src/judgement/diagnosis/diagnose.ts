@@ -24,6 +24,7 @@ import { getZooKeeperView } from '../survey-views.ts'
 import { applyCauses } from './apply-causes.ts'
 import { listUncheckedCoordinators } from './coordinators.ts'
 import { buildProblemDiagnosis, type EvaluatedRule, listOpenQuestions } from './incidents.ts'
+import { addMissingSets } from './missing-sets.ts'
 import { explainMissingSetting } from './missing-settings.ts'
 import { buildDiagnosisFacts, type DiagnosisContext, type DiagnosisFacts, type DiagnosisTableRule } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
@@ -199,7 +200,7 @@ export const createDiagnoser =
   (table: DiagnosisTable) =>
   (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
     const facts = buildDiagnosisFacts(survey, context)
-    const diagnosis = applyCauses(addFullDisks(createRuleMatcher(table)(facts), survey), facts)
+    const diagnosis = addMissingSets(applyCauses(addFullDisks(createRuleMatcher(table)(facts), survey), facts), survey)
     const down = diagnosis.verdict === 'single-broker' || diagnosis.verdict === 'multi-broker' ? diagnosis.brokers : []
     const notes = !hasFacts(survey, 'members')
       ? []

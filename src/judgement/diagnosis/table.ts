@@ -5,6 +5,7 @@ import type { StepResolution } from '../../engine/step.ts'
 import { DEPENDENCY_LAYERS, type Diagnosis, type Survey } from '../../model/survey.ts'
 import { clientsAtRiskRule } from './at-risk.ts'
 import { falseHealthRule } from './false-health.ts'
+import { orphanedPodsRule } from './missing-sets.ts'
 import { rejectedSettingsRule } from './rejected-settings.ts'
 import type { DiagnosisRule, DiagnosisTableRule } from './rules.ts'
 import { applicationFailureRule, connectFailureRule } from './services.ts'
@@ -59,9 +60,14 @@ export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): 
   return {
     // A restore can only be resumed once the problems before its rule are repaired. Trimmed replicas come last, because
     // the diagnosis names them beside any other problem.
-    rows: [...general, ...scenarioRules, falseHealthRule, unfinishedRestoreRule, trimmedReplicaRule].sort(
-      (one, other) => getRuleRank(one) - getRuleRank(other),
-    ),
+    rows: [
+      ...general,
+      ...scenarioRules,
+      falseHealthRule,
+      orphanedPodsRule,
+      unfinishedRestoreRule,
+      trimmedReplicaRule,
+    ].sort((one, other) => getRuleRank(one) - getRuleRank(other)),
     decisions: new Map(scenarios.flatMap(({ id, diagnosis }) => (diagnosis ? [[id, diagnosis.applies]] : []))),
     scenariosWithBrokerFlag: new Set(
       scenarios.flatMap(({ id, verdict, flags }) => ('broker' in flags && verdict === 'single-broker' ? [id] : [])),

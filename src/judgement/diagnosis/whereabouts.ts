@@ -6,6 +6,7 @@ import { isKnownAs, valueOrSafeChoice } from '../../model/known.ts'
 import { formatLocation, hasMoved, type Whereabouts } from '../../model/location.ts'
 import { NO_RECOVERY } from '../../model/recovery.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
+import { canStartOnKeptDisks } from './missing-sets.ts'
 
 const listBrokerNodes = ({ members }: Survey) =>
   valueOrSafeChoice(members, []).filter(({ roles }) => roles.includes('broker'))
@@ -45,6 +46,7 @@ export const addWhereabouts = (diagnosis: Diagnosis, survey: Survey, where: Wher
   const isEmpty = diagnosis.verdict === 'unknown' && survey.members.known && listBrokerNodes(survey).length === 0
   if (!hasMoved(where)) return isLost || isEmpty ? { ...diagnosis, where } : diagnosis
   // Volumes that have outlived their cluster show that it has been here.
-  const hasKeptVolumes = valueOrSafeChoice(survey.volumes, []).some(({ outlivedCluster }) => outlivedCluster)
+  const hasKeptVolumes =
+    canStartOnKeptDisks(survey) || valueOrSafeChoice(survey.volumes, []).some(({ outlivedCluster }) => outlivedCluster)
   return { ...((isLost && !hasKeptVolumes) || isEmpty ? doubtLoss(diagnosis, where) : diagnosis), where }
 }

@@ -88,6 +88,19 @@ const checkOwner: NodeCheck = (_, node) => {
  */
 export const noToolManagesNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => defineNodeGuard('OWNER', checkOwner)
 
+/** Refuses to create objects of a cluster if such a tool manages one of its nodes (OWNER). */
+export const noToolManagesClusterGuard = <T>(): Guard<T> =>
+  defineGuard({
+    name: 'OWNER',
+    needs: ['members'],
+    forceUnread: FORCE_AS_STOP,
+    check: ({ members }) =>
+      members.value
+        .filter(({ volumes }) => volumes.length > 0)
+        .map(checkUnmanaged)
+        .find((refusal) => refusal !== null) ?? null,
+  })
+
 const checkDisruptionBudget: NodeCheck = (now, node, target) => {
   const { disruption, state } = node
   // A stopped node cannot be disrupted.

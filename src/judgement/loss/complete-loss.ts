@@ -8,7 +8,8 @@ import { hasLoadModeConfigs, isInfrastructureTopic, parseAclKey } from '../../mo
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { isFenceMarker } from '../../model/fence-acls.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
-import type { ClusterNode, NodeVolume } from '../../model/node.ts'
+import { type ClusterNode, listKeptVolumeNames, type NodeVolume } from '../../model/node.ts'
+import type { UnusedVolume } from '../../model/rebuild.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { listReporterTopics } from '../../model/tool-topics.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
@@ -102,7 +103,7 @@ const checkVolumeLost = (
     return state.value === 'intact'
       ? dataKept(`${path} of ${node.name}${claim} has its data`, adviseOnKeptDisk(now))
       : null
-  if (isDeclaredGone(node, declared)) return null
+  if (isDeclaredGone(node, declared) || backing?.kept?.every((name) => declared.goneNodes.includes(name))) return null
   const goneHint = adviseGivingUpUnseenNodes(now, declared)
   const instead = advise`${asNext(state.hint ?? advise`mount or attach it again, then ${adviseRecovery(now)}`)}; ${goneHint}`
   return dataUnseen(`kdr cannot tell whether ${path} of ${node.name}${claim} is lost: ${state.why}`, instead)
@@ -130,6 +131,16 @@ const REBIND_ADVICE =
   'Without one, do not apply the Kafka resource as it is: it needs its old cluster id ' +
   '(docs/reference/strimzi.md has the steps)'
 
+/** On Kubernetes, a recovery binds all kept volumes. If no node is left, it needs the manifests to know whose they are. */
+const adviseOnUnusedVolume = (now: SurveyWith<'members'>, { name, giveBack }: UnusedVolume): Message => {
+  const nodes = listDataNodes(now)
+  if (nodes.flatMap(listKeptVolumeNames).includes(name))
+    return advise`start the cluster on its volumes: ${kdr('recover')}`
+  return nodes.length === 0 && now.target.platform === 'kubernetes'
+    ? advise`name the manifests of the cluster, and kdr starts it on its volumes: ${kdr('recover', '--deployment', 'PATH')}`
+    : advise`give it back to its node: ${giveBack}; then ${adviseRecovery(now)}`
+}
+
 /** Returns a verdict if a volume that no node uses may still have data, and null otherwise. */
 const checkUnusedVolumes = (
   now: SurveyWith<'members'>,
@@ -146,14 +157,15 @@ const checkUnusedVolumes = (
   if (first === undefined) return null
 
   const others = mayHaveData.length === 1 ? '' : `, and ${mayHaveData.length - 1} more`
+  const unproven = mayHaveData.flatMap(({ name, state }) => (state.known ? [] : [name]))
   const goneHint = first.state.known
     ? ''
-    : advise`; if it has no data: ${formatGoneCommand([...gone, ...goneNodes, first.name])}`
+    : advise`; if ${unproven.length === 1 ? 'it has' : 'they have'} no data: ${formatGoneCommand([...gone, ...goneNodes, ...unproven])}`
   // `outlivedCluster` marks a volume whose Strimzi cluster was deleted, and `giveBack` says how to bind a volume again.
   const advice =
     first.outlivedCluster === true
-      ? `${REBIND_ADVICE}${first.state.known ? '' : `. If Strimzi did not run it: ${first.giveBack}`}`
-      : advise`give it back to its node: ${first.giveBack}; then ${adviseRecovery(now)}`
+      ? advise`${REBIND_ADVICE}${first.state.known ? '' : advise`. If Strimzi did not run it, ${adviseOnUnusedVolume(now, first)}`}`
+      : adviseOnUnusedVolume(now, first)
   const instead = advise`${asNext(advice)}${goneHint}`
 
   return (first.state.known ? dataKept : dataUnseen)(

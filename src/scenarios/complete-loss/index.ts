@@ -2,6 +2,7 @@
 // This file has its diagnosis rules, flags and drill. steps.ts lists its steps.
 import { RESTORE_RTO_MS } from '../../backup/restore/forecast.ts'
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
+import { onlyDisksLeftRule } from '../../judgement/diagnosis/missing-sets.ts'
 import {
   type DiagnosisRule,
   doesBrokerAnswer,
@@ -152,7 +153,7 @@ export const completeLossScenario: Scenario = {
     '--cluster prod --in-cluster --workers 4 --image registry.example/kdr:0.11.0 --offsets mapped',
     '--cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
-  diagnosis: { rules: [keptVolumesRule, allDisksLostRule], applies: decideOnRebuild },
+  diagnosis: { rules: [onlyDisksLeftRule, keptVolumesRule, allDisksLostRule], applies: decideOnRebuild },
   example: (now) => projectEverythingLost(now),
   // kdr needs all its permissions on the platform, or those to create the Kubernetes resources that a backup has.
   need: ({ rebuild }) => (rebuild?.fromBackup === undefined ? 'everything' : 'saved-resources'),

@@ -45,6 +45,7 @@ import {
   reportRemainingOverrides,
 } from '../../steps/partitions/unclean-election.ts'
 import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
+import { createMissingSets } from '../../steps/rebuild/missing-sets.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 import { watchNodes, wireVerification } from '../shared/tasks.ts'
 
@@ -57,7 +58,7 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
   const watchedNodes = { brokers: () => (outage.valueOrNull() === null ? null : proof.through()), gone, priorProblems }
 
   return watchNodes(watchedNodes, {
-    inspectDisks: [createCutOffSets(), inspectBrokerDisks()],
+    inspectDisks: [createCutOffSets(), createMissingSets(options.goneVolumes), inspectBrokerDisks()],
     findBrokers: outage.step,
     recordState: [
       decisions.snapshot.step,

@@ -16,6 +16,7 @@ import type { RunEvent } from '../../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../../engine/outcome.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
+import { isSetBeingDeleted } from '../../judgement/diagnosis/missing-sets.ts'
 import { listWaitingBrokers } from '../../judgement/plans/start-order.ts'
 import { isLostLastLeader } from '../../judgement/plans/unclean-election.ts'
 import { describeDifferingLists, mayTestRegistry } from '../../judgement/schema-registry.ts'
@@ -189,6 +190,10 @@ const maySettle = ({
 const awaitsSessionEnd = ({ survey, diagnosis: { verdict, brokers } }: DiagnosedState): boolean =>
   verdict === 'single-broker' && brokers.some((broker) => isLostLastLeader(survey, broker))
 
+/** Tells whether kdr can recover only once the platform has finished a deletion, which may take minutes. */
+export const awaitsDeletion = ({ survey, action, openRun }: DiagnosedState): boolean =>
+  action === null && openRun?.mayWork !== true && isSetBeingDeleted(survey)
+
 /** Diagnoses the cluster, and repeats that while it may settle and its state still changes. */
 const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopDeps<State>): Promise<State> => {
   const began = deps.now()
@@ -198,8 +203,8 @@ const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopD
     const [key, now] = [`${computeStateKey(state)} ${countMissingReplicas(state.survey)}`, deps.now()]
     if (!seenStates.has(key)) changedAt = now
     seenStates.add(key)
-    const isSettled = !maySettle(state) && !awaitsSessionEnd(state)
-    if (isSettled || now - changedAt >= SETTLE_MS.unchanged || now - began >= SETTLE_MS.total) return state
+    const isSettled = (!maySettle(state) && !awaitsSessionEnd(state)) || now - changedAt >= SETTLE_MS.unchanged
+    if ((isSettled && !awaitsDeletion(state)) || now - began >= SETTLE_MS.total) return state
     await deps.wait(SETTLE_MS.poll, state)
   }
 }

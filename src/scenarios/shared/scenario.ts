@@ -97,6 +97,8 @@ export interface RecoveryOptions {
   readonly ifStalled?: boolean
   /** Brokers that will not come back: kdr moves their replicas to others. */
   readonly gone: readonly number[]
+  /** Kept volumes that are not to be bound again. */
+  readonly goneVolumes?: readonly string[]
   /** The most brokers that start together. There is no limit by default. */
   readonly maxStarts?: number
   /** True if kdr may recreate an OrderedReady StatefulSet only to start its brokers in groups. */

@@ -16,6 +16,7 @@ import { repairAndStartBroker, repairFailedLogDirs } from '../../steps/disks/rep
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
+import { createMissingSets } from '../../steps/rebuild/missing-sets.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 import { prepareBrokerRecovery, watchNodes } from '../shared/tasks.ts'
 
@@ -46,6 +47,7 @@ export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSour
 
   return {
     ...inspections,
+    findBroker: [createMissingSets(options.goneVolumes), inspections.findBroker],
     classifyFailure: classifyBrokerFailure({ ...brokerInputs, mayStopSilent }),
     ...watchNodes(watchedNodes, {
       checkOperator: ensureOperatorCreatesPods('operator', brokerInputs.disks),

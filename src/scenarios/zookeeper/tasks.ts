@@ -38,6 +38,7 @@ import { compareSnapshotWithDisks } from '../../steps/quorum/snapshot.ts'
 import { confirmFailedQuorum } from '../../steps/quorum/stopped-nodes.ts'
 import { repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
+import { createMissingSets } from '../../steps/rebuild/missing-sets.ts'
 import { warnOfOldDisks } from '../../steps/rebuild/old-disks.ts'
 import { skipSchemaIdsAfterLoss } from '../../steps/registry/cut-topic.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
@@ -52,7 +53,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
   const { failedQuorum: quorum, disks } = inputs
 
   return {
-    findFailure: quorum.step,
+    findFailure: [createMissingSets(options.goneVolumes), quorum.step],
     saveEvidence: captureQuorumEvidence(inputs).step,
     confirmFailure: decisions.confirmed.parts,
     inspectBrokers: [

@@ -22,7 +22,8 @@ const REPAIRS = `
   abort-transactions accept-failover accept-loss accept-unfenced allow-connect-reads cancel-leaderless-moves
   cancel-moves clear-leftovers commit-groups compact-schemas-topic
   confirm-connect-stopped confirm-streams-state copy-longer-replicas copy-replicas copy-schemas
-  copy-topic-settings create-empty-topics create-uncopied-topics delete-returned-filler elect-beside-lost elect-preferred
+  copy-topic-settings create-empty-topics create-missing-sets
+  create-uncopied-topics delete-returned-filler elect-beside-lost elect-preferred
   empty-foreign-member end-moves first-commit-groups first-delete-returned-filler first-restore-unknown-configs
   grow-volume import-schemas
   install-metadata-log leave-damaged-copies leave-out-stranded lift-cancelled-throttle lift-leftover-throttle

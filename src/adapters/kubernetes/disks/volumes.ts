@@ -14,7 +14,14 @@ import {
   type ZooKeeperContent,
 } from '../../../model/disks.ts'
 import { isKnownAs, type Known, known, unknown, valueOrSafeChoice } from '../../../model/known.ts'
-import { type NodeVolume, parsePodOrdinal, STRANDED_PHASE, type VolumeBacking } from '../../../model/node.ts'
+import {
+  KEPT_PHASE,
+  type NodeVolume,
+  parsePodOrdinal,
+  STRANDED_PHASE,
+  type VolumeBacking,
+} from '../../../model/node.ts'
+import { getKeptClaimName, isGivenUp } from '../read/missing-sets.ts'
 import { buildClaimName, type ExpectedPod, getContainerEnv, getPodTemplate } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
 import { findByName, listVisibleObjects } from '../resources.ts'
@@ -148,7 +155,7 @@ const isStranded = (entry: ExpectedPod, kubeNode: string | null, { nodes }: Kube
 
 /**
  * Returns the backing of a data mount: its claim's phase and the volume behind it. For a deleted claim, it names the
- * volume that was kept, if any. kdr adds the phases Missing, Released, Terminating, Stranded and Unknown.
+ * volume that was kept, if any. kdr adds the phases Missing, Released, Kept, Terminating, Stranded and Unknown.
  */
 export const getClaimBacking = (
   entry: ExpectedPod,
@@ -159,8 +166,11 @@ export const getClaimBacking = (
   const { claims, volumes } = snapshot
   const claim = findByName(claims, name)
   const bound = findByName(volumes, claim?.spec?.volumeName)
-  const [released] = claim === undefined ? listReleasedVolumes(name, namespace, snapshot) : []
-  const volume = bound ?? released
+  const kept = (entry.keptVolumes ?? []).filter((each) => getKeptClaimName(each) === name)
+  const released = (claim === undefined ? listReleasedVolumes(name, namespace, snapshot) : []).find(
+    (each) => !isGivenUp(entry.statefulSet, each),
+  )
+  const volume = bound ?? kept[0] ?? released
   const phase = claim === undefined ? getAbsentClaimPhase(snapshot, released) : getClaimPhase(claim)
   const node = findVolumeKubeNode(volume, snapshot)
 
@@ -170,6 +180,7 @@ export const getClaimBacking = (
     volume: claim?.spec?.volumeName ?? volume?.metadata?.name ?? null,
     reclaim: volume?.spec?.persistentVolumeReclaimPolicy ?? null,
     node,
+    ...(kept.length > 0 && { phase: KEPT_PHASE, kept: kept.map(({ metadata }) => metadata?.name ?? '') }),
   }
 }
 
@@ -310,6 +321,8 @@ const getStateFromBacking = (
     )
   if (backing?.phase === 'Missing' || backing?.phase === 'Released')
     return known('gone', 'PersistentVolumeClaims: there is no such volume claim')
+  if (backing?.phase === KEPT_PHASE)
+    return unknown(`its volume ${backing.volume} has outlived its claim`, 'PersistentVolumes', kdr('recover'))
   if (backing?.phase === 'Lost') return known('gone', 'PersistentVolumeClaims: it is Lost: its volume no longer exists')
   if (backing?.phase === STRANDED_PHASE) return unknown(`its Kubernetes node ${backing.node} no longer exists`, 'Nodes')
   return unknown(why, 'reading its disk')

@@ -309,6 +309,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     nodeTrouble: findKubeNodeProblem(kubeNode, snapshot.nodes),
     disruption: pod === null ? known(null, API_SOURCE) : checkDisruptionBudgets(pod, snapshot.budgets),
     workload,
+    ...(entry.missingSet && { missingSet: entry.missingSet }),
     ...(deletesClaims && { retainCommand: formatRetainCommand(context.client, knownWorkload.name) }),
     addresses: listPodAddresses(getNetworkIdentity(entry, namespace), roles, container),
     volumes,

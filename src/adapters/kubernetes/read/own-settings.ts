@@ -11,20 +11,21 @@ import { UNKNOWN_TEXT } from '../../nodes/start-command.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPod } from '../network/exec.ts'
-import { getResource, listVisibleObjects } from '../resources.ts'
+import type { KubeManifest } from '../objects.ts'
+import { findByName, getResource, listVisibleObjects } from '../resources.ts'
+import { listRoster } from './missing-sets.ts'
 import { findKubeletProblem } from './placement.ts'
 import { getMainContainer, getPodIncarnation, getPodName, readPodLog } from './pods.ts'
 import {
   type ExpectedPod,
   getPodTemplate,
   identifyPod,
-  listExpectedPods,
   matchesObjectSelector,
   type RoleSelectors,
   toVariables,
 } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
-import { identifyWorkloads } from './unlabelled.ts'
+import { identifyManifests, identifyWorkloads } from './unlabelled.ts'
 
 /** The only settings that kdr reads out of the pod, because the rest of the file may have passwords. */
 const KEYS = [
@@ -190,6 +191,7 @@ const readOwnSettings = async (
 export const createRosterReader = (client: KubeClient, timeoutMs: Millis) => {
   const settingsByPod = new Map<string, ProcessEvidence>()
   const retryAt = new Map<string, number>()
+  let hasReadManifests = false
   const withTimeout = (signal: AbortSignal) => AbortSignal.any([signal, systemClock.deadline(timeoutMs)])
 
   const readSettingsOnce = async (pod: V1Pod, signal: AbortSignal): Promise<ProcessEvidence | null> => {
@@ -202,7 +204,7 @@ export const createRosterReader = (client: KubeClient, timeoutMs: Millis) => {
   }
 
   const readRoster = async (snapshot: KubeSnapshot, selectors: RoleSelectors, signal: AbortSignal) => {
-    const roster = listExpectedPods(snapshot, selectors)
+    const roster = listRoster(snapshot, selectors, client.namespace)
     const toRead = roster.filter((entry) => hasGuessedRoles(entry) && findKubeletProblem(entry, snapshot) === null)
     await Promise.all(toRead.map(({ pod }) => pod && readSettingsOnce(pod, signal)))
     return applyOwnSettings(roster, settingsByPod, selectors)
@@ -226,6 +228,15 @@ export const createRosterReader = (client: KubeClient, timeoutMs: Millis) => {
         return (await Promise.all(pods.map((pod) => readSettingsOnce(pod, signal)))).find(Boolean) ?? null
       },
     })
-    return hasFoundMore ? readRoster(snapshot, selectors, signal) : roster
+    // The same holds for the StatefulSets that only the deployment still has.
+    const identifiedBefore = selectors.identified.length
+    const isMissing = ({ kind, metadata }: KubeManifest) =>
+      kind === 'StatefulSet' && findByName(snapshot.statefulSets, metadata.name) === undefined
+    if (!hasReadManifests && snapshot.statefulSets.known && selectors.readManifests().some(isMissing)) {
+      await identifyManifests(selectors, selectors.readManifests(), client.namespace)
+      hasReadManifests = true
+    }
+    const isRosterOld = hasFoundMore || selectors.identified.length > identifiedBefore
+    return isRosterOld ? readRoster(snapshot, selectors, signal) : roster
   }
 }

@@ -1,15 +1,22 @@
 // Decides which pods are nodes of the Kafka cluster. It parses label selectors, derives each pod's roles from them, and
 // builds the roster: the list of all pods that the cluster should have, including those that are missing.
 
-import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import type {
+  V1Container,
+  V1Deployment,
+  V1LabelSelector,
+  V1PersistentVolume,
+  V1Pod,
+  V1StatefulSet,
+} from '@kubernetes/client-node'
 import { compareNames } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import { known } from '../../../model/known.ts'
-import type { NodeIdentification, NodeRole, PodSelectors, SavedNode } from '../../../model/node.ts'
-import { formatDuration } from '../../../units.ts'
+import type { ClusterNode, NodeIdentification, NodeRole, PodSelectors, SavedNode } from '../../../model/node.ts'
+import { formatDuration, hours } from '../../../units.ts'
 import { hasKafkaRole, type NodeEnvironment } from '../../nodes/environment.ts'
 import { identifyNode, type NodeIdentity } from '../../nodes/identify.ts'
-import { getDeclaredReplicas } from '../objects.ts'
+import { getDeclaredReplicas, type KubeManifest } from '../objects.ts'
 import { getControllerRef, listVisibleObjects } from '../resources.ts'
 import { describeMissingPod, listStrimziNodes, type StrimziNode, withSettingsAsEnv } from '../strimzi/pod-sets.ts'
 import { computeMinReadyLeft, getMinReadyDelay } from './min-ready.ts'
@@ -120,6 +127,8 @@ export interface RoleSelectors {
   readonly toSave: Map<string, SavedNode | null>
   /** Reads the nodes that an earlier kdr has saved in the backup store. It never rejects. */
   readonly readSavedNodes: () => Promise<readonly SavedNode[]>
+  /** Returns the objects of the deployment, or none if its files cannot be read. */
+  readonly readManifests: () => readonly KubeManifest[]
 }
 
 /** The labels that name a release. Older charts use the last one. */
@@ -169,11 +178,13 @@ const DEFAULT_SELECTORS: Readonly<Record<NodeRole, readonly string[]>> = {
 export const parseRoleSelectors = (
   configured: PodSelectors,
   readSavedNodes: RoleSelectors['readSavedNodes'] = async () => [],
+  readManifests: RoleSelectors['readManifests'] = () => [],
 ): RoleSelectors => ({
   configured: Object.keys(configured),
   identified: [],
   toSave: new Map(),
   readSavedNodes,
+  readManifests,
   releases: configured.release?.split(',').map((name) => name.trim()),
   roles: (Object.keys(DEFAULT_SELECTORS) as NodeRole[]).flatMap((role) => {
     const configuredSelector = configured[role]
@@ -291,6 +302,9 @@ export interface ExpectedPod {
   /** Set if a StrimziPodSet creates the pod. */
   readonly strimzi?: StrimziNode
   readonly absent: PodWaitReason | null
+  readonly missingSet?: NonNullable<ClusterNode['missingSet']>
+  /** The volumes of its StatefulSet that have outlived their claims, and that a recovery binds again. */
+  readonly keptVolumes?: readonly V1PersistentVolume[]
 }
 
 /** Returns the template from which the node's pod is created. */
@@ -333,7 +347,7 @@ export const getOrdinalRange = ({ spec }: V1StatefulSet) => ({
 })
 
 /** Lists the ordinals of a StatefulSet with this number of replicas. By default, that is its current number. */
-const listOrdinals = (
+export const listOrdinals = (
   statefulSet: V1StatefulSet,
   replicas = getOrdinalRange(statefulSet).replicas,
 ): readonly number[] => Array.from({ length: replicas }, (_, at) => getOrdinalRange(statefulSet).first + at)
@@ -428,8 +442,19 @@ const toAbsentEntry = (
 }
 
 /**
- * Returns an entry for each node of a StatefulSet that has no pod. Three things show that a node should exist: the
- * number of replicas, a volume claim with its ordinal, and its name in the settings of the quorum.
+ * The annotation with the ordinals that a StatefulSet is to have again, after kdr has created it at 0 replicas. Nothing
+ * else shows a broker that has lost its volume. It counts for a day, so that it outlasts no later scale-down.
+ */
+export const AWAITED_PODS_ANNOTATION = 'kdr.dev/awaited-pods'
+
+const listAwaitedOrdinals = ({ metadata }: V1StatefulSet): readonly number[] =>
+  Date.now() - new Date(metadata?.creationTimestamp ?? Date.now()).getTime() < hours(24)
+    ? (metadata?.annotations?.[AWAITED_PODS_ANNOTATION]?.match(/\d+/g) ?? []).map(Number)
+    : []
+
+/**
+ * Returns an entry for each node of a StatefulSet that has no pod. These things show that a node should exist: the
+ * number of replicas, a volume claim with its ordinal, its name in the settings of the quorum, and kdr's annotation.
  */
 const listAbsentEntries = (
   statefulSet: V1StatefulSet,
@@ -453,6 +478,7 @@ const listAbsentEntries = (
     ...listOrdinals(statefulSet, isScaledDownRegistry ? 1 : 0),
     ...desiredOrdinals,
     ...ordinalsWithClaims,
+    ...listAwaitedOrdinals(statefulSet),
     ...listPeerOrdinals(statefulSet, getTemplateContainer(statefulSet)),
   ])
 

@@ -47,15 +47,10 @@ import { askThroughOutages, createPodStartCheck, type RebuildWait } from './wait
 const UNBOUND_PHASES = ['Released', 'Available', 'Failed']
 const VOLUMES_SOURCE = 'PersistentVolumes'
 
-/**
- * Returns the command that makes a volume available to a new claim with the old name, which the StatefulSet creates.
- * The name stays on the volume, so that no other claim gets it.
- */
-const formatRebindCommand = (client: KubeClient, { metadata, spec }: V1PersistentVolume): string => {
-  const retainField =
-    spec?.persistentVolumeReclaimPolicy === 'Retain' ? '' : '"persistentVolumeReclaimPolicy":"Retain",'
-  const patch = `{"spec":{${retainField}"claimRef":{"uid":null,"resourceVersion":null}}}`
-  return formatClientKubectl(client, `patch pv ${metadata?.name} --type merge -p '${patch}'`, 'cluster')
+/** Returns the command that frees these volumes. Each keeps the name of its claim, so that no other claim gets it. */
+export const formatBindCommand = (client: KubeClient, volumes: readonly string[]): string => {
+  const patch = '{"spec":{"persistentVolumeReclaimPolicy":"Retain","claimRef":{"uid":null,"resourceVersion":null}}}'
+  return formatClientKubectl(client, `patch pv ${volumes.join(' ')} --type merge -p '${patch}'`, 'cluster')
 }
 
 type UnboundVolume = UnusedVolume & { readonly claim: string }
@@ -79,7 +74,7 @@ const toUnboundVolume = (client: KubeClient, volume: V1PersistentVolume, isOurs:
           `no StatefulSet is left to show whether volume claim ${claim} belonged to this cluster`,
           VOLUMES_SOURCE,
         ),
-    giveBack: formatRebindCommand(client, volume),
+    giveBack: formatBindCommand(client, [metadata?.name ?? '']),
   }
 }
 
@@ -268,7 +263,7 @@ const applyWithMark = async (
  * Waits until the API server serves a manifest's kind, which takes a moment after its CustomResourceDefinition was
  * applied. A timeout is ignored here, because `applyLikeKubectl` then reports the unknown kind.
  */
-const waitForKindServed = (
+export const waitForKindServed = (
   client: KubeClient,
   manifest: KubeManifest,
   wait: RebuildWait,

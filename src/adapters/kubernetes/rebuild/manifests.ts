@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { FAILSAFE_SCHEMA, loadAll, Type, YAMLException } from 'js-yaml'
 import { isNumeric } from '../../../collections.ts'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import type { Message } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { decodeText } from '../../../model/formats/text.ts'
@@ -266,4 +266,18 @@ export const readKubeManifests = (paths: readonly string[], namespace: string): 
   return groupByApplyStage([
     ...new Map(manifests.map((manifest) => [getObjectKey(manifest), manifest])).values(),
   ]).flat()
+}
+
+/** Returns a function that reads the manifests once. A wrong file must not fail a diagnosis: `kdr doctor` reports it. */
+export const openManifestReader = (paths: readonly string[], namespace: string): (() => readonly KubeManifest[]) => {
+  let manifests: readonly KubeManifest[] | undefined
+  return () => {
+    try {
+      manifests ??= readKubeManifests(paths, namespace)
+    } catch (error) {
+      if (!hasCode(error, 'bad-deployment')) throw error
+      manifests = []
+    }
+    return manifests
+  }
 }

@@ -1,8 +1,9 @@
 // Creates objects of the deployment that no longer exist. It changes no object that does.
-import type { V1StatefulSet } from '@kubernetes/client-node'
+
 import type { PlatformObject } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
 import type { KubeManifest } from '../objects.ts'
+import { toStandIn } from '../read/missing-sets.ts'
 import { createLikeKubectl } from './apply.ts'
 import { badDeploymentError, readKubeManifests } from './manifests.ts'
 
@@ -15,11 +16,8 @@ export const findManifest = (
     ({ metadata, ...each }) => each.kind === kind && metadata.name === name && metadata.namespace === namespace,
   )
 
-/** A StatefulSet is created with no replicas, so that no node starts before kdr has read the disks. */
-const withoutPods = (manifest: KubeManifest): KubeManifest => {
-  const scaled = { ...manifest, spec: { ...(manifest as V1StatefulSet).spec, replicas: 0 } }
-  return manifest.kind === 'StatefulSet' ? scaled : manifest
-}
+const withoutPods = (manifest: KubeManifest): KubeManifest =>
+  manifest.kind === 'StatefulSet' ? (toStandIn(manifest) as KubeManifest) : manifest
 
 /** Creates those of the objects that do not exist. Throws `bad-deployment` before any change if the files lack one. */
 export const createMissingObjects = async (

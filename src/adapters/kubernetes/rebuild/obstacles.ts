@@ -22,7 +22,7 @@ const nameIfRequired = (kind: string, { name, optional }: PodObjectReference): s
   name && optional !== true ? `${kind} ${name}` : null
 
 /** Lists the objects without which the pod does not start. In a manifest, any field may be null. */
-const listRequiredObjects = (spec: V1PodSpec): readonly string[] => {
+export const listRequiredObjects = (spec: V1PodSpec): readonly string[] => {
   const containers = [...(spec.initContainers ?? []), ...(spec.containers ?? [])]
   const volumes = spec.volumes ?? []
   const secretsAndConfigMaps = [

@@ -8,6 +8,7 @@ import type { RebuildReader, RebuildWriter, SavedDeploymentSource } from '../../
 import { IDENTITY_ANNOTATION, toLostNamespaceId } from '../lease.ts'
 import type { PodInspector } from '../read/inspector.ts'
 import { getRolesOfPod } from '../read/roster.ts'
+import { takeKubeSnapshot } from '../read/snapshot.ts'
 import { listResources } from '../resources.ts'
 import { rebuildStrimziCluster } from '../strimzi/rebuild.ts'
 import { inspectRebuild, toStrimziPlan } from '../strimzi/rebuild-plan.ts'
@@ -19,6 +20,7 @@ import { holdKubeApplication, listKubeApplications, releaseKubeApplication } fro
 import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
 import { badDeploymentError, readKubeManifests } from './manifests.ts'
 import { createMissingObjects, findManifest } from './missing-objects.ts'
+import { createMissingSets, planMissingSets } from './missing-sets.ts'
 import { isNamespaceLost, readNamespace } from './namespaces.ts'
 import { findKubeObstacles } from './obstacles.ts'
 import { type KubeRebuildContext, planKubeRebuild } from './plan.ts'
@@ -76,12 +78,20 @@ export const openKubeRebuild = (
   let source: SavedDeploymentSource | null = null
   let mayBeLost = false
 
+  /** Whether volumes have outlived the namespace, so that any recovery of nodes creates it. */
+  const hasKeptNodes = async (signal: AbortSignal): Promise<boolean> =>
+    selectors.readManifests().length > 0 &&
+    (await inspector.readRoster(await takeKubeSnapshot(client, signal), selectors, signal)).some(
+      ({ missingSet }) => missingSet !== undefined,
+    )
+
   return {
     readNamespaceId: async (signal) => {
       const namespace = await readNamespace(client, name, signal)
       // A run that will create the namespace uses a made-up id. It then stores that id in the annotation that is read
       // below.
       if ((mayBeLost || source !== null) && isNamespaceLost(namespace)) return toLostNamespaceId(client)
+      if (namespace === null && (await hasKeptNodes(signal))) return toLostNamespaceId(client)
       if (namespace === null) throw noNamespaceError(name)
       return namespace.metadata?.annotations?.[IDENTITY_ANNOTATION] ?? namespace.metadata?.uid
     },
@@ -99,6 +109,7 @@ export const openKubeRebuild = (
       },
       findObstacles: (files, signal) => findKubeObstacles(client, files, signal),
       isInDeployment: (object) => findManifest(readKubeManifests(deployment, name), object, name) !== undefined,
+      planMissingSets: (query, signal) => planMissingSets(context, deployment, query, signal),
       listNodesToSave: async () => selectors.toSave,
       allowLostNamespace: () => {
         mayBeLost = true
@@ -117,6 +128,7 @@ export const openKubeRebuild = (
       hold: (application, signal) => holdKubeApplication(client, application, signal),
       release: (application, replicas, signal) => releaseKubeApplication(client, application, replicas, signal),
       createMissing: (objects, signal) => createMissingObjects(client, deployment, objects, signal),
+      createMissingSets: (request, signal) => createMissingSets(context, deployment, request, signal),
       deploy: (files, request, signal) =>
         source === null
           ? deployKubeCluster(context, inspector, files, request, signal)

@@ -119,7 +119,7 @@ export interface KubeRebuildSource extends Pick<DeploymentPlan, 'createsTopics'>
   readonly statefulSets: readonly StatefulSetScale[]
 }
 
-const isClusterManifest = (manifest: KubeManifest, { client, selectors }: KubeRebuildContext): boolean =>
+export const isClusterManifest = (manifest: KubeManifest, { client, selectors }: KubeRebuildContext): boolean =>
   manifest.kind === 'StatefulSet' &&
   manifest.metadata.namespace === client.namespace &&
   isClusterWorkload(manifest as V1StatefulSet, selectors)
@@ -244,7 +244,7 @@ const findStoppedServices = (
 }
 
 /** Advises a Helm adoption for each release that will have objects which Helm does not recognise as its own. */
-const planHelmAdoptions = (
+export const planHelmAdoptions = (
   { client }: KubeRebuildContext,
   files: readonly string[],
   planned: readonly PlannedManifest[],

@@ -171,7 +171,7 @@ export const refuseOrphanedClaims = async (
     {
       code: 'old-data',
       exit: 'refused',
-      hint: advise`create their StatefulSets again, then ${kdr('diagnose')} shows what is left; or delete the data for good:
+      hint: advise`${kdr('recover')} starts the cluster on them; or delete the data for good:
           ${formatClientKubectl(client, `delete pvc ${bound.join(' ')}`)}`,
     },
   )

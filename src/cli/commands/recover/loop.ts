@@ -14,6 +14,7 @@ import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { advise, formatKdrCommand, kdr, type Message } from '../../../model/advice.ts'
 import { nameBrokers } from '../../../model/broker-names.ts'
 import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
+import { listKeptVolumeNames } from '../../../model/node.ts'
 import { listRecoveryArguments } from '../../../model/recovery.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
 import { hasFailedWrite, type WriteTest } from '../../../model/write-test.ts'
@@ -25,6 +26,7 @@ import { resume as resumeRun } from '../../../operations/resume.ts'
 import { verifyWrites } from '../../../operations/verify.ts'
 import { needsRunningServers } from '../../../operations/waiting-restore.ts'
 import {
+  awaitsDeletion,
   type DiagnosedState,
   findRunEnd,
   hasCompleted,
@@ -217,7 +219,14 @@ const runRecovery = async (
 
   const entry = resolveScenario(scenario)
   const { maxStarts, parallelPods, ...others } = readRecoveryChoices(invocation, entry)
-  const choices = { ...others, ...starts.options, ...(broker !== null && { broker }), ifNeeded: true }
+  const goneVolumes = options.gone?.map(String)
+  const choices = {
+    ...others,
+    ...starts.options,
+    ...(goneVolumes && { goneVolumes }),
+    ...(broker !== null && { broker }),
+    ifNeeded: true,
+  }
   const exit = await recoverOrExplain({ ...request, dryRun: options.dryRun, scenario: entry, choices }, ports)
   return { exit, events }
 }
@@ -337,13 +346,34 @@ const toErrorAfterChange = (error: unknown): unknown =>
       })
     : error
 
-/** Diagnoses and recovers in a loop, prints the ending, and returns the exit. */
-export const runRecoveryLoop = async (invocation: LoopInvocation): Promise<ExitName> => {
+const explainWait = (state: DiagnosedState): string => {
+  if (awaitsDeletion(state)) return 'Kubernetes has yet to finish the deletion'
+  return state.action === null ? 'the cluster may recover by itself' : 'Kafka has yet to notice the failure'
+}
+
+/** Without a scenario, `--gone` names only kept volumes. Anything else belongs to a scenario, and is a usage error. */
+const validateLoopFlags = async (invocation: LoopInvocation): Promise<void> => {
+  const { gone = [], ...others } = invocation.options
+  validateScenarioFlags(null, gone.every((each) => typeof each === 'string') ? others : invocation.options)
+  if (gone.length === 0) return
+  const nodes = await withWorld(invocation, 'read', ({ ports }) =>
+    ports.platform.members(invocation.interruption.signal),
+  )
+  const kept = nodes.flatMap(listKeptVolumeNames)
+  if (kept.length === 0 || nodes.some(({ name }) => gone.includes(name)))
+    validateScenarioFlags(null, invocation.options)
+}
+
+/**
+ * Diagnoses and recovers in a loop, prints the ending, and returns the exit. `isHandedOver` is set if the operator has
+ * typed a scenario, whose flags were already checked.
+ */
+export const runRecoveryLoop = async (invocation: LoopInvocation, isHandedOver = false): Promise<ExitName> => {
   const { terminal, options, interruption } = invocation
   if (options.assumeFailure)
     throw usageError('--assume-failure needs a scenario', kdr('recover', 'SCENARIO', '--dry-run', '--assume-failure'))
 
-  validateScenarioFlags(null, options)
+  if (!isHandedOver) await validateLoopFlags(invocation)
   // The loop writes one JUnit report and one JSON document for all runs, and prints the only `Next:`.
   const { junit: _, ...flags } = options
   const documents: unknown[] = []
@@ -364,7 +394,7 @@ export const runRecoveryLoop = async (invocation: LoopInvocation): Promise<ExitN
     run: (request, state) =>
       request.isAfterLoss ? runGroupRepair(session, request) : runRecovery(session, request, state),
     wait: (duration, state) => {
-      const why = state.action === null ? 'the cluster may recover by itself' : 'Kafka has yet to notice the failure'
+      const why = explainWait(state)
       if (announcedVerdict !== state.diagnosis.verdict) printNotes(session, describeState(state), `kdr waits: ${why}.`)
       announcedVerdict = state.diagnosis.verdict
       return sleep(duration, undefined, { signal: interruption.signal })

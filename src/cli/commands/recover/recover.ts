@@ -81,8 +81,16 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
     throw usageError('--assume-failure applies to a dry run only', 'add --dry-run')
 
   const scenario = resolveScenario(id, adviseOnNamespace(argv, id))
+  // Disks have newer records than a backup, so kdr prefers them unless the operator asks for an earlier state.
+  const prefersDisks = scenario.rebuilds && !options.assumeFailure && (options.backup ?? options.toTime) === undefined
+  const startOnDisks = async () => (await import('./loop.ts')).runRecoveryLoop(invocation, true)
   const start = async (ports: OperationPorts) =>
-    recoverOrExplain(await readRequest(invocation, scenario, ports), ports, options)
+    recoverOrExplain(
+      await readRequest(invocation, scenario, ports),
+      ports,
+      options,
+      prefersDisks ? startOnDisks : undefined,
+    )
   const ports = await openOperationPorts(invocation)
   if (!options.assumeFailure) return start(ports)
 

@@ -2,6 +2,7 @@
 import { resolve } from 'node:path'
 import { pick } from '../../../collections.ts'
 import type { ExitName } from '../../../errors.ts'
+import { canStartOnKeptDisks } from '../../../judgement/diagnosis/missing-sets.ts'
 import { advise, kdrNext } from '../../../model/advice.ts'
 import { type OperationPorts, onOpenWorld } from '../../../operations/ports.ts'
 import { type RecoverRequest, recover } from '../../../operations/recover/recover.ts'
@@ -35,12 +36,13 @@ export const readRecoveryChoices = (invocation: InvocationOf<typeof spec>, { reb
 
 /**
  * Without a platform, kdr cannot start or stop nodes. It then refuses, and says how to get the steps by hand. `typed`
- * has the flags that name brokers.
+ * has the flags that name brokers. `startOnDisks` replaces a rebuild if the cluster's disks are still there.
  */
 export const recoverOrExplain = async (
   request: RecoverRequest,
   ports: OperationPorts,
   typed: TypedScenarioChoices = {},
+  startOnDisks?: () => Promise<ExitName>,
 ): Promise<ExitName> => {
   const { scenario, choices, dryRun } = request
   const world = await ports.openWorld(dryRun ? 'read' : 'write', scenario.rebuilds)
@@ -52,9 +54,11 @@ export const recoverOrExplain = async (
       const name = scenario.aliases?.includes('quorum') ? 'quorum' : scenario.id
       throw noPlatformError(world.name, advise`${kdrNext('show', name, ...broker)} prints the steps to do by hand`)
     }
-    const brokers = await resolveBrokerFlags(typed, scenario, () =>
-      world.observe(['members', 'brokers'], null, ports.interrupt.signal),
-    )
+    const readSurvey = () => world.observe(['members', 'brokers'], null, ports.interrupt.signal)
+    const mayHaveDisks = startOnDisks !== undefined && world.ports.platform.rebuild?.planMissingSets !== undefined
+    if (mayHaveDisks && canStartOnKeptDisks(await readSurvey(), typed.gone?.map(String))) return await startOnDisks()
+
+    const brokers = await resolveBrokerFlags(typed, scenario, readSurvey)
     return (await recover({ ...request, choices: { ...choices, ...brokers } }, onOpenWorld(ports, world))).exit
   } finally {
     await world.close()

@@ -1,0 +1,207 @@
+// Keeps the nodes of a deleted StatefulSet in the roster. A stand-in at 0 replicas takes its place, made from its
+// manifest or else from its volume claims. So kdr judges the cluster as one that was scaled down, and starts its nodes
+// as after a power cut. A volume is "kept" if it has outlived its claim.
+import type { V1PersistentVolume, V1PersistentVolumeClaim, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import { compact, unique } from '../../../collections.ts'
+import { known } from '../../../model/known.ts'
+import { type NodeRole, parsePodOrdinal } from '../../../model/node.ts'
+import { hasRebuildMark, isClusterWorkload } from '../rebuild/statefulsets.ts'
+import { findByName, getControllerRef, listVisibleObjects } from '../resources.ts'
+import { getPodName } from './pods.ts'
+import {
+  AWAITED_PODS_ANNOTATION,
+  type ExpectedPod,
+  getPodRoles,
+  getTemplateRoles,
+  hasStatefulRole,
+  isStatefulSetClaim,
+  listExpectedPods,
+  listOrdinals,
+  type RoleSelectors,
+} from './roster.ts'
+import type { KubeSnapshot } from './snapshot.ts'
+
+export const getKeptClaimName = ({ spec }: V1PersistentVolume): string => spec?.claimRef?.name ?? ''
+
+/** A released volume with the policy Delete is about to go, unless Kubernetes has failed to delete it. */
+const willStay = ({ metadata, spec, status }: V1PersistentVolume): boolean =>
+  metadata?.deletionTimestamp === undefined &&
+  (spec?.persistentVolumeReclaimPolicy === 'Retain' || ['Available', 'Failed'].includes(status?.phase ?? ''))
+
+/** Lists the volumes whose `claimRef` names a claim of this namespace that does not exist. */
+export const listKeptVolumes = ({ claims, volumes }: KubeSnapshot, namespace: string): readonly V1PersistentVolume[] =>
+  listVisibleObjects(volumes).filter(
+    (volume) =>
+      volume.spec?.claimRef?.namespace === namespace &&
+      willStay(volume) &&
+      claims.known &&
+      findByName(claims, getKeptClaimName(volume)) === undefined,
+  )
+
+const getName = ({ metadata }: V1StatefulSet | V1PersistentVolumeClaim): string => metadata?.name ?? ''
+const dropOrdinal = (name: string): string => name.replace(/-\d+$/, '')
+
+export const usesClaim = (statefulSet: V1StatefulSet, claim: string): boolean =>
+  isStatefulSetClaim(statefulSet, claim) ||
+  (statefulSet.spec?.template?.spec?.volumes ?? []).some((each) => each.persistentVolumeClaim?.claimName === claim)
+
+/** Returns the name of the StatefulSet that has created the pod, if that no longer exists. */
+const findDeletedSet = (pod: V1Pod, { statefulSets, strimzi }: KubeSnapshot): string | null => {
+  const owner = getControllerRef(pod.metadata)
+  // `kubectl delete --cascade=orphan` leaves only the label. Other controllers use that label and that kind too.
+  const isOfStatefulSet =
+    owner === undefined
+      ? strimzi === undefined && pod.metadata?.labels?.['statefulset.kubernetes.io/pod-name'] === getPodName(pod)
+      : owner.kind === 'StatefulSet' && owner.apiVersion === 'apps/v1'
+  const name = owner?.name ?? dropOrdinal(getPodName(pod))
+  return isOfStatefulSet && statefulSets.known && findByName(statefulSets, name) === undefined ? name : null
+}
+
+/** Adds to a StatefulSet the annotation that names the pods of these claims, and those that its replicas ask for. */
+const withAwaitedPods = (statefulSet: V1StatefulSet, claims: readonly string[]): V1StatefulSet => {
+  const ofClaims = claims.filter((claim) => isStatefulSetClaim(statefulSet, claim)).map(parsePodOrdinal)
+  const awaited = unique([...listOrdinals(statefulSet), ...ofClaims]).sort((a, b) => a - b)
+  const { creationTimestamp: _, ...metadata } = statefulSet.metadata ?? {}
+  const annotations = { ...metadata.annotations, [AWAITED_PODS_ANNOTATION]: awaited.join() }
+  return { ...statefulSet, metadata: { ...metadata, annotations } }
+}
+
+/** Returns the StatefulSet as kdr creates it: without pods, so that no node starts before its disk was read. */
+export const toStandIn = (declared: V1StatefulSet, claims: readonly string[] = []): V1StatefulSet =>
+  ({ ...withAwaitedPods(declared, claims), spec: { ...declared.spec, replicas: 0 } }) as V1StatefulSet
+
+/**
+ * Guesses the StatefulSets of claims that none uses. A claim has the labels of its StatefulSet's selector, and the name
+ * <template>-<set>-<ordinal>. Both parts may have dashes, so a label that fits the end of the name decides.
+ */
+const guessSetsFromClaims = (claims: readonly V1PersistentVolumeClaim[]): readonly V1StatefulSet[] => {
+  const guesses = claims.flatMap((claim): V1StatefulSet[] => {
+    const [stem, labels] = [dropOrdinal(getName(claim)), claim.metadata?.labels ?? {}]
+    if (stem === getName(claim) || !stem.includes('-')) return []
+    const starts = Object.values(labels).map((value) => `${stem}-`.indexOf(`-${value}-`))
+    const at = Math.min(...starts.filter((each) => each > 0), stem.length)
+    const template = stem.slice(0, at === stem.length ? stem.indexOf('-') : at)
+    const containers = [{ name: 'unknown', volumeMounts: [{ name: template, mountPath: `/${template}` }] }]
+    const spec = {
+      replicas: 0,
+      selector: { matchLabels: labels },
+      template: { metadata: { labels }, spec: { containers } },
+      volumeClaimTemplates: [{ metadata: { name: template } }],
+    }
+    return [{ metadata: { name: stem.slice(template.length + 1) }, spec } as V1StatefulSet]
+  })
+  return [...new Map(guesses.map((each) => [getName(each), each])).values()]
+}
+
+/** Whether other nodes already do this work. A cluster has either controllers or ZooKeeper. */
+const isRoleTaken = (role: NodeRole, taken: readonly NodeRole[]): boolean =>
+  role === 'broker' ? taken.includes(role) : taken.includes('controller') || taken.includes('zookeeper')
+
+/**
+ * Returns the StatefulSets of the cluster that are gone with all their pods, each with whether the deployment has it.
+ * The list is empty if nothing at all is left of the cluster, and while a rebuild creates a new one.
+ */
+const listMissingSets = (
+  snapshot: KubeSnapshot,
+  roster: readonly ExpectedPod[],
+  keptClaims: readonly string[],
+  selectors: RoleSelectors,
+  namespace: string,
+): readonly { readonly statefulSet: V1StatefulSet; readonly isDeclared: boolean }[] => {
+  const { statefulSets, claims, pods } = snapshot
+  if (!statefulSets.known || !claims.known || statefulSets.value.some(hasRebuildMark)) return []
+  const isMissing = (statefulSet: V1StatefulSet) =>
+    isClusterWorkload(statefulSet, selectors) &&
+    findByName(statefulSets, getName(statefulSet)) === undefined &&
+    !pods.some((pod) => dropOrdinal(getPodName(pod)) === getName(statefulSet))
+
+  const taken = roster.flatMap(({ roles }) => roles)
+  const isNeeded = (each: V1StatefulSet) => getTemplateRoles(each, selectors).some((role) => !isRoleTaken(role, taken))
+  const hasData = (each: V1StatefulSet) =>
+    [...claims.value.map(getName), ...keptClaims].some((claim) => usesClaim(each, claim))
+  // A migration to KRaft leaves the claims of ZooKeeper behind, and maybe its manifest.
+  const isRetired = (each: V1StatefulSet) =>
+    taken.includes('controller') && getTemplateRoles(each, selectors).includes('zookeeper')
+
+  const declared: readonly V1StatefulSet[] = selectors
+    .readManifests()
+    .filter(({ kind, metadata }) => kind === 'StatefulSet' && metadata.namespace === namespace)
+  const missing = declared.filter((each) => isMissing(each) && !isRetired(each) && (hasData(each) || isNeeded(each)))
+  const unusedClaims = claims.value.filter(
+    (claim) =>
+      hasStatefulRole(getPodRoles(claim.metadata?.labels ?? {}, undefined, selectors)) &&
+      ![...statefulSets.value, ...declared].some((each) => usesClaim(each, getName(claim))),
+  )
+  const guessed = missing.length > 0 ? [] : guessSetsFromClaims(unusedClaims).filter(isMissing).filter(isNeeded)
+
+  if (!hasStatefulRole(taken) && ![...missing, ...guessed].some(hasData)) return []
+  return [
+    ...missing.map((statefulSet) => ({ statefulSet, isDeclared: true })),
+    ...guessed.map((statefulSet) => ({ statefulSet, isDeclared: false })),
+  ]
+}
+
+/**
+ * Lists the kept volumes that kdr would bind for this StatefulSet. That needs one at 0 replicas which has lost all its
+ * claims, or a volume that was already freed for its claim. A single claim may have been deleted on purpose.
+ */
+export const listBindableVolumes = (
+  statefulSet: V1StatefulSet,
+  kept: readonly V1PersistentVolume[],
+  { claims, statefulSets }: KubeSnapshot,
+): readonly V1PersistentVolume[] => {
+  const own = kept.filter((volume) => usesClaim(statefulSet, getKeptClaimName(volume)))
+  if (findByName(statefulSets, getName(statefulSet)) === undefined) return own
+  if (statefulSet.spec?.replicas !== 0 || hasRebuildMark(statefulSet)) return []
+  const hasClaim = listVisibleObjects(claims).some((claim) => usesClaim(statefulSet, getName(claim)))
+  return own.filter((volume) => !isGivenUp(statefulSet, volume) && (!hasClaim || !volume.spec?.claimRef?.uid))
+}
+
+/** The annotation with the volumes that `--gone` has named when kdr created the StatefulSet. */
+export const GIVEN_UP_ANNOTATION = 'kdr.dev/given-up-volumes'
+
+export const isGivenUp = (statefulSet: V1StatefulSet | null, { metadata }: V1PersistentVolume): boolean =>
+  statefulSet?.metadata?.annotations?.[GIVEN_UP_ANNOTATION]?.split(',').includes(metadata?.name ?? '') === true
+
+/** Returns the roster with the nodes of missing StatefulSets, and with the volumes that are kept for its nodes. */
+export const listRoster = (
+  snapshot: KubeSnapshot,
+  selectors: RoleSelectors,
+  namespace: string,
+): readonly ExpectedPod[] => {
+  const roster = listExpectedPods(snapshot, selectors)
+  if (snapshot.strimzi !== undefined || !snapshot.statefulSets.known) return roster
+
+  const kept = listKeptVolumes(snapshot, namespace)
+  const listBindable = (statefulSet: V1StatefulSet) => listBindableVolumes(statefulSet, kept, snapshot)
+  const missing = listMissingSets(snapshot, roster, kept.map(getKeptClaimName), selectors, namespace)
+  const statefulSets = [
+    ...snapshot.statefulSets.value.map((each) => {
+      const claims = listBindable(each).map(getKeptClaimName)
+      return claims.length === 0 ? each : withAwaitedPods(each, claims)
+    }),
+    ...missing.map(({ statefulSet }) => toStandIn(statefulSet, listBindable(statefulSet).map(getKeptClaimName))),
+  ]
+
+  const whole = { ...snapshot, statefulSets: known(statefulSets, snapshot.statefulSets.by) }
+  return listExpectedPods(whole, selectors).map((entry): ExpectedPod => {
+    const { pod, statefulSet, roles } = entry
+    if (!hasStatefulRole(roles)) return entry
+    if (pod !== null) {
+      const [name] = compact([findDeletedSet(pod, snapshot)])
+      return name === undefined ? entry : { ...entry, missingSet: { name, hasPods: true, isDeclared: false } }
+    }
+    if (statefulSet === null) return entry
+
+    const name = getName(statefulSet)
+    const found = missing.find((each) => getName(each.statefulSet) === name)
+    return {
+      ...entry,
+      keptVolumes: listBindable(statefulSet),
+      ...(found && {
+        missingSet: { name, hasPods: false, isDeclared: found.isDeclared },
+        absent: { reason: 'ScaledDown', message: `its StatefulSet ${name} does not exist` },
+      }),
+    }
+  })
+}

@@ -124,6 +124,8 @@ export interface MissingSetsPlan {
   /** The objects to create, such as `StatefulSet kafka`. */
   readonly creations: readonly string[]
   readonly bindings: readonly { readonly volume: string; readonly claim: string }[]
+  /** The kept volumes that `gone` names. They stay as they are. */
+  readonly givenUp: readonly string[]
   /** The command that frees all those volumes for their claims; null: they are free. */
   readonly bindCommand: string | null
   /** Why kdr must not begin; null: it may. */

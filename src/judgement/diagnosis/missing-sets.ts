@@ -84,7 +84,7 @@ export const orphanedPodsRule: DiagnosisTableRule = {
 
 /** Whether the disk of a broker may still have its data, and a node needs to be created or bound. */
 export const canStartOnKeptDisks = (now: Survey, gone: readonly string[] = []): boolean => {
-  if (!hasFacts(now, 'members') || listNodesToCreate(now).length === 0) return false
+  if (!hasFacts(now, 'members') || (listNodesToCreate(now).length === 0 && !isSetBeingDeleted(now))) return false
   const isGivenUp = (node: ClusterNode) =>
     gone.includes(node.name) ||
     (listKeptVolumeNames(node).length > 0 && listKeptVolumeNames(node).every((name) => gone.includes(name)))

@@ -231,6 +231,9 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
   return { state: 'unknown', detail, measure }
 }
 
+const hasRunningBroker = (now: SurveyWith<'members'>): boolean =>
+  now.members.value.some((node) => node.roles.includes('broker') && getNodeState(node) !== 'stopped')
+
 export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step =>
   waitFor<ReregistrationTarget>({
     id: 'await-brokers',
@@ -246,6 +249,7 @@ export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step 
       // while it had no pod, kdr did not know its broker id.
       const running = listAllBrokerIds(now).filter((id) => getNodeState(findBrokerNode(now, id)) === 'running')
       const brokers = unique([...failedQuorum.value().brokers, ...running])
+      if (brokers.length === 0 && !hasRunningBroker(now)) return { nothing: 'no broker runs' }
       return { target: { ...beginBrokerWait(now), brokers } }
     },
     minTimeout: ({ session }) => session + minutes(1),

@@ -3,6 +3,7 @@
 import { type Decision, decide, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
+import { isWaitingFor } from '../../judgement/survey-views.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { findNodeByName } from '../../model/survey.ts'
@@ -59,7 +60,8 @@ export const captureQuorumEvidence = ({ failedQuorum }: QuorumStepInputs): Decis
       const dead = listNodesWithRole(now, 'broker').filter(
         ({ roles, state }) => !roles.includes(role) && !isKnownAs(state, 'running'),
       )
-      const names = [...nodes, ...dead].map(({ name }) => name)
+      // A node without a pod has no log.
+      const names = [...nodes, ...dead].filter((node) => !isWaitingFor(node, 'ScaledDown')).map(({ name }) => name)
       const saved = await saveNodeEvidence(world, names)
       const addresses = role === 'zookeeper' ? nodes.flatMap((node) => node.addresses.slice(0, 1)) : []
       return { ...saved, files: [...saved.files, ...(await saveFourLetterWords(world, addresses))] }

@@ -40,7 +40,7 @@ const resolveMissingSets = async (
   const sets = unique(nodes.flatMap((node) => getNodeStatefulSet(node)?.name ?? []))
   const { problem, ...work } = await callWithin(world.clock, PLAN_TIMEOUT_MS, (signal) => plan({ sets, gone }, signal))
   if (problem !== null) return { blocked: problem.why, hint: problem.hint }
-  if (work.creations.length + work.bindings.length === 0) return { nothing: 'nothing is missing but what --gone names' }
+  if (work.creations.length + work.bindings.length + work.givenUp.length === 0) return { nothing: 'nothing is missing' }
   return { target: { ...work, sets, location: now.target.location ? formatLocation(now.target.location) : null } }
 }
 
@@ -74,14 +74,16 @@ export const createMissingSets = (gone: readonly string[] = []): Step =>
     budget: { expected: seconds(10) },
     guards: [noToolManagesClusterGuard()],
     resolve: (world) => resolveMissingSets(world, gone),
-    preview: ({ creations, bindings, bindCommand, location }) => ({
+    preview: ({ creations, bindings, givenUp, bindCommand, location }) => ({
       sentence: `${compact([
         bindings.length > 0 && `bind ${plural(bindings.length, 'kept volume')}`,
+        givenUp.length > 0 && `leave ${plural(givenUp.length, 'kept volume')} unused`,
         creations.length > 0 && `create ${plural(creations.length, 'missing object')} of the deployment`,
       ]).join(' and ')}${location === null ? '' : `, in ${location}`}`,
       changes: compact([
         creations.length > 0 && `create ${creations.join(', ')}`,
         ...bindings.map(({ volume, claim }) => `${claim} gets ${volume}`),
+        ...givenUp.map((volume) => `${volume} keeps its data, but no node gets it (--gone)`),
         'no broker and no node of the quorum starts yet',
       ]),
       commands: compact([bindCommand]),
@@ -95,9 +97,10 @@ export const createMissingSets = (gone: readonly string[] = []): Step =>
       return create({ sets, gone, approved, report, stallTimeout, confirmLock }, signal)
     },
     expect: projectSetsCreated,
-    summary: (refused, { creations, bindings }) =>
+    summary: (refused, { creations, bindings, givenUp }) =>
       compact([
         bindings.length > 0 && `${plural(bindings.length, 'volume')} bound`,
+        givenUp.length > 0 && `${givenUp.join(', ')} left unused`,
         creations.length > 0 && `${plural(creations.length - refused.length, 'object')} created`,
         refused.length > 0 && `Kubernetes has refused ${refused.join(', ')}`,
       ]).join('; '),

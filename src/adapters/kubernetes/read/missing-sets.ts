@@ -2,9 +2,10 @@
 // manifest or else from its volume claims. So kdr judges the cluster as one that was scaled down, and starts its nodes
 // as after a power cut. A volume is "kept" if it has outlived its claim.
 import type { V1PersistentVolume, V1PersistentVolumeClaim, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
-import { compact, unique } from '../../../collections.ts'
+import { unique } from '../../../collections.ts'
 import { known } from '../../../model/known.ts'
 import { type NodeRole, parsePodOrdinal } from '../../../model/node.ts'
+import { getDeclaredReplicas } from '../objects.ts'
 import { hasRebuildMark, isClusterWorkload } from '../rebuild/statefulsets.ts'
 import { findByName, getControllerRef, listVisibleObjects } from '../resources.ts'
 import { getPodName } from './pods.ts'
@@ -142,22 +143,34 @@ const listMissingSets = (
 }
 
 /**
- * Lists the kept volumes that kdr would bind for this StatefulSet. That needs one at 0 replicas which has lost all its
- * claims, or a volume that was already freed for its claim. A single claim may have been deleted on purpose.
+ * Lists the kept volumes that kdr would bind for this StatefulSet, which must be missing or at 0 replicas. If it still
+ * has some claims, another may have been deleted on purpose: to empty a node of the quorum, or after a scale-down. Only
+ * the volume of a declared broker counts then, and one that was already freed for its claim.
  */
 export const listBindableVolumes = (
   statefulSet: V1StatefulSet,
   kept: readonly V1PersistentVolume[],
   { claims, statefulSets }: KubeSnapshot,
+  selectors: RoleSelectors,
 ): readonly V1PersistentVolume[] => {
   const own = kept.filter((volume) => usesClaim(statefulSet, getKeptClaimName(volume)))
   if (findByName(statefulSets, getName(statefulSet)) === undefined) return own
   if (statefulSet.spec?.replicas !== 0 || hasRebuildMark(statefulSet)) return []
-  const hasClaim = listVisibleObjects(claims).some((claim) => usesClaim(statefulSet, getName(claim)))
-  return own.filter((volume) => !isGivenUp(statefulSet, volume) && (!hasClaim || !volume.spec?.claimRef?.uid))
+
+  const others = listVisibleObjects(claims)
+    .map(getName)
+    .filter((claim) => usesClaim(statefulSet, claim))
+  const declared = listOrdinals(statefulSet, getDeclaredReplicas(statefulSet) ?? 0)
+  const lastOrdinal = Math.max(...declared, ...others.map(parsePodOrdinal))
+  const isOfBroker = (volume: V1PersistentVolume) =>
+    getTemplateRoles(statefulSet, selectors).includes('broker') &&
+    parsePodOrdinal(getKeptClaimName(volume)) <= lastOrdinal
+  return own
+    .filter((volume) => !isGivenUp(statefulSet, volume))
+    .filter((volume) => others.length === 0 || isOfBroker(volume) || !volume.spec?.claimRef?.uid)
 }
 
-/** The annotation with the volumes that `--gone` has named when kdr created the StatefulSet. */
+/** The annotation with the volumes that `--gone` has named, so that no later run binds them. */
 export const GIVEN_UP_ANNOTATION = 'kdr.dev/given-up-volumes'
 
 export const isGivenUp = (statefulSet: V1StatefulSet | null, { metadata }: V1PersistentVolume): boolean =>
@@ -173,7 +186,7 @@ export const listRoster = (
   if (snapshot.strimzi !== undefined || !snapshot.statefulSets.known) return roster
 
   const kept = listKeptVolumes(snapshot, namespace)
-  const listBindable = (statefulSet: V1StatefulSet) => listBindableVolumes(statefulSet, kept, snapshot)
+  const listBindable = (statefulSet: V1StatefulSet) => listBindableVolumes(statefulSet, kept, snapshot, selectors)
   const missing = listMissingSets(snapshot, roster, kept.map(getKeptClaimName), selectors, namespace)
   const statefulSets = [
     ...snapshot.statefulSets.value.map((each) => {
@@ -188,8 +201,8 @@ export const listRoster = (
     const { pod, statefulSet, roles } = entry
     if (!hasStatefulRole(roles)) return entry
     if (pod !== null) {
-      const [name] = compact([findDeletedSet(pod, snapshot)])
-      return name === undefined ? entry : { ...entry, missingSet: { name, hasPods: true, isDeclared: false } }
+      const name = findDeletedSet(pod, snapshot)
+      return name === null ? entry : { ...entry, missingSet: { name, hasPods: true, isDeclared: false } }
     }
     if (statefulSet === null) return entry
 

@@ -4,7 +4,7 @@
 // 2. Create lost namespaces, and those claims.
 // 3. Create the other missing objects, and last the cluster's StatefulSets, at 0 replicas.
 //
-// Nothing that exists is changed, apart from the kept volumes. Until the last StatefulSet exists, the diagnosis asks
+// No StatefulSet is scaled, and no claim replaced. Until the last StatefulSet exists, the diagnosis asks
 // for this work, so a call that was cut off needs no record.
 import type { V1PersistentVolume, V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
 import { compact, omitUndefined } from '../../../collections.ts'
@@ -18,7 +18,7 @@ import { hasKafkaRole } from '../../nodes/environment.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { formatClientKubectl } from '../kubectl-commands.ts'
-import { createKubeObject, type KubeManifest } from '../objects.ts'
+import { createKubeObject, type KubeManifest, toWorkloadRef } from '../objects.ts'
 import {
   GIVEN_UP_ANNOTATION,
   getKeptClaimName,
@@ -31,6 +31,7 @@ import { getTemplateRoles } from '../read/roster.ts'
 import { type KubeSnapshot, takeKubeSnapshot } from '../read/snapshot.ts'
 import { findByName, listResources, listVisibleObjects } from '../resources.ts'
 import { retainVolume } from '../strimzi/volumes.ts'
+import { scaleAndAnnotate } from './applications.ts'
 import { createLikeKubectl, readLiveObject } from './apply.ts'
 import { formatBindCommand, waitForKindServed } from './deploy.ts'
 import { readKubeManifests } from './manifests.ts'
@@ -157,7 +158,9 @@ const findWork = async (
     return kept.filter((volume) => isOwn(getKeptClaimName(volume)))
   }
   const owners = new Map<V1PersistentVolume, V1StatefulSet | KubeManifest>([
-    ...existing.flatMap((set) => listBindableVolumes(set, kept, snapshot).map((volume) => [volume, set] as const)),
+    ...existing.flatMap((set) =>
+      listBindableVolumes(set, kept, snapshot, context.selectors).map((volume) => [volume, set] as const),
+    ),
     ...found.objects.toReversed().flatMap((each) => listVolumesOf(each).map((volume) => [volume, each] as const)),
   ])
 
@@ -165,6 +168,7 @@ const findWork = async (
   return {
     ...found,
     sets,
+    existing,
     volumes: chosen.map(([volume]) => volume),
     claims: chosen.map(([volume, owner]) => buildClaim(volume, owner)),
     givenUp: [...owners.keys()].filter((volume) => query.gone.includes(nameVolume(volume))),
@@ -231,6 +235,7 @@ export const planMissingSets = async (
   return {
     creations: [...namespaces, ...objects].map(nameObject),
     bindings: volumes.map((volume) => ({ volume: nameVolume(volume), claim: getKeptClaimName(volume) })),
+    givenUp: work.givenUp.map(nameVolume),
     bindCommand: toFree.length === 0 ? null : formatBindCommand(client, toFree),
     problem: await findProblem(client, work, query, signal),
     followUps: compact([
@@ -245,6 +250,15 @@ export const planMissingSets = async (
       ...(planHelmAdoptions(context, files, planned).followUps ?? []),
     ]),
   }
+}
+
+const annotateGivenUp = (
+  statefulSet: V1StatefulSet,
+  volumes: readonly V1PersistentVolume[],
+): Record<string, string> => {
+  const own = volumes.filter((volume) => usesClaim(statefulSet, getKeptClaimName(volume))).map(nameVolume)
+  const earlier = statefulSet.metadata?.annotations?.[GIVEN_UP_ANNOTATION]
+  return own.length === 0 ? {} : { [GIVEN_UP_ANNOTATION]: compact([earlier, ...own]).join() }
 }
 
 const freeVolumes = async (client: KubeClient, volumes: readonly V1PersistentVolume[], signal: AbortSignal) => {
@@ -320,13 +334,16 @@ export const createMissingSets = async (
   })
   await waitForBindings(client, toBind, request, signal)
 
+  for (const statefulSet of work.existing) {
+    const annotations = annotateGivenUp(statefulSet, givenUp)
+    const change = { replicas: null, annotate: () => annotations }
+    if (GIVEN_UP_ANNOTATION in annotations)
+      await scaleAndAnnotate(client, toWorkloadRef('StatefulSet', statefulSet), change, signal)
+  }
+
   const withoutPods = (manifest: KubeManifest): KubeManifest => {
     const standIn = toStandIn(manifest) as KubeManifest
-    const gone = givenUp.filter((volume) => usesClaim(manifest, getKeptClaimName(volume))).map(nameVolume)
-    const annotations = {
-      ...standIn.metadata.annotations,
-      ...(gone.length > 0 && { [GIVEN_UP_ANNOTATION]: gone.join() }),
-    }
+    const annotations = { ...standIn.metadata.annotations, ...annotateGivenUp(manifest, givenUp) }
     return { ...standIn, metadata: { ...standIn.metadata, annotations } }
   }
 

@@ -29,6 +29,7 @@ export const objectivesSectionSchema = strictObjectSchema({
   'schema-registry': inRecords,
   'disk-full': inRecords,
   partitions: inRecords,
+  'missing-objects': inRecords,
   topic: inRecords,
   offsets: inRecords,
 })

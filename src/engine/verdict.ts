@@ -155,8 +155,11 @@ const measureVerifiedRun = (context: RunContext, shortfalls: readonly Shortfall[
 
 /** Judges a run whose verification has passed. It may still have missed an objective, or be incomplete. */
 const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun => {
-  const { declinedSteps } = context
-  const findings = collectFindings(context)
+  const { declinedSteps, deps, surveyMemory } = context
+  const collected = collectFindings(context)
+  const onPlatform = (surveyMemory.last && deps.scenario.listFollowUps?.(surveyMemory.last)) ?? []
+  const followUps = [...(collected.followUps ?? []), ...onPlatform]
+  const findings = { ...collected, ...(followUps.length > 0 && { followUps }) }
   const { measured, loss, unknownLoss, missedTargets } = measureVerifiedRun(context, findings.shortfalls)
 
   const unacceptedShortfalls = findings.shortfalls.filter(({ accepted }) => !accepted)

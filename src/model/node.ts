@@ -349,6 +349,18 @@ export interface ManualRepair {
   readonly command: string
 }
 
+/** A Kubernetes object that a node needs, and that is proven not to exist. */
+export interface MissingObject {
+  readonly kind: string
+  /** The name has a slash if the object belongs in another namespace. */
+  readonly name: string
+  /** What needs it: the pod for its start, or the names by which clients reach the brokers, or nodes the quorum. */
+  readonly use: 'pod' | 'clients' | 'quorum'
+  /** Whether the node cannot come into service without it. */
+  readonly isEssential: boolean
+  readonly isInDeployment: boolean
+}
+
 /** A pod that cannot start, while its StatefulSet has more than one revision. */
 export interface NodeRollout {
   /** `new`: it has the template that is being rolled out. `old`: the template has changed since, as by a rollback. */
@@ -420,6 +432,9 @@ export interface ClusterNode {
   /** The image of its container. */
   readonly image?: string | undefined
   readonly repair?: ManualRepair
+  readonly missingObjects?: readonly MissingObject[]
+  /** Set if a repair has left the update strategy of its StatefulSet at OnDelete. `command` takes that back. */
+  readonly leftOnDelete?: { readonly statefulSet: string; readonly command: string }
   readonly rollout?: NodeRollout | undefined
   /** Set if the pod cannot start, and all pods have its revision. The last rollout may or may not be the cause. */
   readonly finishedRollout?: NodeRollout | undefined

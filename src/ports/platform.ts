@@ -14,7 +14,14 @@ import type { MetadataLogCopy, MetadataLogInstall } from '../model/formats/metad
 import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
-import type { ClusterNode, NodePrecautions, PlatformKind, SavedNode, TargetIdentity } from '../model/node.ts'
+import type {
+  ClusterNode,
+  MissingObject,
+  NodePrecautions,
+  PlatformKind,
+  SavedNode,
+  TargetIdentity,
+} from '../model/node.ts'
 import type {
   ApplicationForecast,
   DeploymentPlan,
@@ -274,6 +281,11 @@ export interface PlatformReader {
   readonly declarations?: DeclarationReader
   /** How the platform runs the nodes that keep data. Omitted if nothing restarts, moves or limits them. */
   readonly precautions?: (signal: AbortSignal) => Promise<readonly NodePrecautions[]>
+  /**
+   * Returns the Services that these advertised host names need and that do not exist. Call it after `members`. Throws if
+   * it finds none, but could not check all. Omitted if the platform has no DNS of its own.
+   */
+  readonly findMissingServices?: (hosts: readonly string[], signal: AbortSignal) => Promise<readonly MissingObject[]>
   close(): Promise<void>
 }
 

@@ -13,6 +13,7 @@ import { suppressUnhandledRejection } from '../ports/async.ts'
 import type { KafkaReader, MetadataView } from '../ports/kafka.ts'
 import type { RebuildReader } from '../ports/platform.ts'
 import type { ReadPorts } from '../ports/world.ts'
+import { addMissingServices } from './advertised-services.ts'
 import { readDisagreements } from './broker-agreement.ts'
 import { readRunningClients } from './clients.ts'
 import { readAccessAndGroups, readClusterContents, readGroupProgress } from './contents.ts'
@@ -264,7 +265,9 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
     const withCutOff = findCutOffBrokers(context, discovered, brokers)
     const [nodes, coordination, checkedBrokers, details, registry, disagreements] = await Promise.all([
-      readLogSignals(context, discovered.members, brokers, isStalled),
+      addMissingServices(context, discovered, brokers).then((each) =>
+        readLogSignals(context, each, brokers, isStalled),
+      ),
       withCutOff
         .then((each) => checkControllerActs(context, discovered, each))
         .then((each) => checkControllersLead(context, discovered.members, each))

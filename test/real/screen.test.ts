@@ -11,7 +11,7 @@ import { executeRun } from '../../src/engine/runner.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import type { Notifier } from '../../src/ports/services.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
-import { loadRunbook, type Scenario } from '../../src/scenarios/shared/scenario.ts'
+import { type DrilledScenario, loadRunbook } from '../../src/scenarios/shared/scenario.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { createRoom, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../helpers/lamps.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
@@ -42,7 +42,7 @@ const runAtTerminal = async <Options>(deps: RunDeps<Options>, resume?: string) =
   return { terminal, result }
 }
 
-const composeBroken = async (entry: Scenario): Promise<RunDeps<never>> => {
+const composeBroken = async (entry: DrilledScenario): Promise<RunDeps<never>> => {
   if (entry.rebuilds === true) return composeRebuild(await openLostCluster()).deps as never
   if (entry.subject === undefined) {
     const simulation = openSimulation({ registries: 2 })

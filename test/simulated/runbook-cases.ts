@@ -4,7 +4,7 @@ import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { PAIR_RUN_KINDS, type PairRunKind } from '../../src/model/pair/pair.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
-import { loadRunbook, type Scenario } from '../../src/scenarios/shared/scenario.ts'
+import { type DrilledScenario, loadRunbook } from '../../src/scenarios/shared/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import type { MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
@@ -65,7 +65,7 @@ const onOneCluster = <Options>(
   }
 }
 
-const openScenario = async (entry: Scenario): Promise<Incident> => {
+const openScenario = async (entry: DrilledScenario): Promise<Incident> => {
   if (entry.rebuilds === true) {
     const loss = await openLostCluster({ mode: 'kraft' })
     return onOneCluster(loss.simulation, loss.store, async (simulation) => composeRebuild({ ...loss, simulation }))

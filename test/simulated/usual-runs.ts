@@ -2,7 +2,7 @@
 
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
-import { loadRunbook, type Scenario } from '../../src/scenarios/shared/scenario.ts'
+import { type DrilledScenario, loadRunbook } from '../../src/scenarios/shared/scenario.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRebuild, openBackedUpCluster } from './complete-loss-setup.ts'
@@ -13,7 +13,7 @@ import { SimPair } from './pair.ts'
 import { composeRestore } from './restore-setup.ts'
 import type { SimulationOptions } from './simulation.ts'
 
-export const openUsualFault = async (entry: Scenario, lostCluster: Partial<SimulationOptions> = {}) => {
+export const openUsualFault = async (entry: DrilledScenario, lostCluster: Partial<SimulationOptions> = {}) => {
   if (entry.rebuilds === true) {
     const cluster = await openBackedUpCluster({ mode: 'kraft', ...lostCluster })
     await cluster.simulation.clock.sleep(minutes(6))

@@ -48,6 +48,7 @@ import { checkKubePermissions } from './permissions.ts'
 import { podChangedError, startNodePod, stopNodePod } from './pod-writes.ts'
 import { getClaimsFingerprint, openPodInspector, type PodInspector } from './read/inspector.ts'
 import { listRoster } from './read/missing-sets.ts'
+import { openObjectFinder } from './read/needed-objects.ts'
 import { getNetworkIdentity, listPodAddresses, readPodNodes } from './read/nodes.ts'
 import { applyOwnSettings } from './read/own-settings.ts'
 import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
@@ -160,10 +161,11 @@ const createKubeReader = (
 ): Omit<PlatformReader, 'dial' | 'close'> => {
   const { namespace } = client
   const selectors = settings.roleSelectors
+  const finder = openObjectFinder(client, settings.deployment)
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
 
   const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {
-    const listed = await readPodNodes(client, inspector, selectors, signal, settings, listener.setRoster)
+    const listed = await readPodNodes(client, inspector, selectors, signal, settings, listener.setRoster, finder)
     // This is checked only at the first reading, because a disaster during a run must not look like a second cluster.
     if (lastNodes.size === 0 && settings.selectors.release === undefined)
       requireOneCluster(listed.roster, listed.members)
@@ -194,6 +196,7 @@ const createKubeReader = (
       return { platform: 'kubernetes', cluster: settings.cluster, identity: `${context}|${server}|${id}` }
     },
     members: listNodes,
+    findMissingServices: finder.findMissingServices,
     logs: async (node, range, signal) => {
       const pod = await readPod(client, node, signal)
       if (pod !== null && getRolesOfPod(pod, selectors).length > 0) {

@@ -45,6 +45,7 @@ const GET_CALLS = {
   services: ({ core }, params, options) => core.readNamespacedService(params, options),
   secrets: ({ core }, params, options) => core.readNamespacedSecret(params, options),
   configmaps: ({ core }, params, options) => core.readNamespacedConfigMap(params, options),
+  serviceaccounts: ({ core }, params, options) => core.readNamespacedServiceAccount(params, options),
   'jobs.batch': ({ batch }, params, options) => batch.readNamespacedJob(params, options),
 } satisfies Record<string, KubeApiCall<{ name: string }, unknown>>
 

@@ -7,7 +7,7 @@ import { EFFECTS } from '../../engine/step.ts'
 import { type ExitName, usageError } from '../../errors.ts'
 import { GUARDS } from '../../model/guards.ts'
 import { ALL_FAULTS, PAIR_DRILL_FAULTS } from '../../ports/faults.ts'
-import { ALL_SCENARIOS } from '../../scenarios/index.ts'
+import { ALL_SCENARIOS, NAMED_SCENARIOS } from '../../scenarios/index.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { findVariant, loadCommand } from '../command-loader.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
@@ -113,7 +113,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
     // The first three effects (read, notify and probe) need no approval, so --allow has no use for them.
     effects: () => toCompletionWords(EFFECTS.slice(3)),
     scenarios: (words) => [
-      ...ALL_SCENARIOS.flatMap(({ id, aliases = [], title }) =>
+      ...(words.includes('drill') ? ALL_SCENARIOS : NAMED_SCENARIOS).flatMap(({ id, aliases = [], title }) =>
         [id, ...aliases].map((word) => ({ word, description: title })),
       ),
       ...toCompletionWords(

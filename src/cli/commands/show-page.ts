@@ -11,7 +11,7 @@ import { escapeControlChars } from '../../model/escaping.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
 import { type OwnStep, RUN_ANCHOR } from '../../model/own-steps.ts'
 import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
-import { SCENARIOS } from '../../scenarios/index.ts'
+import { DIAGNOSED_SCENARIOS } from '../../scenarios/index.ts'
 import type { KdrLine, PageAction, PageCommand, PageTexts } from '../../scenarios/shared/by-hand/text.ts'
 import { formatDuration } from '../../units.ts'
 import { listPlaces } from '../run/own-steps.ts'
@@ -51,7 +51,7 @@ type Paragraph = readonly string[]
 
 /** Whether the command is a recovery that starts or stops nodes, which kdr can do only through their platform. */
 const needsPlatform = ({ words: [command, name] }: KdrLine): boolean =>
-  command === 'recover' && SCENARIOS.some(({ id, aliases = [] }) => [id, ...aliases].includes(name ?? ''))
+  command === 'recover' && DIAGNOSED_SCENARIOS.some(({ id, aliases = [] }) => [id, ...aliases].includes(name ?? ''))
 
 const formatCommand = (page: RunbookPage, command: PageCommand): string => {
   if (typeof command === 'string') return command

@@ -16,7 +16,7 @@ import { PAIR_RUN_KINDS } from '../../model/pair/pair.ts'
 import type { ChosenCluster } from '../../operations/world.ts'
 import type { OwnStepExecutor } from '../../ports/services.ts'
 import { outlinePairRunbook } from '../../scenarios/failover/runbook.ts'
-import { ALL_SCENARIOS } from '../../scenarios/index.ts'
+import { NAMED_SCENARIOS } from '../../scenarios/index.ts'
 import { buildRestoreRunbook, RESTORE_RUNBOOK_ID, RESTORE_STEPS } from '../../scenarios/restore/runbook.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES } from '../../scenarios/shared/scenario.ts'
 import type { Invocation } from '../invocation.ts'
@@ -46,7 +46,7 @@ const LISTING_OPTIONS = {
 /** Lists all runbooks that accept own steps: those of the scenarios, the restore, failover and failback. */
 export const listRunbookOutlines = async (): Promise<readonly RunbookOutline[]> => [
   ...(await Promise.all(
-    ALL_SCENARIOS.map(async (scenario) => ({
+    NAMED_SCENARIOS.map(async (scenario) => ({
       names: [scenario.id, ...(scenario.aliases ?? [])],
       outline: scenario.outline,
       parts: (await loadRunbook(scenario)).steps(LISTING_OPTIONS),

@@ -4,7 +4,7 @@ import { usageError } from '../../errors.ts'
 import { type BrokerReference, resolveBrokerReference } from '../../model/broker-reference.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ScenarioChoices } from '../../operations/requests.ts'
-import { ALL_SCENARIOS } from '../../scenarios/index.ts'
+import { NAMED_SCENARIOS } from '../../scenarios/index.ts'
 import type { Scenario } from '../../scenarios/shared/scenario.ts'
 import { RESTORE_FLAG_NAMES } from '../commands/backup/restore/flags.ts'
 import { toFlagName } from '../flags.ts'
@@ -39,7 +39,7 @@ export const validateScenarioFlags = (scenario: Scenario | null, given: TypedSce
     scenario === null ? 'name the scenario, or leave out the flag' : `flags of ${id}: ${own.join(', ') || 'none'}`
   // Commander reports `--no-fence` as `fence: false`.
   for (const flag of Object.entries(given).map(([name, value]) => toFlagName(value === false ? `no-${name}` : name))) {
-    const owners = ALL_SCENARIOS.filter((other) => listScenarioFlags(other).includes(flag)).map((other) => other.id)
+    const owners = NAMED_SCENARIOS.filter((other) => listScenarioFlags(other).includes(flag)).map((other) => other.id)
     if (owners.length > 0 && !own.includes(flag)) throw usageError(`${flag} applies to ${owners.join(', ')} only`, hint)
   }
   const path = given.gone?.find((each) => `${each}`.startsWith('/'))

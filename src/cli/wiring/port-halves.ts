@@ -42,6 +42,7 @@ export const pickPlatformReader = (
     'disks',
     'declarations',
     'precautions',
+    'findMissingServices',
     'close',
   ]),
   identity: async (signal) => ({ ...(await platform.identity(signal)), cluster }),

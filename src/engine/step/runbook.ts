@@ -11,6 +11,7 @@ import type { OwnStep } from '../../model/own-steps.ts'
 import type { RebuildQuery } from '../../model/rebuild.ts'
 import type { Recovery } from '../../model/recovery.ts'
 import type { Diagnosis, Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
+import type { FollowUp } from '../../model/verdict.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import type { Instant, Millis } from '../../units.ts'
@@ -171,6 +172,8 @@ export interface Runbook<Options> {
   readonly adviseOnFailedNodes?: (now: Survey, names: readonly string[]) => Message | null
   /** What is left to do after a recovery, if the run knows better than the diagnosis. Otherwise null. */
   readonly adviseAfterRecovery?: (now: Survey, diagnosis: Diagnosis, options: Options) => Message | null
+  /** What a person must still change on the platform after a verified recovery. The ending lists it under `To do`. */
+  readonly listFollowUps?: (now: Survey) => readonly FollowUp[]
   /** Returns what a person can do if writes are still slow at the end of the run. */
   readonly adviseOnSlowWrites?: (now: Survey, options: Options) => Message | null
   /**

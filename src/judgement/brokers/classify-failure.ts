@@ -9,7 +9,12 @@ import { type ClusterNode, getFullLine, hasOldRevision } from '../../model/node.
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { adviseOnFailedStart, isExpiredCertificate, isRefusedLogin } from '../starts/last-change.ts'
 import { findMachineObstacle } from '../starts/obstacles.ts'
-import { describeKubernetesNode, findReportedObstacle, formatManualRepair } from '../starts/pod-obstacles.ts'
+import {
+  describeKubernetesNode,
+  findMissingObjectObstacle,
+  findReportedObstacle,
+  formatManualRepair,
+} from '../starts/pod-obstacles.ts'
 import { adviseOnUnreachedQuorum } from '../starts/quorum-address.ts'
 import { findKraftObstacle, isKraftOnZooKeeper } from '../starts/zookeeper-disk.ts'
 import { isWaitingFor } from '../survey-views.ts'
@@ -357,9 +362,13 @@ const skipWhileStarting =
 
 const classifyByZooKeeperDisk: FailureRule = ({ survey, node }) => toObstacleFailure(findKraftObstacle(survey, node))
 
+const classifyByMissingObject: FailureRule = ({ survey, node }) =>
+  toObstacleFailure(findMissingObjectObstacle(survey, node))
+
 /** The rules, in order of precedence. Rules that look at the current state come before those that read an old log. */
 const FAILURE_RULES: readonly FailureRule[] = [
   classifyByZooKeeperDisk,
+  classifyByMissingObject,
   classifyByRepair,
   classifyByWaitingReason,
   classifyPending,
@@ -384,6 +393,7 @@ const FAILURE_RULES: readonly FailureRule[] = [
 const TEMPLATE_FAILURES: readonly BrokerFailureKind[] = [
   'fatal-start-up',
   'image',
+  'missing-object',
   'scheduling',
   'exited',
   'killed',

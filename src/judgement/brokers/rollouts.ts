@@ -35,9 +35,10 @@ const findFatalLine = (node: ClusterNode): string | undefined => {
  * the cause. A full disk or a lost quorum does not count, because a pod of any revision would fail on it.
  */
 const findRolloutError = (now: Survey, node: ClusterNode, rollout = node.rollout): string | null => {
-  if (rollout?.revision !== 'new' || node.repair?.cause === 'machine') return null
-  if (findOutsideObstacle(now, node) !== null) return null
+  if (rollout?.revision !== 'new' || ['machine', 'cordon'].includes(node.repair?.cause ?? '')) return null
   const { obstacle } = rollout
+  // A pod that exits may do so for lack of a Service, or by its probe. The adapter judges the objects of one that waits.
+  if ((obstacle === null || obstacle.isInit) && findOutsideObstacle(now, node) !== null) return null
   // An init container may only be waiting for the quorum.
   if (obstacle !== null) return obstacle.isInit && !hasQuorum(now) ? null : obstacle.message
   const signals = valueOrSafeChoice(node.signals, [])
@@ -115,7 +116,7 @@ export const describeFailingStarts = (now: Survey, quoted = ''): readonly string
     return [quoted.includes(badRollout.line) ? badRollout.because : `${badRollout.because}: ${badRollout.line}`]
   const onOldRevision = listOldRevisionNodes(now)
   const crashing = valueForDisplay(now.members, []).find(
-    (node) => isCrashLooping(node) && findFatalLine(node) !== undefined,
+    (node) => isCrashLooping(node) && findFatalLine(node) !== undefined && findOutsideObstacle(now, node) === null,
   )
   const line = crashing && findFatalLine(crashing)
   return compact([

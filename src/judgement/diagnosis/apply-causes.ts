@@ -1,7 +1,7 @@
 // Lets the causes of a failure decide a diagnosis. A rule of the table says what has failed, and which recovery repairs
 // it. A cause says why, and what a person must do about it.
 //
-// 1. The cure of a cause that blocks the recovery replaces it.
+// 1. The cure of a cause that blocks the recovery replaces it. That cure may be a recovery of its own.
 // 2. Where no rule has decided, kdr falls back on `healthy` or `unknown`. The first cause with a cure then gives the
 //    advice, and also the verdict if it proves a failure. An error in the log of a running node proves none.
 // 3. Every cause is named in the reason.
@@ -9,7 +9,7 @@
 import { compact } from '../../collections.ts'
 import { advise, joinAdvice, type Message, spellCommands } from '../../model/advice.ts'
 import { isNodeDown } from '../../model/node.ts'
-import { NO_RECOVERY } from '../../model/recovery.ts'
+import { NO_RECOVERY, nameRecovery, type Recovery } from '../../model/recovery.ts'
 import { type Diagnosis, findNodeByName, type Incident, type Survey, withDiagnosisReason } from '../../model/survey.ts'
 import { adviseLateRollback, describeFailingStarts, findBadRollout, listOldRevisionNodes } from '../brokers/rollouts.ts'
 import { hasQuorum } from '../brokers/status.ts'
@@ -18,12 +18,20 @@ import { evidenceFor } from '../findings.ts'
 import { findMigrationLeftover } from '../quorum/migration.ts'
 import { findQuorumRepair } from '../quorum/repairs.ts'
 import { adviseOnEmptyFolders } from '../starts/folder-settings.ts'
+import {
+  adviseCreation,
+  describeMissingObjects,
+  hasEmptyDisk,
+  listMissingObjects,
+  MISSING_OBJECTS_SCENARIO,
+  nameObject,
+} from '../starts/missing-objects.ts'
 import { formatManualRepair } from '../starts/pod-obstacles.ts'
 import { findSharedIdObstacle } from '../starts/shared-id.ts'
 import { findAnyKraftObstacle } from '../starts/zookeeper-disk.ts'
 import { describeNodeCauses, listNodeCauses } from './causes.ts'
 import { type DiagnosisFacts, groupBrokersNotUp } from './rules.ts'
-import { hasOnlyAccessHint, UNKNOWN_BESIDE_CURE_WARNING } from './unknown.ts'
+import { hasOnlyAccessHint, UNKNOWN_BESIDE_CURE_WARNING, UNKNOWN_VERDICT_WARNING } from './unknown.ts'
 
 /** A finding that says why something fails, and what a person can do about it. */
 interface CurableCause {
@@ -33,6 +41,8 @@ interface CurableCause {
   readonly cure: Message
   /** Set if no recovery helps before the cure. */
   readonly blocksRecovery?: true
+  /** The recovery that carries out the cure, if kdr has one. */
+  readonly recovery?: Recovery
   /** The failure that the cause proves, whatever else kdr could not see. */
   readonly proves?: Pick<Incident, 'layer' | 'verdict' | 'brokers'>
 }
@@ -50,6 +60,31 @@ const findKraftOnZooKeeperCause: CauseFinder = ({ survey }, { verdict }) => {
   const obstacle = findAnyKraftObstacle(survey)
   if (obstacle === undefined || ['healthy', 'single-broker', 'multi-broker'].includes(verdict)) return null
   return { subject: 'the version of Kafka', because: obstacle.because, cure: obstacle.cure, blocksRecovery: true }
+}
+
+/**
+ * A missing object comes before the recovery of a node that it keeps down, and after any other. If an empty disk could
+ * take the place of a lost quorum, its pod is better off waiting.
+ */
+const findMissingObjectCause: CauseFinder = ({ survey }, { verdict, recovery, instead }) => {
+  const missing = verdict === 'complete-loss' ? [] : listMissingObjects(survey)
+  const [first] = missing
+  if (first === undefined) return null
+  const keptDown = missing.flatMap((each) => each.keptDown)
+  const inTurn = keptDown.length === 0 ? missing : missing.filter((each) => each.keptDown.length > 0)
+  const canCreate = inTurn.some(({ isInDeployment }) => isInDeployment)
+  const isFirst =
+    keptDown.length > 0
+      ? hasQuorum(survey) || !keptDown.some(hasEmptyDisk)
+      : recovery === null && (canCreate || instead === null)
+  const creation = { scenario: MISSING_OBJECTS_SCENARIO, broker: null, ifNeeded: true, cluster: survey.target.cluster }
+  return {
+    subject: nameObject(first),
+    because: describeMissingObjects(missing),
+    cure: adviseCreation(inTurn),
+    ...(isFirst && { blocksRecovery: true, ...(canCreate && { recovery: creation }) }),
+    ...(verdict === 'healthy' && { proves: { layer: 'brokers', verdict: 'at-risk', brokers: [] } }),
+  }
 }
 
 /** The platform cannot run a controller or ZooKeeper server. For a broker, the recovery prints such a repair itself. */
@@ -107,6 +142,7 @@ const findNodeCause: CauseFinder = (facts) => {
 const CAUSE_FINDERS: readonly CauseFinder[] = [
   findRolloutCause,
   findKraftOnZooKeeperCause,
+  findMissingObjectCause,
   findOldRevisionCause,
   findQuorumRepairCause,
   findMigrationCause,
@@ -117,14 +153,14 @@ const CAUSE_FINDERS: readonly CauseFinder[] = [
 const isFallback = (diagnosis: Diagnosis, survey: Survey): boolean =>
   diagnosis.verdict === 'healthy' || hasOnlyAccessHint(diagnosis, survey)
 
+const toAdvice = ({ recovery, cure }: CurableCause) =>
+  recovery === undefined ? { ...NO_RECOVERY, instead: cure } : { ...nameRecovery(recovery), instead: null }
+
 /** Replaces a fallback with the failure that the cause proves. What kdr could not see stays in `notSeen`. */
-const toFailure = (
-  fallback: Diagnosis,
-  { subject, because, cure }: CurableCause,
-  failure: NonNullable<CurableCause['proves']>,
-) => {
+const toFailure = (fallback: Diagnosis, cause: CurableCause, failure: NonNullable<CurableCause['proves']>) => {
+  const { subject, because } = cause
   const { layer, verdict, brokers } = failure
-  const problem = { verdict, brokers, because, ...NO_RECOVERY, instead: cure }
+  const problem = { verdict, brokers, because, ...toAdvice(cause) }
   return {
     ...fallback,
     ...problem,
@@ -143,7 +179,10 @@ const decideByCause = (diagnosis: Diagnosis, cause: CurableCause, survey: Survey
   const mayDecide = verdict === 'healthy' || (cause.proves?.layer === 'brokers' && isFallback(diagnosis, survey))
   if (cause.proves !== undefined && mayDecide) return toFailure(diagnosis, cause, cause.proves)
   if (verdict === 'healthy') return null
-  if (cause.blocksRecovery) return { ...diagnosis, ...NO_RECOVERY, instead: cause.cure }
+  if (cause.blocksRecovery) {
+    const doNot = diagnosis.doNot.map((text) => (text === UNKNOWN_VERDICT_WARNING ? UNKNOWN_BESIDE_CURE_WARNING : text))
+    return { ...diagnosis, ...toAdvice(cause), ...(cause.recovery && { doNot }) }
+  }
   if (!isFallback(diagnosis, survey)) return null
   const advice = advise`${cause.cure}. If the verdict stays unknown, ${instead}`
   return { ...diagnosis, doNot: [UNKNOWN_BESIDE_CURE_WARNING], instead: advice }
@@ -153,7 +192,10 @@ const decideByCause = (diagnosis: Diagnosis, cause: CurableCause, survey: Survey
 const describeCauses = ({ verdict, because, instead }: Diagnosis, causes: readonly CurableCause[], survey: Survey) => {
   const addNew = (reason: Message, clauses: readonly Message[]) =>
     joinAdvice([reason, ...clauses.filter((clause) => !spellCommands(reason).includes(spellCommands(clause)))], '; ')
-  const withStarts = addNew(because, describeFailingStarts(survey, spellCommands(because)))
+  // The screen cuts a long reason at its end, so a missing object comes before its consequences.
+  const objects = verdict === 'complete-loss' ? '' : describeMissingObjects(listMissingObjects(survey))
+  const withObjects = spellCommands(because).includes(objects) ? because : joinAdvice([objects, because], '; ')
+  const withStarts = addNew(withObjects, describeFailingStarts(survey, spellCommands(because)))
   const hasRollback = (findBadRollout(survey) ?? adviseLateRollback(survey)) !== null
   const ofNodes = describeNodeCauses(survey, verdict, spellCommands(withStarts), hasRollback)
   const unadvised = ofNodes.filter((clause) => !spellCommands(instead ?? '').includes(spellCommands(clause)))

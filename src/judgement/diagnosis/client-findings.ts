@@ -39,7 +39,7 @@ import {
 import { evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import { hasLoadedGroups } from './coordinators.ts'
 import { listHangingTransactions } from './hanging-transactions.ts'
-import { isNotice, type NoticeKind, noticeDisks, noticeRepeatedLines } from './notices.ts'
+import { isNotice, type NoticeKind, noticeDisks, noticeRepeatedLines, noticeUpdateStrategies } from './notices.ts'
 import { refusesWrites } from './rules.ts'
 import { describeStuckDeletions } from './stuck-deletions.ts'
 import { judgeLimits } from './tight-limits.ts'
@@ -498,6 +498,7 @@ export const judgeClients = (
     ...noticeRepeatedLines(survey, spellCommands(diagnosis.because)),
     ...limits.filter(isNotice),
     noticeDisks(survey, diskUsed, diagnosis.fullDisks?.brokers),
+    ...noticeUpdateStrategies(survey),
   ])
   if (isKafkaFailing(diagnosis)) return { findings: [...offline, ...uncreatable], noticed, notSeen: [] }
 

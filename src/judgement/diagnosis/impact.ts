@@ -19,6 +19,7 @@ import {
   servesOldConnections,
 } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
+import { listMissingObjects, nameObject } from '../starts/missing-objects.ts'
 import { isMisadvertised } from '../survey-views.ts'
 import type { ClientFinding } from './client-findings.ts'
 import { isNotice } from './notices.ts'
@@ -225,6 +226,17 @@ const computePartitionImpact = (
   }
 }
 
+/** kdr reaches the brokers without their Service, so healthy partitions say nothing about clients then. */
+const addMissingService = (survey: Survey, impact: ClientImpact): ClientImpact => {
+  const service = listMissingObjects(survey).find(({ use }) => use === 'clients')
+  if (service === undefined || impact.level === 'affected') return impact
+  return {
+    ...impact,
+    level: 'affected',
+    text: `new connections through ${nameObject(service)} fail; open ones may still work`,
+  }
+}
+
 export const computeClientImpact = (
   survey: Survey,
   diagnosis: DiagnosisSummary,
@@ -238,7 +250,7 @@ export const computeClientImpact = (
   }
 
   const cutOff = listCutOffBrokers(survey)
-  if (cutOff.length === 0) return computePartitionImpact(survey, diagnosis, findings)
+  if (cutOff.length === 0) return addMissingService(survey, computePartitionImpact(survey, diagnosis, findings))
   const impact = computePartitionImpact(survey, diagnosis, [])
   return {
     ...impact,

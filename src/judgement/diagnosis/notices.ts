@@ -9,6 +9,7 @@ import { type ClusterNode, isQuorumOnly, type RepeatedLine } from '../../model/n
 import type { Survey } from '../../model/survey.ts'
 import { getDiskCapacities } from '../plans/reassignment.ts'
 import { isMeasured, listBrokersOnNodes, listVolumeSizes } from '../survey-views.ts'
+import { listLeftUpdateStrategies } from '../update-strategy.ts'
 
 /** The kinds of notice, each with its subject. The screen has one label for each subject. */
 export const NOTICE_SUBJECTS = {
@@ -17,6 +18,7 @@ export const NOTICE_SUBJECTS = {
   'tight-limit': 'limits',
   quota: 'limits',
   'disk-usage': 'disks',
+  'update-strategy': 'platform',
 } as const
 
 export type NoticeKind = keyof typeof NOTICE_SUBJECTS
@@ -73,6 +75,12 @@ export const noticeRepeatedLines = (survey: Survey, quoted: string) => {
         : buildNotice('repeated-log', names, text)
     })
 }
+
+export const noticeUpdateStrategies = (survey: Survey) =>
+  listLeftUpdateStrategies(survey).map(({ name, text, advice, command }) => ({
+    ...buildNotice('update-strategy', [name], text, `${advice}:`),
+    command,
+  }))
 
 /** Names the servers with a disk of which at least the share `diskUsed` is used, except for the `reported` brokers. */
 export const noticeDisks = (survey: Survey, diskUsed: number, reported: readonly number[] = []) => {

@@ -31,7 +31,7 @@ export const adviseOnMigration = () => ({
   instead: advise`finish the migration or roll it back with its own procedure, then run ${kdr('diagnose')} again`,
 })
 
-const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because of this diagnosis'
+export const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because of this diagnosis'
 export const UNKNOWN_BESIDE_CURE_WARNING = 'do not restart, stop or delete anything else because of this diagnosis'
 
 /** Advises on a namespace without nodes. It may be deleted or mistyped, or have pods with labels unknown to kdr. */

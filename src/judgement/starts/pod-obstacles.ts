@@ -7,6 +7,7 @@ import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, hasOldRevision, type ManualRepair, type WaitingCode } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { findManualRepair, hasQuorum } from '../brokers/status.ts'
+import { adviseCreation, describeMissing, listBlockingObjects } from './missing-objects.ts'
 
 export interface StartObstacle {
   readonly kind:
@@ -87,8 +88,21 @@ export const findReportedObstacle = (node: ClusterNode): StartObstacle | null =>
 export const formatManualRepair = ({ advice, command }: ManualRepair): Message =>
   advise`${advice}: ${shellLine(command)}`
 
-/** Finds a cause that lies outside the pod's template and its log. No rollout is to blame for it. */
+export const findMissingObjectObstacle = (now: Survey, node: ClusterNode): StartObstacle | null => {
+  const objects = listBlockingObjects(now, node)
+  if (objects[0] === undefined) return null
+  return {
+    kind: 'missing-object',
+    because: describeMissing(objects[0]),
+    cure: adviseCreation(objects),
+    by: 'Kubernetes API',
+  }
+}
+
+/** Finds a cause that lies outside the pod's template and its log. */
 export const findOutsideObstacle = (now: Survey, node: ClusterNode): StartObstacle | null => {
+  const missing = findMissingObjectObstacle(now, node)
+  if (missing !== null) return missing
   const repair = findManualRepair(now, node)
   if (repair?.cause !== 'cordon' && repair?.cause !== 'probe') return null
   const kind = repair.cause === 'probe' ? 'probe' : 'scheduling'

@@ -8,6 +8,7 @@ import { MAX_INCIDENT_IDLE_MS } from '../../engine/incident.ts'
 import type { JournalLine } from '../../engine/journal.ts'
 import { checkLeftChanges } from '../../engine/left-changes/check.ts'
 import { readTemporaryChanges } from '../../engine/left-changes/journal.ts'
+import { MISSING_OBJECTS_SCENARIO } from '../../judgement/starts/missing-objects.ts'
 import { advise, advisesCommand, formatKdrCommand, joinAdvice, type Message } from '../../model/advice.ts'
 import { listLeftItems } from '../../model/left-changes.ts'
 import { isSameCluster, type TargetIdentity } from '../../model/node.ts'
@@ -23,7 +24,7 @@ import {
   hasVerifiedRecovery,
   isLineType,
 } from '../../report/journal-summary.ts'
-import { SCENARIOS } from '../../scenarios/index.ts'
+import { DIAGNOSED_SCENARIOS } from '../../scenarios/index.ts'
 import type { RecoveryOptions } from '../../scenarios/shared/scenario.ts'
 import { formatDuration, type Instant, parseInstant } from '../../units.ts'
 import { advisesServerRepair, findWaitingRestore, needsRunningServers } from '../waiting-restore.ts'
@@ -48,7 +49,7 @@ export interface OpenRun {
 
 const computeIdleTime = ({ lines }: RunSummary, now: Instant): number => now - parseInstant(lines.at(-1)?.at ?? '')
 
-const findScenarioOfRun = ({ started }: RunSummary) => SCENARIOS.find(({ id }) => id === started?.scenario)
+const findScenarioOfRun = ({ started }: RunSummary) => DIAGNOSED_SCENARIOS.find(({ id }) => id === started?.scenario)
 
 /**
  * Whether the run restores records: it rebuilds the cluster, or has no scenario, as a plain restore. The cluster may
@@ -199,12 +200,13 @@ const repairsDiagnosis = (summary: RunSummary, diagnosis: Diagnosis): boolean =>
   }
 
   // Lagging replicas (`at-risk`) have no command of their own. Treat them as the scenario `partitions`.
-  const advised = SCENARIOS.find(
+  const advised = DIAGNOSED_SCENARIOS.find(
     ({ id }) => id === (recovery?.scenario ?? (verdict === 'at-risk' ? 'partitions' : null)),
   )
-  // The Schema Registry is outside that order, because no recovery of brokers repairs it.
-  if (advised === undefined || advised.verdict === 'schema-registry') return advised === scenario
-  return SCENARIOS.indexOf(advised) >= SCENARIOS.indexOf(scenario)
+  // The Schema Registry and missing objects are outside that order, because no recovery of brokers repairs them.
+  if (advised === undefined || advised.verdict === 'schema-registry' || advised.id === MISSING_OBJECTS_SCENARIO)
+    return advised === scenario
+  return DIAGNOSED_SCENARIOS.indexOf(advised) >= DIAGNOSED_SCENARIOS.indexOf(scenario)
 }
 
 /**

@@ -13,7 +13,7 @@ import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import type { Message } from '../../message.ts'
 import { advise, formatKdrCommand, kdr } from '../../model/advice.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
-import { ALL_SCENARIOS } from '../../scenarios/index.ts'
+import { NAMED_SCENARIOS } from '../../scenarios/index.ts'
 import type { RecoveryOptions, Scenario } from '../../scenarios/shared/scenario.ts'
 import type { ScenarioChoices } from '../requests.ts'
 import type { World } from '../world.ts'
@@ -24,8 +24,8 @@ import type { World } from '../world.ts'
  * replaces the list of scenarios.
  */
 export const resolveScenario = (id: string | undefined, otherHint?: Message | null): Scenario => {
-  const ids = ALL_SCENARIOS.map((scenario) => scenario.id)
-  const scenario = ALL_SCENARIOS.find((each) => id !== undefined && [each.id, ...(each.aliases ?? [])].includes(id))
+  const ids = NAMED_SCENARIOS.map((scenario) => scenario.id)
+  const scenario = NAMED_SCENARIOS.find((each) => id !== undefined && [each.id, ...(each.aliases ?? [])].includes(id))
   if (scenario !== undefined) return scenario
   throw usageError(
     `there is no scenario ${id ?? ''}${formatDidYouMean(id ?? '', ids)}`,

@@ -10,13 +10,13 @@ import type { RunStore } from '../../ports/run-store.ts'
 import { RETENTION_RUNBOOK_ID } from '../../report/journal-summary.ts'
 import type { AbandonedRun } from '../../steps/abandon/close-run.ts'
 import { parseInstant } from '../../units.ts'
-import { ALL_SCENARIOS } from '../index.ts'
+import { NAMED_SCENARIOS } from '../index.ts'
 import { RESTORE_RUNBOOK_ID } from '../restore/runbook.ts'
 
 type Lines = readonly JournalLine[]
 
 const CHANGING_RUNBOOKS = [
-  ...ALL_SCENARIOS.map(({ id }) => id),
+  ...NAMED_SCENARIOS.map(({ id }) => id),
   ...PAIR_RUN_KINDS,
   RESTORE_RUNBOOK_ID,
   RETENTION_RUNBOOK_ID,

@@ -22,7 +22,7 @@ import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { projectEverythingLost } from '../../survey/projection-disasters.ts'
 import { hours, plural } from '../../units.ts'
-import type { Scenario } from '../shared/scenario.ts'
+import type { DrilledScenario } from '../shared/scenario.ts'
 import { COMPLETE_LOSS_STEPS } from './steps.ts'
 
 const areDisksKnown = ({ volumes }: ClusterNode): boolean =>
@@ -122,7 +122,7 @@ const decideOnRebuild: ScenarioDecision = (now) =>
     ? { target: 'kept' }
     : toLossResolution(classifyCompleteLoss(now, { gone: [], goneNodes: [] }, false))
 
-export const completeLossScenario: Scenario = {
+export const completeLossScenario: DrilledScenario = {
   id: 'complete-loss',
   title: 'Complete cluster loss',
   verdict: 'complete-loss',

@@ -14,7 +14,7 @@ import { resolveFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { projectNode } from '../../survey/projection.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../shared/scenario.ts'
+import type { DrilledScenario } from '../shared/scenario.ts'
 import { oneBrokerDownRule } from '../single-broker/index.ts'
 import { DISK_FULL_STEPS } from './steps.ts'
 
@@ -59,7 +59,7 @@ const diskNearlyFullRule: DiagnosisRule = {
   },
 }
 
-export const diskFullScenario: Scenario = {
+export const diskFullScenario: DrilledScenario = {
   id: 'disk-full',
   title: 'Disk full on one broker',
   verdict: 'single-broker',

@@ -29,7 +29,7 @@ import { countMajority } from '../../model/quorum.ts'
 import { resolveBrokerOutage } from '../../steps/brokers/outage.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../shared/scenario.ts'
+import type { DrilledScenario } from '../shared/scenario.ts'
 import { MULTI_BROKER_STEPS } from './steps.ts'
 
 /** Describes the outage. A `nodeless` broker still has replicas, but the platform has no node for it any more. */
@@ -99,7 +99,7 @@ const decideOnOutage: ScenarioDecision = (now, diagnosis) =>
     ? { unknown: 'kdr has not looked at the disks yet' }
     : resolveBrokerOutage(now, diagnosis, [])
 
-export const multiBrokerScenario: Scenario = {
+export const multiBrokerScenario: DrilledScenario = {
   id: 'multi-broker',
   title: 'Multiple broker failure',
   verdict: 'multi-broker',

@@ -4,10 +4,10 @@
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import { projectGroupDeleted } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../shared/scenario.ts'
+import type { DrilledScenario } from '../shared/scenario.ts'
 import { OFFSETS_STEPS } from './steps.ts'
 
-export const offsetsScenario: Scenario = {
+export const offsetsScenario: DrilledScenario = {
   id: 'offsets',
   title: 'Reset consumer offsets',
   // The diagnosis sees a healthy cluster, because it cannot know that the offsets are wrong.

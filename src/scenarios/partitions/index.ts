@@ -14,7 +14,7 @@ import {
 import { hasFacts } from '../../model/facts.ts'
 import { projectThrottleLeft } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../shared/scenario.ts'
+import type { DrilledScenario } from '../shared/scenario.ts'
 import { PARTITIONS_STEPS } from './steps.ts'
 import { resolveStuckPartitions } from './stuck.ts'
 
@@ -43,7 +43,7 @@ const stoppedCleanerRule: DiagnosisRule = {
   },
 }
 
-export const partitionsScenario: Scenario = {
+export const partitionsScenario: DrilledScenario = {
   id: 'partitions',
   title: 'Stuck partitions',
   verdict: 'at-risk',

@@ -8,7 +8,7 @@ import { diagnoseRegistry, findProvenDependencyProblem } from '../../judgement/s
 import { resolveRecoverableRegistry } from '../../steps/registry/recoverable.ts'
 import { projectRegistryLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../shared/scenario.ts'
+import type { DrilledScenario } from '../shared/scenario.ts'
 import { SCHEMA_REGISTRY_STEPS } from './steps.ts'
 
 /**
@@ -26,7 +26,7 @@ const registryFailureRule: DiagnosisRule = {
   evaluate: ({ survey, context }) => diagnoseRegistry(survey, context),
 }
 
-export const schemaRegistryScenario: Scenario = {
+export const schemaRegistryScenario: DrilledScenario = {
   id: 'schema-registry',
   title: 'Schema Registry failure',
   verdict: 'schema-registry',

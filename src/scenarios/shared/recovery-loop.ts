@@ -30,7 +30,7 @@ import { type Diagnosis, findBrokerNode, isKafkaFailing, type Survey } from '../
 import { SIGNAL_EXITS } from '../../model/verdict.ts'
 import { FIRST_WRITE_TEST_ID } from '../../model/write-test.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
-import { SCENARIOS } from '../index.ts'
+import { DIAGNOSED_SCENARIOS } from '../index.ts'
 
 /** A survey with its diagnosis. */
 export interface DiagnosedState {
@@ -163,7 +163,7 @@ const chooseRecovery = (state: DiagnosedState, takeOver: string | null): Recover
   // A person may have stopped a restore on purpose, so kdr continues it only after the failure of a node.
   if (resumed?.restore?.hadOutage && resumed.scenario !== null)
     return { scenario: resumed.scenario, broker: null, resume: resumed.id, isRestore: true }
-  const scenario = SCENARIOS.find(({ id }) => id === (recovery ?? resumed)?.scenario)
+  const scenario = DIAGNOSED_SCENARIOS.find(({ id }) => id === (recovery ?? resumed)?.scenario)
   if (scenario === undefined || scenario.rebuilds === true) return 'decision'
   // The resume of a crashed restore would take its lock too, so the repair before it may.
   const takesLock = resumed === null && openRun?.hasLock === true && openRun.id !== takeOver
@@ -265,7 +265,7 @@ const isRepetition = ({ scenario, broker, resume }: RecoveryRequest, earlier: Re
 const findAdvisedRecovery = (attempt: RecoveryAttempt | undefined): RecoveryRequest | null => {
   const advised = decodeRecovery(attempt && findRunEnd(attempt)?.advice?.command)
   if (!advised?.isPlain) return null
-  const scenario = SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].includes(advised.scenario))
+  const scenario = DIAGNOSED_SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].includes(advised.scenario))
   return scenario && !scenario.rebuilds ? { scenario: scenario.id, broker: advised.broker, resume: null } : null
 }
 

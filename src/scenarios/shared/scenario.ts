@@ -13,6 +13,7 @@ import type { ScenarioDiagnosis } from '../../judgement/diagnosis/table.ts'
 import type { HealthThresholds } from '../../judgement/findings.ts'
 import { adviseOnFailedNodes } from '../../judgement/starts/cures.ts'
 import type { StoreComparer } from '../../judgement/store-evidence.ts'
+import { listLeftUpdateStrategies } from '../../judgement/update-strategy.ts'
 import type { StopEvidence } from '../../model/broker-stop.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { unknown } from '../../model/known.ts'
@@ -212,7 +213,8 @@ export interface Scenario {
   readonly aspects?: readonly SurveyAspect[]
   /** Returns the applications and deployment files about which the surveys of a rebuild ask the platform. */
   readonly about?: (options: RecoveryOptions) => RebuildQuery
-  readonly drill: {
+  /** Omitted if no lab can have this failure on every platform. */
+  readonly drill?: {
     /** All faults that its drill can cause. */
     readonly faults: Readonly<Partial<Record<Fault, DrillExpectation>>>
     /** The default fault. */
@@ -232,11 +234,16 @@ export interface Scenario {
   readonly steps: (sources: ScenarioSources) => Promise<(options: RecoveryOptions) => readonly RunbookPart[]>
 }
 
+export type DrilledScenario = Scenario & Required<Pick<Scenario, 'drill'>>
+
 const adviseOnSlowWrites = (now: Survey, { broker }: RecoveryOptions) =>
   broker !== null && hasFacts(now, 'partitions') ? adviseOnSlowBroker(now, broker) : null
 
 const adviseAfterRecovery = (now: Survey, diagnosis: Diagnosis, { gone }: RecoveryOptions) =>
   adviseOnGivenUpNodes(now, diagnosis, (brokers) => brokers.every((id) => gone.includes(id)))
+
+const listFollowUps = (now: Survey) =>
+  listLeftUpdateStrategies(now).map(({ text, advice, command }) => ({ text: `${text}. ${advice}`, command }))
 
 /** Fills in the broker id of a node that has lost it, from the operator's `--broker` or `--gone`. */
 const assignNamedBrokers = (now: Survey, { broker, gone }: RecoveryOptions): Survey =>
@@ -269,7 +276,7 @@ export const loadRunbook = async (
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? listNamedTopics(data) : []) }),
     // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
-    ...(!subject && !rebuilds && { adviseOnFailedNodes, adviseAfterRecovery, adviseOnSlowWrites }),
+    ...(!subject && !rebuilds && { adviseOnFailedNodes, adviseAfterRecovery, adviseOnSlowWrites, listFollowUps }),
     ...(!subject && { isOwnRecovery: isRecoveryOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
     ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
     ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage }, asksOnce: true }),

@@ -30,7 +30,7 @@ import { findCrashedLastLeader, formatPartition } from '../../model/partitions.t
 import { resolveFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes, plural } from '../../units.ts'
-import type { Scenario } from '../shared/scenario.ts'
+import type { DrilledScenario } from '../shared/scenario.ts'
 import { SINGLE_BROKER_STEPS } from './steps.ts'
 
 /** Matches if exactly one broker is not up. That broker may still be registered, or may hang. */
@@ -105,7 +105,7 @@ const flappingBrokerRule: DiagnosisRule = {
   },
 }
 
-export const singleBrokerScenario: Scenario = {
+export const singleBrokerScenario: DrilledScenario = {
   id: 'single-broker',
   title: 'Single broker failure',
   verdict: 'single-broker',

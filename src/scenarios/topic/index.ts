@@ -4,10 +4,10 @@
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import { projectTopicsDeleted } from '../../survey/projection-disasters.ts'
 import { hours, minutes } from '../../units.ts'
-import type { Scenario } from '../shared/scenario.ts'
+import type { DrilledScenario } from '../shared/scenario.ts'
 import { TOPIC_STEPS } from './steps.ts'
 
-export const topicScenario: Scenario = {
+export const topicScenario: DrilledScenario = {
   id: 'topic',
   title: 'Deleted or spoilt topic',
   // The diagnosis sees a healthy cluster, because it cannot know that a topic is missing or has wrong records.

@@ -64,7 +64,7 @@ import { KRAFT_QUORUM_TITLE } from '../../model/quorum-names.ts'
 import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../shared/scenario.ts'
+import type { DrilledScenario } from '../shared/scenario.ts'
 import { expiredControllersRule, leaderlessQuorumRule } from './leaderless.ts'
 import { QUORUM_STEPS } from './steps.ts'
 
@@ -383,7 +383,7 @@ const BROKER_SYMPTOMS = [
   'A restarted broker does not come back',
 ]
 
-export const zookeeperScenario: Scenario = {
+export const zookeeperScenario: DrilledScenario = {
   id: 'zookeeper',
   aliases: ['quorum', 'controllers'],
   title: 'ZooKeeper ensemble or KRaft controller quorum failure',

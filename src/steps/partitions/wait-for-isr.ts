@@ -346,6 +346,20 @@ export const waitForLiveReplicas = (
     isSuspected: false,
   })
 
+/** Returns the wait for brokers that the platform has started by itself. */
+export const waitForReplicasOfAllBrokers = (
+  priorProblems: Decision<PreexistingProblems>,
+  disks: ReplicaDisks,
+): readonly RunbookPart[] =>
+  waitAndRepair({
+    ...buildLiveReplicaWait(priorProblems),
+    id: 'await-replicas',
+    needs: priorProblems,
+    disks,
+    sentence: () => LIVE_REPLICAS_SENTENCE,
+    isSuspected: false,
+  })
+
 /** Returns the wait and the repairs for a cluster whose brokers serve, but whose replicas are stuck. */
 export const repairStuckReplicas = (
   priorProblems: Decision<PreexistingProblems>,

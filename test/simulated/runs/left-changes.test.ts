@@ -22,7 +22,7 @@ const REPAIRS = `
   abort-transactions accept-failover accept-loss accept-unfenced allow-connect-reads cancel-leaderless-moves
   cancel-moves clear-leftovers commit-groups compact-schemas-topic
   confirm-connect-stopped confirm-streams-state copy-longer-replicas copy-replicas copy-schemas
-  copy-topic-settings create-empty-topics create-missing-sets
+  copy-topic-settings create-empty-topics create-missing-sets create-needed-objects
   create-uncopied-topics delete-returned-filler elect-beside-lost elect-preferred
   empty-foreign-member end-moves first-commit-groups first-delete-returned-filler first-restore-unknown-configs
   grow-volume import-schemas

@@ -11,7 +11,7 @@ import { STANDARD_ASPECTS, type Survey } from '../../../src/model/survey.ts'
 import type { Fault } from '../../../src/ports/faults.ts'
 import { SCENARIOS } from '../../../src/scenarios/index.ts'
 import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
-import { loadRunbook, type RecoveryOptions, type Scenario } from '../../../src/scenarios/shared/scenario.ts'
+import { type DrilledScenario, loadRunbook, type RecoveryOptions } from '../../../src/scenarios/shared/scenario.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { isSampled, sampleUnknownVariants } from '../../helpers/repetitions.ts'
 import { listUnknownVariants } from '../../helpers/survey.ts'
@@ -23,17 +23,17 @@ import type { Simulation } from '../simulation.ts'
 const MODES = ['zookeeper', 'kraft'] as const
 type Mode = (typeof MODES)[number]
 
-const faultOf = ({ drill }: Scenario, mode: Mode): Fault =>
+const faultOf = ({ drill }: DrilledScenario, mode: Mode): Fault =>
   mode === 'kraft' ? (drill.kraft ?? drill.usual) : drill.usual
 const worldOf = (mode: Mode): Simulation => openSimulation({ mode, registries: 2 })
 
-const broken = async (entry: Scenario, mode: Mode): Promise<Simulation> => {
+const broken = async (entry: DrilledScenario, mode: Mode): Promise<Simulation> => {
   const simulation = worldOf(mode)
   await simulation.faults.inject(faultOf(entry, mode), {}, NO_ABORT)
   return simulation
 }
 
-const depsFor = async (entry: Scenario, simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) =>
+const depsFor = async (entry: DrilledScenario, simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) =>
   composeRun(simulation, { scenario: await loadRunbook(entry), ...given })
 
 const effectsOf = (simulation: Simulation) => simulation.world.effects.filter(({ by }) => by === 'kdr')

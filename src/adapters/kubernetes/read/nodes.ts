@@ -27,6 +27,7 @@ import { describeNodeOperator, type NamespacedKubectl } from '../strimzi/cluster
 import { probeHang, writesMetadataWhenIdle } from '../strimzi/hang-probe.ts'
 import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
 import { computeMinReadyLeft } from './min-ready.ts'
+import { isMistakeOfRollout, type ObjectSearch, openObjectFinder } from './needed-objects.ts'
 import { findPodManagingTool, getPodWorkload, getRestartPolicy } from './owners.ts'
 import {
   type EventsByObject,
@@ -40,7 +41,7 @@ import {
 import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, getPodStopTime, isPodReady } from './pods.ts'
 import { findRaisedMemoryLimit } from './precautions.ts'
 import { findCrashLoopExit, findPodRepair } from './repairs.ts'
-import { findFinishedRollout, findPodRollout, isStuckOnOldRevision } from './rollouts.ts'
+import { findEarlierPod, findFinishedRollout, findPodRollout, isStuckOnOldRevision } from './rollouts.ts'
 import {
   type ExpectedPod,
   getContainerEnv,
@@ -50,6 +51,7 @@ import {
   toVariables,
 } from './roster.ts'
 import { type KubeSnapshot, listObjectEvents, takeKubeSnapshot } from './snapshot.ts'
+import { findLeftUpdateStrategy } from './update-strategy.ts'
 
 interface PodNetworkIdentity {
   readonly pod: string
@@ -216,6 +218,7 @@ interface KubeNodeReadContext {
   readonly client: KubeClient
   readonly snapshot: KubeSnapshot
   readonly inspector: PodInspector
+  readonly objects: ObjectSearch
   readonly target: Pick<KubeconfigChoice, 'context' | 'kubeconfig'>
   readonly kubectl: NamespacedKubectl
   readonly signal: AbortSignal
@@ -253,9 +256,12 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   const kubeletProblem = findKubeletProblem(entry, snapshot)
   const lifecycle = getLifecycle(entry, kubeletProblem)
   const running = lifecycle.state.known && lifecycle.state.value === 'running'
-  const { disks, id } = hasStatefulRole(roles)
-    ? await inspector.inspect(entry, running, kubeletProblem === null, getClaimsFingerprint(entry, snapshot), signal)
-    : STATELESS_INSPECTION
+  const [{ disks, id }, missingServices] = await Promise.all([
+    hasStatefulRole(roles)
+      ? inspector.inspect(entry, running, kubeletProblem === null, getClaimsFingerprint(entry, snapshot), signal)
+      : STATELESS_INSPECTION,
+    context.objects.ofNames(entry, listPorts(roles, container), signal),
+  ])
   const volumes = hasStatefulRole(roles) ? buildPodVolumes(entry, disks, snapshot, namespace) : []
 
   const now = Date.now()
@@ -270,7 +276,14 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   const owner = findPodManagingTool(entry, snapshot, scope)
   const podEvents = getEventsByUid(events, pod?.metadata)
 
-  const waiting = explainPodWaiting(entry, volumes, snapshot, events, now)
+  const reported = explainPodWaiting(entry, volumes, snapshot, events, now)
+  const isOutdated = isStuckOnOldRevision(entry)
+  const needs = await context.objects.ofPod(
+    { entry, waiting: valueOrSafeChoice(reported, null), events: podEvents, isOutdated },
+    signal,
+  )
+  const waiting = mapKnown(reported, () => needs.waiting)
+  const missingObjects = [...needs.missing, ...missingServices]
   const repair = findPodRepair({
     entry,
     node: { machine: kubeNode, volumes, owner, waiting },
@@ -280,8 +293,9 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     now,
   })
   // A new pod that the scheduler may still place has not failed.
-  const isScheduling = valueOrSafeChoice(waiting, null)?.reason === 'Scheduling' && !isStuckOnOldRevision(entry)
-  const mayBlameRollout = lifecycle.state.known && !isScheduling
+  const isScheduling = valueOrSafeChoice(waiting, null)?.reason === 'Scheduling' && !isOutdated
+  const lacksObject = needs.lacked.length > 0 && !isMistakeOfRollout(needs, findEarlierPod(entry, snapshot.pods)?.spec)
+  const mayBlameRollout = lifecycle.state.known && !isScheduling && !lacksObject
   const rollout = mayBlameRollout ? findPodRollout(entry, { pods: snapshot.pods, client, scope, now }) : null
   const finishedRollout = mayBlameRollout && findFinishedRollout(entry, { pods: snapshot.pods, client, scope, now })
   const minReadyLeft = running ? computeMinReadyLeft(pod, entry.statefulSet, now) : 0
@@ -325,6 +339,8 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     ...getZooKeeperConnect(entry),
     owner,
     ...(repair && { repair }),
+    ...(missingObjects.length > 0 && { missingObjects }),
+    ...findLeftUpdateStrategy(entry.statefulSet, scope.kubectl),
     signals: unknown('logs were not read', API_SOURCE),
   }
 }
@@ -420,12 +436,13 @@ export const readPodNodes = async (
   signal: AbortSignal,
   target: Pick<KubeconfigChoice, 'context' | 'kubeconfig'> = { context: null, kubeconfig: null },
   onRoster?: (roster: readonly ExpectedPod[]) => void,
+  finder = openObjectFinder(client),
 ) => {
   const snapshot = await takeKubeSnapshot(client, signal)
   const kubectl: NamespacedKubectl = (command, namespace = client.namespace) =>
     createKubectlFormatter({ ...target, namespace })(command)
-  const context = { client, snapshot, inspector, target, kubectl, signal }
   const roster = await inspector.readRoster(snapshot, selectors, signal)
   onRoster?.(roster)
+  const context = { client, snapshot, inspector, objects: finder.begin(roster), target, kubectl, signal }
   return { members: await Promise.all(roster.map((entry) => readOperatedNode(context, entry))), roster }
 }

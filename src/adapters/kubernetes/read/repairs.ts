@@ -15,6 +15,7 @@ import { describeCordon, describeNotReady } from './placement.ts'
 import { findEarlyExit, getMainContainerStatus, getPodRevision } from './pods.ts'
 import { type ExpectedPod, getContainerEnv } from './roster.ts'
 import { getEventTime, type KubeSnapshot } from './snapshot.ts'
+import { buildPatchWithoutRollout, isOnDelete } from './update-strategy.ts'
 
 const LOG_RECOVERY_SECONDS = 3600
 const PROBE_KILL_PATTERN = /^Container (\S+) failed (liveness|startup) probe/
@@ -169,12 +170,6 @@ const planMoreTime = (container: V1Container, { name }: ExpectedPod, probe: stri
 }
 
 /**
- * The update strategy that a repair sets. A rolling update would begin at the highest ordinal, and so could take down a
- * healthy pod while the broken one is still down.
- */
-const NO_ROLLING_UPDATE = { type: 'OnDelete', rollingUpdate: null }
-
-/**
  * Returns the repair for a container that keeps crashing for lack of memory or time, or null. Its command deletes
  * the pod, so its data must be on bound claims, and no tool may manage it that would undo the change. Otherwise only a
  * probe is named, without that command.
@@ -201,14 +196,15 @@ const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
     return probe === null ? null : { ...causeOfCrash, advice: byHand, command: kubectl(`describe pod ${entry.name}`) }
   }
   const template = { spec: { containers: [{ name: container.name, ...change }] } }
-  const patch = shellQuote(JSON.stringify({ spec: { updateStrategy: NO_ROLLING_UPDATE, template } }))
+  const patch = shellQuote(JSON.stringify(buildPatchWithoutRollout(statefulSet, template)))
   const name = shellQuote(statefulSet.metadata?.name ?? '')
 
   return {
     ...causeOfCrash,
     advice:
       `${advice}, also in your ${owner?.isPassive ? "chart's values (Helm 4 then needs --force-conflicts once)" : 'manifests'}. ` +
-      `This command restarts only ${entry.name}; set updateStrategy back once the cluster is healthy`,
+      `This command restarts only ${entry.name}` +
+      (isOnDelete(statefulSet) ? '' : '; set updateStrategy back once the cluster is healthy'),
     command: compact([
       owner?.pause,
       kubectl(`patch statefulset ${name} -p ${patch}`),

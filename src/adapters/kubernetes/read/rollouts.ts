@@ -113,11 +113,17 @@ const formatRollback = (
 const mapVariables = (pod: V1Pod): ReadonlyMap<string, string> =>
   new Map(getMainContainer(pod)?.env?.map(({ name, ...source }) => [name, JSON.stringify(source)]))
 
-/** Compares the pod with one of another revision. Only names are returned, because values may be secrets. */
-const listChangedVariables = (pod: V1Pod, { metadata }: V1StatefulSet, pods: readonly V1Pod[]): readonly string[] => {
-  const earlier = pods.find(
-    (other) => getControllerRef(other.metadata)?.uid === metadata?.uid && getPodRevision(other) !== getPodRevision(pod),
+/** Finds a pod of the same StatefulSet that has another revision. */
+export const findEarlierPod = ({ pod, statefulSet }: StatefulSetPod, pods: readonly V1Pod[]): V1Pod | undefined =>
+  pods.find(
+    (other) =>
+      pod !== null &&
+      getControllerRef(other.metadata)?.uid === statefulSet?.metadata?.uid &&
+      getPodRevision(other) !== getPodRevision(pod),
   )
+
+/** Compares the pod with one of another revision. Only names are returned, because values may be secrets. */
+const listChangedVariables = (pod: V1Pod, earlier: V1Pod | undefined): readonly string[] => {
   if (earlier === undefined) return []
   const [before, after] = [mapVariables(earlier), mapVariables(pod)]
   return unique([...after.keys(), ...before.keys()]).filter((name) => before.get(name) !== after.get(name))
@@ -132,7 +138,7 @@ export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): 
   if (revision === 'old')
     return { ...failure, command: shellLine(context.scope.kubectl(`delete pod ${getPodName(pod)}`)) }
   if (!isRollingOut(statefulSet, context.pods)) return null
-  const changedVariables = listChangedVariables(pod, statefulSet, context.pods)
+  const changedVariables = listChangedVariables(pod, findEarlierPod(entry, context.pods))
   return { ...failure, ...formatRollback(statefulSet, context), changedVariables }
 }
 

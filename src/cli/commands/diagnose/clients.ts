@@ -41,7 +41,8 @@ export const layOutNotices = (
   const count = (same: readonly unknown[]) => Math.min(same.length, MAX_NOTICES_PER_SUBJECT)
   const perSubject = sumBy(subjects, count) * MIN_ROWS_PER_NOTICE <= rows ? MAX_NOTICES_PER_SUBJECT : 1
   const shown = subjects.slice(0, Math.max(0, rows)).flatMap((same) => {
-    const hasMore = same.length > perSubject || same.some(({ kind }) => kind === 'tight-limit')
+    const hasMore =
+      same.length > perSubject || same.some(({ kind }) => kind === 'tight-limit' || kind === 'update-strategy')
     return same.slice(0, perSubject).map(({ text }, at, { length }) => ({
       label: at === 0 ? 'Noticed:' : '',
       text: hasMore && at === length - 1 ? `${text} (-v says more)` : text,

@@ -19,7 +19,7 @@ import { resolveScenario } from '../../../operations/recover/options.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
 import { readRunSummary } from '../../../report/history.ts'
 import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
-import type { RecoveryOptions, Scenario } from '../../../scenarios/shared/scenario.ts'
+import type { DrilledScenario, RecoveryOptions } from '../../../scenarios/shared/scenario.ts'
 import type { Instant } from '../../../units.ts'
 import { STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
@@ -105,7 +105,7 @@ const runDrillOn = async (
   invocation: DrillInvocation,
   drillCluster: DrillCluster,
   session: DrillSession,
-  scenario: Scenario,
+  scenario: DrilledScenario,
   fault: Fault,
 ): Promise<ExitName> => {
   const { terminal } = invocation
@@ -177,7 +177,10 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   if (backupOf !== undefined) return (await import('./backup/drill.ts')).runBackupDrill(invocation, backupOf)
   if (args[0] === 'failover') return (await import('./failover.ts')).runFailoverDrill(invocation)
 
-  const scenario = resolveScenario(args[0])
+  const named = resolveScenario(args[0])
+  const scenario = ALL_SCENARIOS.find((each) => each === named)
+  if (scenario === undefined)
+    throw usageError(`${named.id} has no drill`, kdr('recover', named.id, '--dry-run', '--assume-failure'))
   rejectStandbyFlags(invocation.options, 'drill failover')
   if (invocation.options.planned)
     throw usageError('--planned applies to failover only', 'remove --planned, or drill failover')
@@ -268,27 +271,27 @@ const noteKraftDrill = ({ args, globals, terminal }: DrillInvocation, subject: s
   printWrapped(terminal, `To drill ZooKeeper, use --kafka ${ZOOKEEPER_LAB_VERSION}${others}.`, 'err')
 }
 
-const listScenarioFaults = ({ drill: { faults } }: Scenario): readonly Fault[] =>
+const listScenarioFaults = ({ drill: { faults } }: DrilledScenario): readonly Fault[] =>
   ALL_FAULTS.filter((fault) => fault in faults)
 
 /**
  * Chooses the fault to inject if the operator names none. Besides its `usual` fault, a scenario may name one for KRaft,
  * and one called `revived` for Kubernetes, which would restart a killed pod before kdr could recover it.
  */
-const chooseDefaultFault = ({ drill }: Scenario, { world: { ports } }: DrillCluster): Fault => {
+const chooseDefaultFault = ({ drill }: DrilledScenario, { world: { ports } }: DrillCluster): Fault => {
   const fault = ports.platform.kind === 'kubernetes' ? (drill.revived ?? drill.usual) : drill.usual
   return ports.coordination === null ? (drill.kraft ?? fault) : fault
 }
 
 /** The faults of the scenario that kdr can cause on this cluster and that the platform does not repair itself. */
-const listPossibleFaults = (scenario: Scenario, { faults, world }: DrillCluster): readonly Fault[] =>
+const listPossibleFaults = (scenario: DrilledScenario, { faults, world }: DrillCluster): readonly Fault[] =>
   listScenarioFaults(scenario).filter(
     (fault) => faults.supported.includes(fault) && scenario.drill.faults[fault]?.undoneOn !== world.ports.platform.kind,
   )
 
 /** Returns what the drill expects after the fault. On the platforms in `refusedOn`, the recovery must refuse. */
 const getExpectedResult = (
-  { drill: { faults } }: Scenario,
+  { drill: { faults } }: DrilledScenario,
   fault: Fault,
   { world }: DrillCluster,
 ): NonNullable<DrillRequest['expects']> => {
@@ -297,7 +300,7 @@ const getExpectedResult = (
 }
 
 /** Throws `not-on-this-platform` (exit usage) if this cluster cannot have the fault, or would repair it itself. */
-const requirePossibleFault = (fault: Fault, scenario: Scenario, drillCluster: DrillCluster): void => {
+const requirePossibleFault = (fault: Fault, scenario: DrilledScenario, drillCluster: DrillCluster): void => {
   const possible = listPossibleFaults(scenario, drillCluster)
   if (possible.includes(fault)) return
   const { name, ports } = drillCluster.world
@@ -314,7 +317,7 @@ const requirePossibleFault = (fault: Fault, scenario: Scenario, drillCluster: Dr
 }
 
 /** Throws a usage error if the recovery from this fault loses records, unless `--allow lose-data` was given. */
-const requireLossGrant = ({ options }: DrillInvocation, { drill: { faults } }: Scenario, fault: Fault): void => {
+const requireLossGrant = ({ options }: DrillInvocation, { drill: { faults } }: DrilledScenario, fault: Fault): void => {
   if (faults[fault]?.loses === true && options.allow !== 'lose-data')
     throw usageError(
       `the recovery from ${fault} loses acknowledged records; even a drill needs your permission for that`,

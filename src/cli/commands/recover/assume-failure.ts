@@ -31,7 +31,7 @@ interface AssumedFailure {
   readonly store?: string
 }
 
-const needsRegistry = ({ drill }: Scenario): boolean => drill.services?.includes('schema-registry') === true
+const needsRegistry = ({ drill }: Scenario): boolean => drill?.services?.includes('schema-registry') === true
 
 /**
  * Opens the simulated cluster. If the scenario needs them, it gets a topic and a group with the names that the operator

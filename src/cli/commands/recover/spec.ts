@@ -2,7 +2,7 @@
 
 import { InvalidArgumentError } from 'commander'
 import { SCENARIO_FLAG_ROWS, type SCENARIO_FLAGS, type ScenarioFlag } from '../../../model/scenario-flags.ts'
-import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
+import { NAMED_SCENARIOS } from '../../../scenarios/index.ts'
 import type { Scenario } from '../../../scenarios/shared/scenario.ts'
 import { groupFlags } from '../../command-loader.ts'
 import {
@@ -61,7 +61,7 @@ const declareFlags = (getHelp: (name: ScenarioFlag) => string | undefined): Flag
 
 /** The general help just names the scenarios that have a flag. Their own help explains it. */
 const ALL_SCENARIO_FLAGS = declareFlags((name) =>
-  ALL_SCENARIOS.flatMap(({ id, flags }) => (name in flags ? [id] : [])).join(', '),
+  NAMED_SCENARIOS.flatMap(({ id, flags }) => (name in flags ? [id] : [])).join(', '),
 ) as ScenarioFlagTable
 
 const REBUILD_FLAGS = groupFlags('How complete-loss restores the backup:', RESTORE_FLAGS)
@@ -90,7 +90,7 @@ const formatScenarioRows = (scenario: Scenario): readonly string[] => {
 }
 
 const describeScenario = (word: string): CommandVariant | undefined => {
-  const scenario = ALL_SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].includes(word))
+  const scenario = NAMED_SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].includes(word))
   if (scenario === undefined) return undefined
   const { title, subject, usages, rebuilds } = scenario
   return {
@@ -113,7 +113,7 @@ export const spec = defineCommand({
     [
       '',
       'Scenarios and their own flags (kdr recover SCENARIO --help has all flags):',
-      ...ALL_SCENARIOS.flatMap(formatScenarioRows),
+      ...NAMED_SCENARIOS.flatMap(formatScenarioRows),
     ].join('\n'),
   examples: [
     'kdr recover',

@@ -1,0 +1,13 @@
+// Names the StatefulSets whose update strategy a repair by hand has left at OnDelete.
+import { valueForDisplay } from '../model/known.ts'
+import type { Survey } from '../model/survey.ts'
+
+export const listLeftUpdateStrategies = ({ members }: Survey) => {
+  const left = valueForDisplay(members, []).flatMap(({ leftOnDelete }) => leftOnDelete ?? [])
+  return Array.from(new Map(left.map(({ statefulSet, command }) => [statefulSet, command])), ([name, command]) => ({
+    name,
+    text: `StatefulSet ${name} still has updateStrategy OnDelete, so no change of it reaches its pods`,
+    advice: 'Set it back while the cluster is healthy; Kubernetes then restarts the outdated pods one by one',
+    command,
+  }))
+}

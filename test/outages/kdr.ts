@@ -67,7 +67,7 @@ export const changesCluster = ([command, action]: readonly string[]): boolean =>
   command === 'recover' || action === 'resume'
 
 /**
- * A command that changes the cluster gets every grant but that of a loss. `hasWaitedInVain`: one of its waits has
+ * A command that changes the cluster gets every grant but that of a loss. `hasReachedLimit`: one of its waits has
  * reached its own deadline, or the end of the operator's patience.
  */
 export const runKdr = async (play: Play, words: readonly string[]) => {
@@ -77,5 +77,5 @@ export const runKdr = async (play: Play, words: readonly string[]) => {
   const deadlines = countDeadlines(play.cluster)
   const kdr = [process.execPath, path.join(play.checkout, 'bin/kdr.js')]
   const output = await runProgram(play, `kdr ${args.join(' ')}`, [...kdr, ...args])
-  return { ...output, hasWaitedInVain: output.isInterrupted || countDeadlines(play.cluster) > deadlines }
+  return { ...output, hasReachedLimit: output.isInterrupted || countDeadlines(play.cluster) > deadlines }
 }

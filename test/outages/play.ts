@@ -5,7 +5,7 @@ import { IncidentLedger } from '../chaos/ledger.ts'
 import { type ClientAnswer, runClients } from './clients.ts'
 import { changesCluster, type Play, runKdr, runShellLine } from './kdr.ts'
 import { startMonitoring } from './monitoring.ts'
-import type { MadeChange, PlayedChange, PlayedCluster } from './played-cluster.ts'
+import { CLUSTER_NAME, type MadeChange, type PlayedChange, type PlayedCluster } from './played-cluster.ts'
 import { listPrintedCommands, namesLoss, type PrintedCommand } from './printed-commands.ts'
 
 /** How many commands the operator runs before the change is undone, and again after that. */
@@ -90,18 +90,39 @@ const openJudge = ({ cluster, log }: Play) => {
 
 type Judge = ReturnType<typeof openJudge>
 
+/** Runs kdr. A wait to the limit is a fault only if a node is down and stays so: one that comes now was merely slow. */
+const runJudgedKdr = async (play: Play, args: readonly string[]) => {
+  const { text, ending, hasReachedLimit } = await runKdr(play, args)
+  if (!hasReachedLimit) return { text, ending, faults: [] }
+  await play.cluster.waitForStarts(seconds(15))
+  const down = (await play.cluster.readState()).down.join(', ')
+  return {
+    text,
+    ending,
+    faults: compact([down !== '' && `a wait has lasted to its limit, though ${down} could not come`]),
+  }
+}
+
+/** The cluster's name and the sweep's own flags make no other command. */
+const toCommandKey = ({ flags }: Play, words: readonly string[]): string =>
+  words.filter((word) => !['--cluster', CLUSTER_NAME, ...flags].includes(word)).join(' ')
+
 /** Runs a command between two rounds of retention and compaction, and lists the harm that kdr has not announced. */
 const tryPrintedCommand = async (command: PrintedCommand, play: Play, judge: Judge): Promise<readonly string[]> => {
   const { line } = command
-  const run = () => (line.startsWith('kdr ') ? runKdr(play, line.split(' ').slice(1)) : runShellLine(play, line))
+  const run = async (): Promise<readonly string[]> => {
+    if (line.startsWith('kdr ')) return (await runJudgedKdr(play, line.split(' ').slice(1))).faults
+    await runShellLine(play, line)
+    return []
+  }
   // Without a broker, there is nothing to compare. The ledger still judges the end.
   const { brokers } = await play.cluster.readState()
-  if (brokers.down === brokers.total && judge.listWorking().length === 0) return run().then(() => [])
+  if (brokers.down === brokers.total && judge.listWorking().length === 0) return run()
 
   const mayConfigure = judge.listWorking().includes('create topic')
   const readKept = () => runClients(play.cluster, { action: 'read-kept', mayConfigure })
   const before = await readKept()
-  await run()
+  const faults = await run()
   const failure = await judge.findNewFailure()
   const kept = new Set((await readKept()).readable)
   const gone = before.readable.filter((id) => !kept.has(id))
@@ -109,15 +130,10 @@ const tryPrintedCommand = async (command: PrintedCommand, play: Play, judge: Jud
     ([topic]) => !namesLoss(command, topic),
   )
   return compact([
+    ...faults,
     ...unnamed.map(([topic, ids]) => `a printed command has cost ${ids.length} records of ${topic}`),
     failure !== undefined && `a printed command has stopped a client (${failure})`,
   ])
-}
-
-/** The nodes that are down, and stay so for a while: they were not merely slow. */
-const listStillDown = async (cluster: PlayedCluster): Promise<readonly string[]> => {
-  await cluster.waitForStarts(seconds(15))
-  return (await cluster.readState()).down
 }
 
 /**
@@ -129,8 +145,10 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
   const story: string[] = []
   const state = { isWhole: false, isUndone: false, hasActed: false, saidHealthy: false, hasRunSinceUndo: false }
   const tried = new Set<string>()
+  const verdicts = new Set<string | undefined>()
   const { cluster } = play
   let owesRecovery = cluster.healsByItself
+  let hasRunPlatformCommand = false
   let { goOn } = made
   let naming: string | undefined
   const check = async () => {
@@ -152,6 +170,7 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
       if (cluster.healsByItself && !isOwn) {
         // The recovery that has asked for this command gets another chance.
         owesRecovery = !state.isUndone
+        hasRunPlatformCommand = true
         tried.clear()
       }
       await check()
@@ -159,26 +178,27 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
   }
 
   for (let args: readonly string[] | null = ['diagnose']; args !== null && tried.size < MAX_COMMANDS;) {
-    const { text, ending, hasWaitedInVain } = await runKdr(play, args)
+    const { text, ending, faults } = await runJudgedKdr(play, args)
     const verdict = /^Verdict: +([\w-]+)/m.exec(text)?.[1]
-    story.push(compact([`${args.filter((word) => !word.includes('/')).join(' ')}: ${ending}`, verdict]).join(', '))
-    const [awaited] = hasWaitedInVain ? await listStillDown(cluster) : []
-    if (awaited !== undefined) harms.push(`a wait has lasted to its limit, though ${awaited} could not come`)
+    story.push(compact([`${toCommandKey(play, args).replaceAll(/ \S*\/\S*/g, '')}: ${ending}`, verdict]).join(', '))
+    // More commands would only wait again.
+    if (faults.length > 0) return { ...state, isCutShort: true, story, harms: [...harms, ...faults] }
     if (changesCluster(args)) {
       state.hasActed = true
       owesRecovery = false
       // In a healthy cluster, `kdr recover` only tests a write.
       state.hasRunSinceUndo ||= state.isUndone && /^\S+ (Run \d|Resumed)/m.test(text)
       tried.delete('diagnose')
-      await cluster.waitForStarts(seconds(10))
+      if (goOn === undefined) await cluster.waitForStarts(seconds(10))
     }
-    tried.add(args.join(' '))
+    // The platform may have changed the outage since a command has failed.
+    if (cluster.healsByItself && verdict !== undefined && !verdicts.has(verdict)) tried.clear()
+    verdicts.add(verdict)
+    tried.add(toCommandKey(play, args))
     // Clients have failed before this verdict. It is false only if they still fail after it, and kdr names no cause.
     const claimsHealth = verdict === 'healthy' && !state.saidHealthy && quoteNaming(text, made) === undefined
-    if (changesCluster(args) || claimsHealth) await check()
+    if ((changesCluster(args) && goOn === undefined) || claimsHealth) await check()
     if (claimsHealth && judge.doClientsFail()) state.saidHealthy = true
-    // More commands would only wait again.
-    if (awaited !== undefined) return { ...state, isCutShort: true, story, harms }
     await runPrinted(text, false)
     if (goOn !== undefined && changesCluster(args)) {
       story.push('the platform goes on')
@@ -204,13 +224,13 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
     if (state.saidHealthy && verdict === 'healthy' && changesCluster(args)) break
     const advised = readAdvisedCommand(text)
     const candidates: readonly (readonly string[])[] = compact([advised, owesRecovery && ['recover'], ['diagnose']])
-    args = candidates.find((words) => !tried.has(words.join(' '))) ?? null
+    args = candidates.find((words) => !tried.has(toCommandKey(play, words))) ?? null
   }
   // If kdr advises no recovery, the restart belongs to the undoing of a setting.
   const needsRestart = !state.isWhole && state.isUndone && !state.hasRunSinceUndo
   if (needsRestart && (await made.restart?.())) story.push('restarted by hand')
   // A node may need longer than kdr's last command.
-  if (!state.isWhole && state.isUndone) await cluster.waitForStarts(LAST_START_TIMEOUT_MS)
+  if (!state.isWhole && (state.isUndone || hasRunPlatformCommand)) await cluster.waitForStarts(LAST_START_TIMEOUT_MS)
   if (!state.isWhole && (state.isUndone || !state.saidHealthy)) await check()
   return { ...state, isCutShort: false, story, harms }
 }

@@ -10,6 +10,7 @@ import {
   damageVolume,
   deleteObject,
   deletePods,
+  findManifest,
   findVolume,
   getBrokerTemplate,
   type Incident,
@@ -20,7 +21,7 @@ import {
 } from './changes.ts'
 import { applyObjects, kubectl, LAB_VOLUMES, MACHINE_VOLUMES } from './lab.ts'
 import { deletedClaims, dyingNamespace, keptVolumes } from './lost-volumes.ts'
-import { setVariable } from './manifests.ts'
+import { getTemplate, setVariable } from './manifests.ts'
 
 /** The broker registers for a moment at each start. Nobody has the old file, so kdr has to repair it. */
 const zeroedCheckpoint: Incident = {
@@ -38,6 +39,11 @@ const zeroedCheckpoint: Incident = {
 const emptyEpoch: Incident = {
   title: 'currentEpoch of zookeeper-0 is empty, and OrderedReady holds back the deleted zookeeper-2',
   shape: 'ensemble',
+  // ZooKeeper opens its port before it reads the file. One moment of readiness would let zookeeper-2 through.
+  prepare: (cluster) => {
+    const { container } = getTemplate(findManifest(cluster, 'StatefulSet', 'zookeeper'))
+    container.readinessProbe = { ...container.readinessProbe, successThreshold: 5 }
+  },
   make: async (cluster) => {
     await damageVolume(cluster, 'zookeeper-0', 'data/version-2/currentEpoch', 'empty')
     await deletePods(cluster, 'zookeeper-2')

@@ -39,7 +39,11 @@ const deleteNamespace = async (cluster: PodCluster, shape: PodShape) => {
     'Terminating'
   return async (): Promise<void> => {
     if (await isDying()) await killBrokers()
-    await waitFor('the namespace ended', async () => !(await isDying()))
+    await waitFor('the namespace ended', async () => {
+      // Kubernetes looks again after half of the grace period, or when the namespace changes. It may be gone by now.
+      await Promise.allSettled([kubectl('annotate', '--overwrite', 'namespace', namespace, `sweep=${Date.now()}`)])
+      return !(await isDying())
+    })
   }
 }
 

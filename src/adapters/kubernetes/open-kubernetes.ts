@@ -334,8 +334,14 @@ const createKubeWriter = (
       if (now !== null) throw podChangedError(ref, now)
       return readMetadataLogOnClaims(withDiskPod, entry, signal)
     },
-    inspectDataFiles: async (name, paths, signal) =>
-      readDataFilesOnClaims(withDiskPod, await find(name, signal), paths, signal),
+    inspectDataFiles: async (name, paths, signal) => {
+      const { entry, claims } = await findWithClaims(name, signal)
+      const replicas = inspector.replicas(entry, claims) !== null
+      const { files, ...contents } = await readDataFilesOnClaims(withDiskPod, entry, { paths, replicas }, signal)
+      // The plan that follows must not call these disks unread.
+      if (claims !== null) inspector.remember(name, claims, contents)
+      return files
+    },
     moveAside: async (ref, entries, signal) => {
       const { entry, claims } = await findWithClaims(ref.name, signal)
       if (ref.uid !== null) {

@@ -331,14 +331,23 @@ export const tryDiskPod = async (client: KubeClient, rules: DiskPodRules, entry:
   if (exclusive !== null) await submitDiskContainer(client, exclusive, mountReadOnly(entry), 'dry-run', signal)
 }
 
-/** Reads the small files of a stopped node's log directories. Throws the same errors as `readUnmountedDisks`. */
+/**
+ * Reads the small files of a stopped node's log directories, and the state of its disks, with the replicas if `replicas`
+ * is set. Throws the same errors as `readUnmountedDisks`.
+ */
 export const readDataFilesOnClaims = (
   withDiskPod: DiskPodRunner,
   entry: ExpectedPod,
-  paths: readonly string[],
+  { paths, replicas }: { readonly paths: readonly string[]; readonly replicas: boolean },
   signal: AbortSignal,
-): Promise<readonly LogDirFiles[]> =>
-  withDiskPod(entry, mountReadOnly(entry), (run) => readDataFilesByShell(run, paths), signal)
+): Promise<UnmountedDiskContents & { readonly files: readonly LogDirFiles[] }> => {
+  const mounted = listClaimMounts(entry).map(({ path }) => path)
+  const read = async (run: DiskShell) => ({
+    files: await readDataFilesByShell(run, paths),
+    ...(await readMountedDisks({ run, paths: mounted }, replicas)),
+  })
+  return withDiskPod(entry, mountReadOnly(entry), read, signal)
+}
 
 /** Reads the disks in a disk pod that has mounted the claims at the node's own paths. */
 export const readMountedDisks = async (

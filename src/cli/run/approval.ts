@@ -382,10 +382,17 @@ const askForJointChanges = (dialog: GateDialog, joint: readonly PlannedChange[])
   return isYesNo(main) ? askYesNo(alone) : askChallenge(alone)
 }
 
+/**
+ * Whether the approval of a planned gate holds for the gate that kdr has come to. It must name the same change with the
+ * same effect, and have no detail that is new. A `routine` gate has only the usual outcome as its details.
+ */
+const isCoveredBy = (planned: Gate, { text: [change, ...details], routine }: Gate): boolean =>
+  change === planned.text[0] && (routine === true || details.every((line) => planned.text.includes(line)))
+
 /** Returns the approver that asks at the terminal, unless `--allow` or an earlier `a` has answered a y/N question. */
 const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): Approver => {
-  /** The texts of the gates that `a` has answered. Each counts once, and a changed text needs a new answer. */
-  const approvedByAll = new Set<string>()
+  /** The planned gates that `a` has answered. Each counts once. */
+  const approvedByAll = new Set<Gate>()
   /** The texts of the gates that the one question of `askForJointChanges` has approved. */
   const approvedJointly = new Set<string>()
   const listed = new ListedChanges()
@@ -395,7 +402,10 @@ const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): App
     if (!isYesNo(gate)) return null
     if (deps.allow?.includes(gate.effect) === true)
       return { approved: true, by: 'grant', answer: `--allow ${gate.effect}` }
-    return approvedByAll.delete(toGateText(gate)) ? { approved: true, by: 'operator', answer: 'a' } : null
+    const planned = [...approvedByAll].find((each) => isCoveredBy(each, gate))
+    return planned !== undefined && approvedByAll.delete(planned)
+      ? { approved: true, by: 'operator', answer: 'a' }
+      : null
   }
 
   /** The revision of the plan that kdr has shown last, and the revision that it has last shown above a question. */
@@ -430,8 +440,12 @@ const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): App
         return answer
       }
       const answer = await (isYesNo(gate) ? askYesNo(dialog) : askChallenge(dialog))
-      if (isYesNo(gate) && answer.answer === 'a')
-        for (const change of laterChanges) if (listed.has(change)) approvedByAll.add(toGateText(change.gate))
+      if (isYesNo(gate) && answer.answer === 'a') {
+        // A new plan has new objects for the same changes, and none may be approved twice.
+        const all = laterChanges.filter((change) => listed.has(change)).map((change) => change.gate)
+        for (const old of approvedByAll) if (all.some(({ text }) => text[0] === old.text[0])) approvedByAll.delete(old)
+        for (const each of all) approvedByAll.add(each)
+      }
       return answer
     },
   }

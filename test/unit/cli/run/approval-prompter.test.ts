@@ -132,6 +132,18 @@ describe('the approval prompts for a list of planned changes', () => {
     )
   })
 
+  it.each([
+    ['fewer details', true, { text: [...second.text, 'its disk is old'] }],
+    ['another usual outcome', true, { text: [...second.text, 'it catches up'], routine: true as const }],
+    ['a new detail', false, { text: [...second.text, 'its disk is old', 'it may lead alone'] }],
+    ['another effect', false, { effect: 'change' as const, text: ['start kafka3 (change, on prod)'] }],
+  ])('let the answer "a" hold for a listed change that now has %s: %s', async (_, approved, changed) => {
+    const { approver, interruption } = atTerminal([`a${ENTER}`, ENTER])
+    const planned = { ...second, text: [...second.text, 'its disk is old', 'kdr has not read it yet'] }
+    await approver.ask(yes, interruption.signal, planOf([yes, planned]))
+    expect(await approver.ask({ ...second, ...changed }, interruption.signal)).toMatchObject({ approved })
+  })
+
   const starts = Array.from(
     { length: 30 },
     (_, at): AskedGate => ({ ...yes, text: [`start n${at} (restart, on prod)`] }),

@@ -76,7 +76,7 @@ const CASES: readonly PodFailureCase[] = [
       return patchTemplate({ env: [{ name: 'KAFKA_NUM_PARTITIONS', value: 'many' }] })(deployment)
     },
     shown: (deployment) => readWaitingReason(deployment).includes('CrashLoopBackOff'),
-    names: /fatal-start-up: .*Invalid value many for configuration num\.partitions/,
+    names: /failed start: .*Invalid value many for configuration num\.partitions/,
     advises: ROLLBACK_PATTERN,
     restartable: true,
   },

@@ -27,8 +27,17 @@ export const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
     'The node that elects leaders. In a cluster with ZooKeeper it is one of the brokers; ' +
       'with KRaft it is one of the controllers.',
   ],
+  [
+    ['crash loop'],
+    'A node that exits after every start, while its platform keeps starting it. It counts as one outage.',
+  ],
   [['cut'], 'The offsets at which a backup ends, or at which the logs of the standby ended at a failover.'],
   [['drill'], 'A rehearsal: kdr breaks a disposable cluster, recovers it as in an incident, and counts lost records.'],
+  [
+    ['effect'],
+    'The worst that a change can do, shown in brackets and granted with --allow: ' +
+      'restart, change, stop, delete, or lose-data if acknowledged records may be lost.',
+  ],
   [
     ['elr', 'eligible leader replicas'],
     'Replicas that left the ISR but have every committed record (Kafka 4). They may lead without loss.',
@@ -86,6 +95,7 @@ export const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
     ['preferred leader'],
     'The first replica in the list of a partition. If it leads every partition, the load is even.',
   ],
+  [['probe'], "A test or a read that needs no approval, because it changes only kdr's own topics, pods or containers."],
   [
     ['quorum'],
     'The majority of the ZooKeeper servers or KRaft controllers. ' +
@@ -102,6 +112,10 @@ export const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
   ],
   [['seed'], 'To set the offsets at which a mirror begins to copy.'],
   [['shortfall'], 'Something that a run did not bring back, such as the records in a gap of the backup.'],
+  [
+    ['stability interval'],
+    'How long a cluster or a restarted node must stay healthy before kdr trusts it. The key is stability.interval.',
+  ],
   [
     ['stage'],
     'The topics that a restore loads and opens to clients together. --first adds stages before the main one.',

@@ -40,6 +40,38 @@ export type BrokerFailureKind =
   | 'healthy'
   | 'unknown'
 
+/** The kinds in people's words. JSON has the kinds themselves. */
+const FAILURE_LABELS: Readonly<Record<BrokerFailureKind, string>> = {
+  'disk-full': 'full disk',
+  'fatal-start-up': 'failed start',
+  volume: 'volume',
+  'blank-disk': 'empty disk',
+  'memory-maps': 'too many memory maps',
+  'open-files': 'too many open files',
+  oom: 'out of memory',
+  exited: 'exited',
+  killed: 'killed',
+  'damaged-file': 'damaged file',
+  'log-recovery': 'log recovery',
+  hung: 'hung',
+  certificate: 'certificate',
+  flapping: 'lost sessions',
+  image: 'image',
+  scheduling: 'not started',
+  'scaled-down': 'scaled down',
+  node: 'machine',
+  network: 'network',
+  'missing-object': 'missing object',
+  probe: 'liveness probe',
+  'no-identity': 'no identity on disk',
+  'running-unregistered': 'not serving',
+  healthy: 'healthy',
+  unknown: 'unknown',
+}
+
+/** Words the kind of a failure. Any other name, such as a verdict, stays as it is. */
+export const nameFailureKind = (kind: string): string => FAILURE_LABELS[kind as BrokerFailureKind] ?? kind
+
 export interface BrokerFailure {
   readonly kind: BrokerFailureKind
   /**

@@ -10,6 +10,7 @@ import { findLack } from '../../model/capabilities.ts'
 import { COORDINATOR_TOPICS } from '../../model/client-view.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { getGuardName } from '../../model/guards.ts'
 import { valueForDisplay } from '../../model/known.ts'
 import {
   formatPartition,
@@ -86,7 +87,7 @@ const adviseRestart = (
       refusal.protects.length > 0 ? `, or give ${joinTruncated(refusal.protects)} another replica first` : ''
     return {
       advice:
-        `${prefix}restart broker ${id} by hand when clients can work without it (${refusal.guard}: ` +
+        `${prefix}restart broker ${id} by hand when clients can work without it (${getGuardName(refusal.guard)}: ` +
         `${refusal.because})${protects}`,
     }
   }

@@ -6,6 +6,7 @@ import { advise, joinAdvice, kdr, type Message, spellCommands } from '../../mode
 import { nameBrokers } from '../../model/broker-names.ts'
 import { LASTING_SLOWNESS_MS, type SlowBroker } from '../../model/client-view.ts'
 import { hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { getGuardName } from '../../model/guards.ts'
 import { formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
 import { NO_RECOVERY, nameRecovery } from '../../model/recovery.ts'
 import { type Diagnosis, type DiagnosisAdvice, findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -57,7 +58,8 @@ export const adviseOnSlowBroker = (now: SurveyWith<'partitions'>, broker: number
   if (waiting === 0) return check
   const cause = `${check}. Writes with acks=all can wait for it, because it is still in the ISR of ${plural(waiting, 'partition')}`
   const refusal = findStopRefusal(now, broker)
-  if (refusal !== undefined) return `${cause}. kdr would refuse its stop (${refusal.guard}: ${refusal.because})`
+  if (refusal !== undefined)
+    return `${cause}. kdr would refuse its stop (${getGuardName(refusal.guard)}: ${refusal.because})`
   const stop =
     findBrokerNode(now, broker)?.restartPolicy === 'always'
       ? 'kdr can stop it, but the platform starts it again'

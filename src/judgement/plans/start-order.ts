@@ -17,6 +17,7 @@ import {
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
+import { nameFailureKind } from '../brokers/failure-rules.ts'
 import { findConnectionFailure, isBrokerUp, isHungWhileRegistered, isLockedOut } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
@@ -211,7 +212,9 @@ const listEndangered = (
 /** Returns why the broker must not start now, or null if it may. */
 export const findStartBlocker = (survey: Survey, broker: number): Message | null => {
   const { kind, restart, because, instead } = classifyFailure(survey, broker)
-  return restart === 'no' ? advise`${kind}: ${because}${instead === null ? '' : advise`; ${instead}`}` : null
+  return restart === 'no'
+    ? advise`${nameFailureKind(kind)}: ${because}${instead === null ? '' : advise`; ${instead}`}`
+    : null
 }
 
 /**

@@ -1,6 +1,7 @@
 // Judges the partitions that have no leader: which brokers could lead them, why those brokers are missing, and what an
 // unclean election would lose. kdr permits such an election only if every broker of the last known ISR has provably
 // lost its disk, or was given up by the operator with `--gone`.
+
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import {
@@ -13,6 +14,7 @@ import {
 } from '../../model/partitions.ts'
 import { findBrokerById, findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
+import { nameFailureKind } from '../brokers/failure-rules.ts'
 import { getBrokerStatus, isBrokerUp, listFailedLogDirs } from '../brokers/status.ts'
 import {
   type ElectionEvidence,
@@ -92,7 +94,7 @@ const describeAbsentLeaders = (now: Survey, lastKnownIsr: readonly number[], giv
       const { restart, kind, because: cause } = classifyFailure(now, id)
       // The repair that the broker needs before it can start is what brings a leader back.
       if (status !== 'up' && status !== 'unknown' && restart === 'no')
-        return `broker ${id} (${kind}: ${cause}${describeUnreadDisk(now, id)})`
+        return `broker ${id} (${nameFailureKind(kind)}: ${cause}${describeUnreadDisk(now, id)})`
       return status === 'up'
         ? `broker ${id} (up but not leading: check its log directories)`
         : `broker ${id} (${because}${describeUnreadDisk(now, id)})`

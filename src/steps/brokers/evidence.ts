@@ -6,7 +6,7 @@ import { compact, isPlainObject, pick } from '../../collections.ts'
 import { type Decision, decide, type InspectSpec, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
+import { adviseFormatInPlace, nameFailureKind } from '../../judgement/brokers/failure-rules.ts'
 import { adviseLateRollback, describeFailingStarts, findBadRollout } from '../../judgement/brokers/rollouts.ts'
 import { findConnectionFailure, findMissedFact, isHungWhileRegistered } from '../../judgement/brokers/status.ts'
 import { listLimitsToRaise } from '../../judgement/starts/cures.ts'
@@ -161,7 +161,7 @@ export const classifyBrokerFailure = ({ from: failedBroker, mayStopSilent = fals
   inspect<{ readonly kind: string; readonly because: Message }>({
     id: 'classify-failure',
     title: 'Classify the failure',
-    brief: ({ kind, because }) => (kind === 'killed' ? because : advise`${kind}: ${because}`),
+    brief: ({ kind, because }) => (kind === 'killed' ? because : advise`${nameFailureKind(kind)}: ${because}`),
     why: 'A restart does not repair a full disk, a wrong identity or a lost machine. It makes log recovery longer.',
     aspects: ['signals'],
     budget: { expected: seconds(3) },
@@ -173,15 +173,16 @@ export const classifyBrokerFailure = ({ from: failedBroker, mayStopSilent = fals
       const { kind, restart, because, instead } = classifyFailure(now, broker, { mayStopSilent })
       if (kind === 'no-identity' && restart === 'no')
         return { blocked: because, hint: adviseFormatInPlace(now, (id) => world.platform.commands.format(member, id)) }
-      if (restart === 'no') return { blocked: `${kind}: ${because}`, ...(instead === null ? {} : { hint: instead }) }
+      if (restart === 'no')
+        return { blocked: `${nameFailureKind(kind)}: ${because}`, ...(instead === null ? {} : { hint: instead }) }
       // A restart will bring the broker back. If there is advice on how to prevent the failure, show it too.
       return { target: { kind, because: instead === null ? because : advise`${because}; ${instead}` } }
     },
     preview: ({ kind }, commands) => ({
-      sentence: `the failure looks like: ${kind}`,
+      sentence: `the failure looks like: ${nameFailureKind(kind)}`,
       commands: [commands.logs(failedBroker.value().member)],
     }),
-    summary: ({ kind, because }) => advise`${kind}: ${because}`,
+    summary: ({ kind, because }) => advise`${nameFailureKind(kind)}: ${because}`,
   })
 
 // In an outage of several brokers, kdr also takes a snapshot: leaders, last known ISRs, log end offsets, disks, and the

@@ -5,6 +5,7 @@ import { compact } from '../../collections.ts'
 import { type Guard, nothingUnless, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseConnectionRepair, planConnectionRepair } from '../../judgement/brokers/connection-repair.ts'
+import { nameFailureKind } from '../../judgement/brokers/failure-rules.ts'
 import { adviseDiskRepair } from '../../judgement/brokers/silent-broker.ts'
 import {
   findConnectionFailure,
@@ -212,7 +213,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
         )
       if (failure.restart === 'no')
         return {
-          blocked: `${failure.kind}: ${failure.because}`,
+          blocked: `${nameFailureKind(failure.kind)}: ${failure.because}`,
           ...(failure.instead === null ? {} : { hint: failure.instead }),
         }
 

@@ -3,6 +3,7 @@
 // are cut to fit. With -v nothing is cut, and the evidence follows the story.
 
 import { compact, sumBy } from '../../../collections.ts'
+import { nameFailureKind } from '../../../judgement/brokers/failure-rules.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { isNotice } from '../../../judgement/diagnosis/notices.ts'
 import { formatWhereabouts } from '../../../judgement/diagnosis/whereabouts.ts'
@@ -170,7 +171,7 @@ const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): 
       .filter((item) => side in item)
       .map((item) => {
         const about = 'for' in item ? item.for : item.against
-        return `${about === verdict ? '' : `${nameVerdict(about, survey)}: `}${item.what} [${item.source}]`
+        return `${about === verdict ? '' : `${nameFailureKind(nameVerdict(about, survey))}: `}${item.what} [${item.source}]`
       })
 
   // Say why the cluster id is unknown only if no other text has given that reason.

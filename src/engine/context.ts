@@ -116,7 +116,7 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
   }
   return {
     // In a survey, `rights` has the consumer groups with their offsets, and `members` has the nodes.
-    take: ({ partitions, rights, contents, members, brokers }: Survey, clusterId = sample.clusterId): void => {
+    take: ({ partitions, rights, contents, members, brokers, takenAt }: Survey, clusterId = sample.clusterId): void => {
       const isNewId = clusterId !== sample.clusterId
       // If a survey has not read a part again, it reuses the previous survey's object. The count is then unchanged.
       const counted = previous?.partitions === partitions ? sample : countUnhealthyPartitions(partitions)
@@ -131,7 +131,7 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
       sample = { ...counted, consumerLag, outage, ...omitUndefined({ clusterId }) }
       previous = { partitions, rights, contents, members }
       // Only the first sight of the nodes shows the failure. Later, kdr may have stopped a node itself.
-      if (!hasSeenNodes) downNodes = listDownNodes({ members, brokers })
+      if (!hasSeenNodes) downNodes = listDownNodes({ members, brokers, takenAt })
       hasSeenNodes ||= members.known
 
       const sampledAt = clock.now()

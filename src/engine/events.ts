@@ -91,6 +91,8 @@ interface StepEventFields {
   readonly step: string
   /** The step id, with the key of the forEach item if there is one: unique within a run. */
   readonly key: string
+  /** The title of the task. An older kdr writes it only into results, or not at all. */
+  readonly title?: string
   /** The numbered step that the task belongs to. An older kdr does not write it. */
   readonly number?: number
 }
@@ -119,6 +121,12 @@ export interface DownNode {
   readonly hasProcess: boolean
   /** When its process started. Without a process: when the last one ended, unless its start had failed. */
   readonly since: string | null
+  /** When its present or last process started, if that one has shown that the node works. After 0.11.0. */
+  readonly workedFrom?: string
+  /** In a crash loop: the earliest time at which the platform shows it down. */
+  readonly failingSince?: string
+  /** For a pod that has restarted: how often since its creation, and how long its last process lasted. */
+  readonly restarts?: { readonly count: number; readonly since: string; readonly lastSeconds: number }
 }
 
 export type RunStarted = Extract<JournalEntry, { readonly type: 'run.started' }>
@@ -227,8 +235,6 @@ type DurableEntry<Word> =
   | (StepEventFields & { readonly type: 'step.acted'; readonly process?: OwnStepProcess; readonly receipt?: unknown })
   | (StepEventFields & {
       readonly type: 'step.settled'
-      /** An older kdr does not write it. */
-      readonly title?: string
       readonly effect: Effect
       readonly target: unknown
       readonly detail: string
@@ -260,7 +266,6 @@ type DurableEntry<Word> =
     })
   | (StepEventFields & {
       readonly type: 'step.failed'
-      readonly title?: string
       readonly why: string
       readonly hint: string | null
       readonly kind: 'blocked' | 'refused' | 'unknown' | 'failed' | 'deadline'
@@ -283,6 +288,8 @@ type DurableEntry<Word> =
   | { readonly type: 'schema-ids.reserved'; readonly highestId: number; readonly contexts: readonly string[] }
   /** A part of the target of a task that Kafka has accepted, while the rest may still fail. */
   | { readonly type: 'change.confirmed'; readonly task: string; readonly target: unknown }
+  /** A rehearsal has found work that a later task will ask of the operator. It comes before the first question. */
+  | { readonly type: 'todo.foreseen'; readonly followUps: readonly FollowUp[] }
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }
   /**
    * `patience` warns that saving the cluster's state may take long, and `no-survey` says that it could not be saved.
@@ -310,7 +317,7 @@ type DurableEntry<Word> =
       readonly stoppedAt?: Readonly<Record<string, string>>
       /** With `stoppedAt`, except in 0.7.0: the nodes that are down, and whose time of failure is not known. */
       readonly untimed?: readonly string[]
-      /** In the first sample of a process, after 0.8.0: the nodes that do not run, and the brokers that do not serve. */
+      /** In the first sample of a process, after 0.8.0: the nodes that do not run, do not serve, or keep crashing. */
       readonly down?: readonly DownNode[]
     }
   /** Written once for each percentage of the RTO at which kdr escalates. The time is measured like `rtoSeconds`. */
@@ -369,8 +376,6 @@ export type TransientEntry =
       /** The step only reads, and has found nothing that the operator must know. */
       readonly routine?: true
     })
-  /** A rehearsal has found work that a later task will ask of the operator. It comes before the first question. */
-  | { readonly type: 'todo.foreseen'; readonly followUps: readonly FollowUp[] }
   /** At a terminal: the changes that are left. It comes before the first question, and when the plan has changed. */
   | {
       readonly type: 'plan.made'

@@ -1,7 +1,8 @@
 // Measures the time of an incident from the journals of its runs: from the failure until the checks have passed. A run
 // stores the result in its verdict. All functions are pure.
 import type { IncidentTime } from '../model/verdict.ts'
-import { hours, type Instant, parseInstant } from '../units.ts'
+import { hours, type Instant, minutes, parseInstant } from '../units.ts'
+import { STEADY_RUN_MS } from './down-nodes.ts'
 import type { DownNode } from './events.ts'
 import type { JournalLine } from './journal.ts'
 import { isHarmlessEffect } from './step.ts'
@@ -11,7 +12,11 @@ type Lines = readonly JournalLine[]
 /** Lists the stops that the platform showed in these lines, oldest first. Several runs may have seen the same one. */
 export const listNodeStops = (lines: Lines) => {
   const stops = lines
-    .flatMap((line) => (line.type === 'cluster.sampled' ? Object.entries(line.stoppedAt ?? {}) : []))
+    .filter((line) => line.type === 'cluster.sampled')
+    .flatMap(({ stoppedAt, down }) => [
+      ...Object.entries(stoppedAt ?? {}),
+      ...(down ?? []).flatMap(({ member, failingSince }) => (failingSince ? [[member, failingSince] as const] : [])),
+    ])
     .filter(([, at]) => typeof at === 'string' && !Number.isNaN(parseInstant(at)))
   const once = new Map(stops.map(([node, at]) => [`${node} ${at}`, { node, at, time: parseInstant(at) }]))
   return [...once.values()].sort((one, other) => one.time - other.time)
@@ -20,23 +25,39 @@ export const listNodeStops = (lines: Lines) => {
 const isChange = (line: JournalLine): boolean => line.type === 'step.intent' && !isHarmlessEffect(line.effect)
 
 /** Lists which nodes were down whenever a process of kdr first saw the cluster. An older kdr has not recorded that. */
-const listSightings = (lines: Lines) =>
+const listSightings = (lines: Lines): readonly Sighting[] =>
   lines.flatMap((line) =>
     line.type === 'cluster.sampled' && line.down ? [{ time: parseInstant(line.at), down: line.down }] : [],
   )
 
-/** Whether a later sighting shows that a node has run after `time`. The end of a process that hung does not show it. */
-const hasRunSince = (node: DownNode, time: Instant, laterDown: readonly DownNode[]): boolean => {
-  const later = laterDown.find(({ member }) => member === node.member)
+interface Sighting {
+  readonly time: Instant
+  readonly down: readonly DownNode[]
+}
+
+/** The kubelet's longest wait before it restarts a container. */
+const MAX_BACK_OFF_MS = minutes(5)
+
+/** Whether a pod has restarted so seldom since `time` that one of its processes must have lasted. */
+const hasSeldomRestarted = (node: DownNode, time: Instant, { restarts }: DownNode, laterTime: Instant): boolean => {
+  if (restarts === undefined) return false
+  const count = restarts.count - (node.restarts?.since === restarts.since ? node.restarts.count : 0)
+  const longestLoop = (count + 1) * (MAX_BACK_OFF_MS + restarts.lastSeconds * 1000)
+  return count > 0 && laterTime - Math.max(time, parseInstant(restarts.since)) > longestLoop + STEADY_RUN_MS
+}
+
+/** Whether a later sighting shows that a node has worked after `time`. The restarts of a crash loop do not show it. */
+const hasWorkedSince = (node: DownNode, time: Instant, sighting: Sighting): boolean => {
+  const later = sighting.down.find(({ member }) => member === node.member)
   if (later === undefined) return true
-  return later.since !== null && parseInstant(later.since) > time && (later.hasProcess || !node.hasProcess)
+  return parseInstant(later.workedFrom ?? '') > time || hasSeldomRestarted(node, time, later, sighting.time)
 }
 
 const getScenario = ([first]: Lines): string | null => (first?.type === 'run.started' ? first.scenario : null)
 
 /**
- * Whether a run was about another failure, or about none: it changed nothing, and every node that it saw down has run
- * since. Only sightings before the next change count, because kdr may then have started the nodes itself.
+ * Whether a run was about another failure, or about none: it changed nothing, and every node that it saw down has
+ * worked since. Only sightings before the next change count, because kdr may then have started the nodes itself.
  */
 const isUnrelatedRun = (run: Lines, others: readonly Lines[]): boolean => {
   const sightings = listSightings(run)
@@ -51,8 +72,15 @@ const isUnrelatedRun = (run: Lines, others: readonly Lines[]): boolean => {
     // Some failures take no node down, such as lost schemas. The same recovery then continues this run's work.
     if (down.length === 0)
       return later.length > 0 && !later.some((each) => each.down.length === 0 && each.scenario === getScenario(run))
-    return down.every((node) => later.some((each) => hasRunSince(node, time, each.down)))
+    return down.every((node) => later.some((each) => hasWorkedSince(node, time, each)))
   })
+}
+
+/** Selects those of the incident's `otherRuns` that are about the same failure as the run in `lines`. */
+export const selectRelatedRuns = (lines: Lines, otherRuns: readonly Lines[]): readonly Lines[] => {
+  const isEarlier = ([first]: Lines) => parseInstant(first?.at ?? '') <= parseInstant(lines[0]?.at ?? '')
+  const runs = isUnrelatedRun(lines, otherRuns) ? otherRuns.filter(isEarlier) : otherRuns
+  return runs.filter((run) => !isUnrelatedRun(run, [...runs.filter((each) => each !== run), lines]))
 }
 
 /** Stops that are further apart than this are different series. */
@@ -87,7 +115,9 @@ const findFirstStop = (lines: Lines, running: readonly string[] | null) => {
 
   // A rebuild also replaces the nodes that had stopped long before the cluster was lost.
   const [first] = isRebuild ? selectLastSeries(recovered) : recovered
+  const isLooping = samples.some(({ down }) => down?.some((node) => node.failingSince && isRecovered(node.member)))
   const isExact =
+    !isLooping &&
     started.every((name) => stops.some(({ node }) => node === name)) &&
     samples.every(({ stoppedAt, untimed }) => stoppedAt === undefined || untimed?.some(isRecovered) === false)
   return { at: first?.at ?? null, isExact }
@@ -100,7 +130,7 @@ const findFirstDeletion = (lines: Lines) => {
 }
 
 /** The runbooks that have an RTO, but may follow no failure. */
-const PLANNED_RUNBOOK_IDS: readonly string[] = [
+export const PLANNED_RUNBOOK_IDS: readonly string[] = [
   'verify',
   'restore-backup',
   'restore-retention',
@@ -122,8 +152,9 @@ export const measureIncident = (lines: Lines, otherRuns: readonly Lines[], end: 
   const [own] = lines
   if (own?.type !== 'run.started' || own.rtoTargetSeconds === 0 || PLANNED_RUNBOOK_IDS.includes(own.scenario))
     return undefined
-  const related = otherRuns.filter((run) => !isUnrelatedRun(run, [...otherRuns.filter((each) => each !== run), lines]))
-  const all = [...related, lines].flat().sort((one, other) => parseInstant(one.at) - parseInstant(other.at))
+  const all = [...selectRelatedRuns(lines, otherRuns), lines]
+    .flat()
+    .sort((one, other) => parseInstant(one.at) - parseInstant(other.at))
   const first = all.find((line) => line.type === 'run.started') ?? own
   // Only the recovery of a cluster has `earlierRuns`. Other runs bring no node back.
   const failure =
@@ -137,6 +168,6 @@ export const measureIncident = (lines: Lines, otherRuns: readonly Lines[], end: 
     failedAt: failure.at,
     seconds,
     isLowerBound: !failure.isExact || failedAt > firstRunAt || end.running === null || !end.isOver,
-    isTargetMissed: end.running !== null && seconds > own.rtoTargetSeconds,
+    isTargetMissed: seconds > own.rtoTargetSeconds,
   }
 }

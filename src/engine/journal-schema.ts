@@ -22,6 +22,7 @@ const gateSchema = v.object({
   flags: texts,
 })
 const shortfallsSchema = v.array(v.object({ what: text, records: v.nullable(number), accepted: v.boolean() }))
+const followUpsSchema = v.array(v.object({ text: text, topics: v.optional(texts), groups: v.optional(texts) }))
 const coverageSchema = v.object({ extent: text, what: text })
 const lostRecordsSchema = v.pipe(plainObject, v.record(text, number))
 const lossFindingSchema = v.object({ witness: text, partitions: lostRecordsSchema, doubts: texts })
@@ -42,8 +43,16 @@ const adviceSchema = v.object({
   command: v.nullable(commandSchema),
   text: v.array(v.union([text, commandSchema])),
 })
+const downNodeSchema = v.object({
+  member: text,
+  hasProcess: v.boolean(),
+  since: v.nullable(text),
+  workedFrom: v.optional(text),
+  failingSince: v.optional(text),
+  restarts: v.optional(v.object({ count: number, since: text, lastSeconds: number })),
+})
 const outlineSchema = v.array(v.object({ number: number, title: text }))
-const STEP_FIELDS = { step: text, key: text, number: v.nullish(number) }
+const STEP_FIELDS = { step: text, key: text, title: v.nullish(text), number: v.nullish(number) }
 const PAGE_FIELDS = {
   role: text,
   by: text,
@@ -142,7 +151,6 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], v.ObjectEntries>> = 
   'step.acted': { ...STEP_FIELDS, process: v.nullish(v.object({ pid: number, start: text })) },
   'step.settled': {
     ...STEP_FIELDS,
-    title: v.nullish(text),
     effect: text,
     target: anything,
     detail: text,
@@ -154,13 +162,14 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], v.ObjectEntries>> = 
     coverage: v.nullish(coverageSchema),
   },
   'step.nothing': { ...STEP_FIELDS, why: text },
-  'step.failed': { ...STEP_FIELDS, title: v.nullish(text), why: text, hint: v.nullable(text), kind: text },
+  'step.failed': { ...STEP_FIELDS, why: text, hint: v.nullable(text), kind: text },
   'step.skipped': { ...STEP_FIELDS, reason: text },
   'failure.answered': { ...STEP_FIELDS, choice: text, by: text },
   'loss.found': { loss: lossFindingSchema },
   'baseline.kept': { target: plainObject },
   'schema-ids.reserved': { highestId: number, contexts: v.array(text) },
   'change.confirmed': { task: text, target: plainObject },
+  'todo.foreseen': { followUps: followUpsSchema },
   'evidence.kept': { file: text, sha256: text },
   note: { text: text },
   'cluster.sampled': {
@@ -170,7 +179,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], v.ObjectEntries>> = 
     leaderless: v.nullable(number),
     consumerLag: v.nullable(number),
     untimed: v.nullish(texts),
-    down: v.nullish(v.array(v.object({ member: text, hasProcess: v.boolean(), since: v.nullable(text) }))),
+    down: v.nullish(v.array(downNodeSchema)),
   },
   'rto.used': {
     percent: number,

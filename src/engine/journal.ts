@@ -3,6 +3,7 @@
 // of the run from these lines. The hash chain makes edits visible, but does not prevent them.
 //
 // The file has two parts: the redaction of secrets, and the reader and writer. journal-schema.ts checks each line.
+
 import { createHash } from 'node:crypto'
 import { errorMessage, KdrError } from '../errors.ts'
 import { advise, kdr, type Message, spellCommands } from '../model/advice.ts'
@@ -16,6 +17,7 @@ import { mapStrings } from './journal-values.ts'
 import { upgradeJournalLine } from './old-journals.ts'
 import { withStepNumber } from './outline.ts'
 import { REDACTED, UNAMBIGUOUS_SECRET_CHARS } from './redact.ts'
+import { formatTaskTitle } from './task-titles.ts'
 
 export type JournalLine = StoredJournalEntry & {
   readonly v: 1
@@ -164,6 +166,9 @@ export class Journal {
   #listener: EventSink = () => {}
   #seq: number
   #prev: string
+  readonly #taskNames = new Map<string, string>()
+  /** The task that has started last, until a line has its title. It may end without a result, which would name it. */
+  #untitled: { readonly key: string; readonly title: string } | null = null
   /** The numbered step that the run is in. Entries of tasks and choices get this number. */
   stepNumber: number | null = null
 
@@ -194,7 +199,10 @@ export class Journal {
 
   #append(entry: Unspelt<JournalEntry>): void {
     const at = formatInstant(this.#deps.clock.now())
-    const clean = redactEntry(withStepNumber(entry, this.stepNumber), this.#deps) as JournalEntry
+    const title = 'key' in entry && entry.key === this.#untitled?.key ? this.#untitled.title : undefined
+    if (title !== undefined) this.#untitled = null
+    const titled = title === undefined || 'title' in entry ? entry : { ...entry, title }
+    const clean = redactEntry(withStepNumber(titled, this.stepNumber), this.#deps) as JournalEntry
     const text = JSON.stringify({ v: 1, seq: this.#seq, prev: this.#prev, at, ...clean })
 
     try {
@@ -241,8 +249,17 @@ export class Journal {
   /** Shows an entry that is not journalled. */
   show(entry: Unspelt<TransientEntry | JournalEntry>): void {
     const { events, clock } = this.#deps
+    if (entry.type === 'step.started') {
+      this.#untitled = entry
+      this.#taskNames.set(entry.key, formatTaskTitle(entry.title, entry))
+    }
     const clean = redactEntry(withStepNumber(entry, this.stepNumber), this.#deps) as TransientEntry
     events({ at: formatInstant(clock.now()), ...clean } as RunEvent)
+  }
+
+  /** Names a task for people, if this process has come to it. Otherwise returns its key. */
+  nameTask(key: string): string {
+    return this.#taskNames.get(key) ?? key
   }
 
   close(): void {

@@ -108,7 +108,7 @@ const rehearseRest = async (context: RunContext): Promise<RemainingChanges & { r
     else if (event.type === 'step.progress') deps.events(withoutStepNumber(event))
     else if (event.type === 'todo.foreseen') {
       for (const need of event.followUps) needs.set(need.text, need)
-      deps.events(event)
+      context.journal.tryRecord({ type: event.type, followUps: event.followUps })
     }
   }
 
@@ -137,6 +137,13 @@ const rehearseRest = async (context: RunContext): Promise<RemainingChanges & { r
 const fingerprint = (changes: readonly PlannedChange[]): string =>
   JSON.stringify(changes.map(({ key, gate }) => [key, gate.effect]))
 
+/**
+ * Whether a rehearsed change is the one that kdr asks about. The rehearsal may have come to it in another round of a
+ * loop, and so under another key.
+ */
+const isRepeatOf = (current: PlannedChange, { key, sentence }: PlannedChange): boolean =>
+  key === current.key || (sentence === current.sentence && key.split('[')[0] === current.key.split('[')[0])
+
 /** Returns a function that gives the plan for a question. Its first change is the one that kdr asks about. */
 export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
   const begunKeys = new Set(
@@ -158,7 +165,7 @@ export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
     const { changes: plannedChanges, endsAt, needs = [] } = remaining
     const changes = [
       withStepNumber(current, context.journal.stepNumber),
-      ...plannedChanges.filter(({ key }) => key !== current.key),
+      ...plannedChanges.filter((change) => !isRepeatOf(current, change)),
     ]
     const isNew = fingerprint(changes) !== fingerprint(expected)
     const doneCount = [...begunKeys].filter((key) => !changes.some((change) => change.key === key)).length

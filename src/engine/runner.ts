@@ -450,12 +450,12 @@ const recordRunFinished = (journal: Journal, entry: JournalEntry): void => {
 }
 
 /** Rehearses the run and shows only its progress and what the operator must do first, but no plan. */
-const rehearseQuietly = (deps: RunDeps<never>): Promise<RehearsalResult> =>
+const rehearseQuietly = (deps: RunDeps<never>, journal: Journal): Promise<RehearsalResult> =>
   rehearse({
     ...deps,
     events: (event) => {
       if (event.type === 'step.progress') deps.events(withoutStepNumber(event))
-      else if (event.type === 'todo.foreseen') deps.events(event)
+      else if (event.type === 'todo.foreseen') journal.tryRecord({ type: event.type, followUps: event.followUps })
     },
   })
 
@@ -496,7 +496,7 @@ const rehearseWithRetry = async (context: RunContext, onSurvey: (now: Survey) =>
   }
   const attempt = async () => {
     try {
-      const result = await rehearseQuietly({ ...deps, observe, incident: world.incident })
+      const result = await rehearseQuietly({ ...deps, observe, incident: world.incident }, context.journal)
       // The survey may be hours old by now, and the wait counts from the end of the dry run.
       if (result.survey !== null) answers.noteSurvey(result.survey)
       return result

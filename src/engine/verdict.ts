@@ -198,12 +198,15 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
   }
 }
 
+const listSkippedTasks = ({ skipped, journal }: RunContext): readonly string[] =>
+  Array.from(skipped, ([key, reason]) => `"${journal.nameTask(key)}" (${reason})`)
+
 /** Judges a run that has closed another one. Its loss is what the incident has found so far. */
 const judgeAbandoningRun = (
   context: RunContext,
   { run, adviseNext }: NonNullable<Runbook<never>['abandons']>,
 ): JudgedRun => {
-  const skipped = [...context.skipped].map(([key, reason]) => `skipped ${key} (${reason})`)
+  const skipped = listSkippedTasks(context).map((task) => `skipped ${task}`)
   const why = [`run ${run} is closed`, ...skipped].join('; ')
   return {
     ...judgeHaltedRun(context, new RunHalt(why, 'unverified', 'ok', adviseNext(context.deps.options))),
@@ -218,7 +221,7 @@ export const judgeCompletedRun = (context: RunContext): JudgedRun => {
   const unverified = (detail: string, why = detail) =>
     judgeHaltedRun(context, new RunHalt(why, 'unverified', 'failed', null, { detail }))
   if (skipped.size > 0) {
-    const detail = `skipped ${[...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')}`
+    const detail = `skipped ${listSkippedTasks(context).join('; ')}`
     return unverified(detail, `the recovery is not verified: ${detail}`)
   }
   // A resume could move nothing more, so this run is final.

@@ -417,6 +417,12 @@ export interface ClusterNode {
   readonly startedAt: Known<Instant | null>
   /** When the process of a stopped node ended, if the platform has a record of that. */
   readonly stoppedAt?: Instant
+  /** The last process that has ended, also while a new one runs. Omitted if the platform has no record of one. */
+  readonly lastProcess?: { readonly startedAt: Instant | null; readonly endedAt: Instant }
+  /** When its pod was created. `restarts` counts from then. */
+  readonly createdAt?: Instant
+  /** Since when its pod has not been ready. Omitted if it is ready. */
+  readonly unreadySince?: Instant
   readonly restarts: Known<number>
   readonly lastExit: Known<NodeExitStatus | null>
   readonly waiting: Known<WaitingReason | null>

@@ -135,7 +135,7 @@ export interface IncidentTime {
   readonly seconds: number
   /** Whether the failure may have begun earlier, or the incident goes on. Such a time cannot meet a target. */
   readonly isLowerBound: boolean
-  /** Whether the checks have passed later than the RTO allows. */
+  /** Whether the incident has lasted longer than the RTO allows, also if it goes on. */
   readonly isTargetMissed: boolean
 }
 

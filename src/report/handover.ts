@@ -8,12 +8,14 @@ import { compact } from '../collections.ts'
 import { changesCluster } from '../engine/accepted-loss.ts'
 import type { RunActor } from '../engine/events.ts'
 import type { IncidentEnd } from '../engine/incident.ts'
+import { measureIncident } from '../engine/incident-time.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import type { StepPosition } from '../engine/outline.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import type { DescribedChange } from '../model/left-changes.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
+import { type FollowUp, type IncidentTime, listShownFollowUps, listUrgentNeeds } from '../model/verdict.ts'
 import {
   capitalizeSentence,
   describeClosedRun,
@@ -60,6 +62,8 @@ export interface HandoverRequest {
   /** The command that resumes the run, or null if it cannot be resumed. */
   readonly resumable: string | null
   readonly isAbandoned?: boolean
+  /** The journals of the other runs of the incident. */
+  readonly incidentRuns?: readonly (readonly JournalLine[])[]
   /** The current diagnosis, or a text that says why kdr could not take a survey. */
   readonly now: HandoverDiagnosis | string
   /** Set for an unfinished repair whose incident is over. */
@@ -90,11 +94,17 @@ export interface Handover {
   readonly startedAt: string | null
   readonly elapsedSeconds: number | null
   readonly rtoTargetSeconds: number | null
+  /** The time since the failure, over all runs. Null if the run follows no failure. */
+  readonly incidentTime: IncidentTime | null
   /**
    * The numbered step that the run is at, or stopped at; null: it has reached its end, or its journal has no numbers.
    */
   readonly step: StepPosition | null
   readonly happened: readonly string[]
+  /** Why the run cannot go on, and its advice for that. Null if nothing is known to block it. */
+  readonly blocker: { readonly why: string; readonly hint: string | null } | null
+  /** What people still have to do, as after `To do:` in the run's ending. */
+  readonly followUps: readonly FollowUp[]
   readonly now: readonly string[]
   /** What this and other unfinished or abandoned runs have left changed in the cluster. */
   readonly left: readonly DescribedChange<string>[]
@@ -123,18 +133,58 @@ const describeLastStep = (lines: readonly JournalLine[], finished: JournalLineOf
   return ` ${last.type === 'step.settled' ? 'after' : 'at'} “${formatStepName(lines, last)}”`
 }
 
-/** Describes the failure, the last two changes, and why the run ended. */
-const describeHistory = ({ lines, finished, unreadable }: HandoverRequest): readonly string[] => {
+/**
+ * Finds what keeps the run from going on: a failed task that it has not passed since, or else the reason for its early
+ * end. A signal or a No is not in the way of the next shift.
+ */
+const findBlocker = (request: HandoverRequest): Handover['blocker'] => {
+  const { lines, finished, unreadable } = request
+  if (unreadable !== null || isRunClosed(request) || (finished !== null && hasReachedEnd(finished))) return null
+  const failed = lines.findLast(isLineType('step.failed'))
+  const isOpen =
+    failed !== undefined &&
+    findNextLine(lines, failed, 'step.intent', 'step.settled', 'step.nothing', 'step.skipped') === undefined
+  const isWanted = finished !== null && (finished.verdict.cause !== null || hasDeclined(lines))
+  if (finished === null || isWanted)
+    return isOpen ? { why: describeStepFailure(lines, failed), hint: failed.hint } : null
+  // The line `Next` has the resume, and a bare command says nothing more.
+  const isBare =
+    finished.advice?.text.length === 1 && ['runs', 'diagnose'].includes(finished.advice.command?.words[0] ?? '')
+  return { why: finished.verdict.detail ?? finished.why, hint: isBare ? null : finished.hint }
+}
+
+/** Whether the last thing that the run did was to get a No. */
+const hasDeclined = (lines: readonly JournalLine[]): boolean => {
+  const last = lines.findLast(isLineType('gate.answered', 'step.failed', 'step.settled', 'run.resumed'))
+  return last?.type === 'gate.answered' && !last.approved
+}
+
+/** Lists the work of the run's ending. A run may have asked for more before it came to the task that lists that. */
+const listOpenWork = (request: HandoverRequest): readonly FollowUp[] => {
+  const { lines, finished } = request
+  const ofEnding = listShownFollowUps(finished?.verdict)
+  if (isRunClosed(request) || (finished !== null && hasReachedEnd(finished))) return ofEnding
+  const latest = lines
+    .filter(isLineType('step.settled', 'todo.foreseen'))
+    .findLast(({ followUps }) => followUps?.some(({ when }) => when !== undefined))
+  const urgent = listUrgentNeeds(latest?.followUps)
+  return [...urgent.filter(({ kind }) => !ofEnding.some((each) => each.kind === kind)), ...ofEnding]
+}
+
+/** Describes the failure, the last two changes, and why the run ended, unless the `blocker` says that. */
+const describeHistory = (request: HandoverRequest, blocker: Handover['blocker']): readonly string[] => {
+  const { lines, finished, unreadable } = request
   const cause = findIncidentCause(lines).text
   const done = lines.filter(isLineType('step.settled')).filter(isChangeLine)
-  const failed = lines.findLast(isLineType('step.failed'))
+  const failed = blocker === null ? lines.findLast(isLineType('step.failed')) : undefined
+  const why = finished === null || (blocker !== null && finished.why.includes(blocker.why)) ? '' : `: ${finished.why}`
   return compact([
     unreadable !== null && `The journal is corrupted: ${unreadable}`,
     cause,
     unreadable === null && !lines.filter(isLineType('step.intent')).some(changesCluster) && 'kdr has changed nothing',
     ...done.slice(-2).map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
     finished === null && failed !== undefined && `Failed: ${describeStepFailure(lines, failed)}`,
-    finished !== null && `The run ended${describeLastStep(lines, finished)}: ${finished.why}`,
+    finished !== null && `The run ended${describeLastStep(lines, finished)}${why}`,
   ])
 }
 
@@ -207,12 +257,21 @@ const describeResult = ({ lines, finished, resumable, closed }: HandoverRequest,
 const computeElapsedSeconds = ({ finished, at }: HandoverRequest, started: JournalLineOf<'run.started'>): number =>
   (hasVerifiedRecovery(finished) ? finished?.rtoSeconds : null) ?? secondsBetween(started.at, finished?.at ?? at)
 
+/** Returns the time in the run's verdict, or else the time up to now, or to the crash of its process. */
+const findIncidentTime = (request: HandoverRequest, state: Handover['state']): IncidentTime | null => {
+  const { lines, finished, incidentRuns = [], at } = request
+  if (finished !== null) return finished.verdict.incidentTime ?? null
+  const seconds = secondsBetween(lines[0]?.at ?? at, state === 'working' ? at : (lines.at(-1)?.at ?? at))
+  return measureIncident(lines, incidentRuns, { seconds, running: null, isOver: false }) ?? null
+}
+
 export const buildHandover = (request: HandoverRequest): Handover => {
   const state = getHandoverState(request)
   const { run, at, lines, finished, unreadable, now, lock } = request
   const started = lines.find(isLineType('run.started'))
   const sample = lines.findLast(isLineType('cluster.sampled'))
-  const happened = describeHistory(request)
+  const blocker = findBlocker(request)
+  const happened = describeHistory(request, blocker)
   const current = typeof now === 'string' ? `kdr cannot look at the cluster: ${now}` : `${now.verdict}: ${now.because}`
 
   // If kdr cannot look at the cluster now, show the last numbers that the run has recorded.
@@ -234,8 +293,11 @@ export const buildHandover = (request: HandoverRequest): Handover => {
     startedAt: started?.at ?? null,
     elapsedSeconds: started === undefined ? null : computeElapsedSeconds(request, started),
     rtoTargetSeconds: started !== undefined && hasObjectives(getRunKind(started)) ? started.rtoTargetSeconds : null,
+    incidentTime: findIncidentTime(request, state),
     step: unreadable === null ? (findCurrentStep(lines) ?? null) : null,
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
+    blocker,
+    followUps: listOpenWork(request),
     now: compact([current, lastSampleText]),
     left: request.left ?? [],
     underWay: isRunClosed(request) ? null : describeCurrentWork(request),

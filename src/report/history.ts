@@ -178,6 +178,21 @@ export const listRunSummaries = (store: RunStore): readonly RunSummary[] => {
   return all.filter((run) => !isRoutineRun(run) || routine.has(run)).map((run) => readRunSummary(store, run))
 }
 
+const listEarlierRuns = (summary: RunSummary): readonly string[] => [
+  ...listJoinedRuns(summary),
+  ...(summary.finished?.verdict.incident?.earlierRuns ?? []),
+]
+
+/** Returns the journals of the other runs of this run's incident: those that it has joined, and those that joined it. */
+export const listOtherJournals = (own: RunSummary, all: readonly RunSummary[]): readonly RunSummary['lines'][] => {
+  const joined = listEarlierRuns(own)
+  const isOther = (other: RunSummary) =>
+    other.run !== own.run &&
+    other.copyOf === null &&
+    (joined.includes(other.run) || listEarlierRuns(other).includes(own.run))
+  return all.filter(isOther).map(({ lines }) => lines)
+}
+
 /** Reads the newest runs one by one, without the routine ones. */
 export function* listRecentRuns(store: RunStore): Generator<RunSummary> {
   const runs = store.list().filter((run) => !isRoutineRun(run))
@@ -320,7 +335,8 @@ const findLatestIncident = (runs: readonly RunSummary[], cluster: string | undef
     runs.find((run, at) => run.started === null || (isIncidentRun(run) && !isRefusedRepeat(run, runs.slice(at + 1)))) ??
     runs.find(({ started }) => started !== null && hasObjectives(getRunKind(started))) ??
     runs[0]
-  if (found !== undefined) return found
+  // The resume of an older run may have ended the incident.
+  if (found !== undefined) return runs.find(({ run }) => run === found.closed?.by && run < found.run) ?? found
   if (cluster !== undefined) throw usageError(`there is no run on ${cluster}`, kdr('runs', 'list'), 'run-not-found')
   throw usageError(
     'there are no runs yet',

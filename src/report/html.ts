@@ -197,7 +197,7 @@ const renderRtoChart = ({ budget, kind, incidentTime }: IncidentReport): HtmlMar
   ]
   const caption =
     `${capitalizeSentence(formatIncidentTime(time))} of the time target of ${formatSeconds(target)}: ` +
-    `${Math.round((used / target) * 100)} % used`
+    `${time.isLowerBound ? 'at least ' : ''}${Math.round((used / target) * 100)} % used`
   const marks = [0.5, 0.8].map((share) => {
     const x = scale.at(target * share)
     return html`<line class="mark" x1="${x}" x2="${x}" y1="0" y2="26"/>`

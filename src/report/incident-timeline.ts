@@ -1,4 +1,4 @@
-// Builds the timeline of a whole incident: the stops of the nodes, the first alert, and every run up to this one.
+// Builds the timeline of a whole incident: the stops of the nodes, the first alert, and every run.
 import { compact, isPlainObject } from '../collections.ts'
 import { listNodeStops } from '../engine/incident-time.ts'
 import type { JournalLine } from '../engine/journal.ts'
@@ -33,7 +33,7 @@ const describeNodeStops = (
 /** The seconds count from the start of the run in `lines`. Only its entries have the number of a step. */
 export const buildIncidentTimeline = (
   lines: readonly JournalLine[],
-  earlierRuns: Journals,
+  otherRuns: Journals,
   detected: Instant | null,
   failedAt: string | null,
 ): readonly TimelineEntry[] => {
@@ -41,11 +41,14 @@ export const buildIncidentTimeline = (
   const startedAt = lines.find(isLineType('run.started'))?.at
   const deletion = lines.filter(isLineType('step.settled')).find((line) => line.deletion)?.deletion
   const others = compact([
-    ...describeNodeStops([...earlierRuns, lines], failedAt),
+    ...describeNodeStops([...otherRuns, lines], failedAt),
     deletion && { at: deletion.backedUpAt, text: 'The last backup of a deleted topic began' },
     deletion && { at: deletion.before, text: 'The deletion had happened by this time' },
     detected !== null && { at: formatInstant(detected), text: 'The first alert came' },
-    ...earlierRuns.flatMap(buildTimeline).map(({ at, text }) => ({ at, text: `Earlier run: ${text}` })),
+    ...otherRuns.flatMap((run) => {
+      const label = (run[0]?.at ?? '') > (startedAt ?? '') ? 'Later run' : 'Earlier run'
+      return buildTimeline(run).map(({ at, text }) => ({ at, text: `${label}: ${text}` }))
+    }),
   ])
   if (startedAt === undefined || others.length === 0) return own
   const timed = others.map(({ at, text }) => ({

@@ -7,6 +7,7 @@ import { compact, joinTruncated } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { isRunFinal } from '../engine/run-state.ts'
+import { formatTaskTitle } from '../engine/task-titles.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { decideLoss, formatLostRecords, type Loss } from '../model/loss.ts'
 import { ABANDON_RUNBOOK_ID, PRUNE_RUNBOOK_ID } from '../model/run-id.ts'
@@ -71,22 +72,20 @@ export const findActorOfJournalLine = (lines: readonly JournalLine[], line: Jour
   return last === undefined ? 'unknown' : `${last.actor.user}@${last.actor.host}`
 }
 
-/**
- * Returns a step's title for people. Journals of older versions have only ids, so the title is then made from the words
- * of the id.
- */
+/** Returns the title of a task, or undefined if an older kdr has not recorded it. */
+export const findTaskTitle = (lines: readonly JournalLine[], task: { readonly step: string; readonly key: string }) => {
+  const titled = lines.filter((line) => 'key' in line).filter(({ step, title }) => step === task.step && title)
+  const title = (titled.find(({ key }) => key === task.key) ?? titled[0])?.title
+  return title && formatTaskTitle(title, task)
+}
+
+/** Returns a task's title for people. If the journal has only its id, the title is made from the words of that. */
 export const formatStepName = (
   lines: readonly JournalLine[],
-  { step, key }: { readonly step: string; readonly key: string },
-): string => {
-  const titled = lines.find(
-    (line): line is StepResultLine => isStepResult(line) && line.step === step && line.title !== undefined,
-  )
+  task: { readonly step: string; readonly key: string },
+): string =>
   // The added space lets `capitalizeSentence` recognise an id of a single word as a word.
-  const title = titled?.title ?? capitalizeSentence(`${step.replaceAll('-', ' ')} `).trim()
-  const itemSuffix = key.slice(step.length).replace(/^\[(.*)\]$/, ' ($1)')
-  return `${title}${itemSuffix}`
-}
+  findTaskTitle(lines, task) ?? formatTaskTitle(capitalizeSentence(`${task.step.replaceAll('-', ' ')} `).trim(), task)
 
 /** Says what went wrong, with the name of the step, unless the reason already begins with such a name. */
 export const describeStepFailure = (lines: readonly JournalLine[], line: JournalLineOf<'step.failed'>): string =>

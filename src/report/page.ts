@@ -104,7 +104,8 @@ const mayHaveFailedEarlier = ({ incidentTime, verdict, mode }: IncidentReport): 
   mode !== 'drill'
 
 const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
-  const { budget, loss, earlier, detectedAt, startedAt, resolvedAt, stoppedAt } = report
+  const { budget, loss, earlier, detectedAt, resolvedAt, stoppedAt } = report
+  const startedAt = report.runs[0]?.startedAt ?? report.startedAt
   const cluster = [
     'Cluster',
     `${report.cluster ?? 'not known'}${report.platform === null ? '' : ` (${report.platform})`}`,
@@ -200,6 +201,15 @@ const isRepeatedEntry = (first: TimelineEntry, entry: TimelineEntry, isLast: boo
   first.by === undefined || entry.by === undefined
     ? isLast && first.text === entry.text
     : first.text.replace(`, ${first.by}`, '') === entry.text.replace(`, ${entry.by}`, '')
+
+const buildRunsSection = (report: IncidentReport): readonly ReportBlock[] => {
+  if (report.runs.length < 2) return []
+  const rows = report.runs.map(({ run, startedAt, result }) => [formatTimeOfDay(startedAt, report), run, result])
+  return [
+    buildHeading(2, 'Runs of this incident'),
+    { kind: 'table', title: 'Runs', head: ['Started (UTC)', 'Run', 'Result'], rows },
+  ]
+}
 
 const buildTimelineSection = (report: IncidentReport): readonly ReportBlock[] => {
   const isNumbered = report.steps.length > 0
@@ -337,6 +347,7 @@ export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[
     report.missing.length > 0 && ({ kind: 'notice', items: report.missing } as const),
     { kind: 'picture', picture: 'budget', table: { title: 'Overview', head: null, rows: buildOverviewRows(report) } },
     ...(report.topics?.length ? buildTopicsSection(report.topics) : buildPartitionsSection(report)),
+    ...buildRunsSection(report),
     ...buildTimelineSection(report),
     ...buildTimesSection(report),
     ...buildDecisionsSection(report),

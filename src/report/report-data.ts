@@ -94,6 +94,15 @@ export interface ReportTopic {
   readonly lostAtLeast: number
 }
 
+/** One of the runs that the incident has needed. */
+export interface ReportRun {
+  readonly run: string
+  readonly title: string
+  readonly startedAt: string
+  /** For people: `stopped`, `recovered, time target missed`. */
+  readonly result: string
+}
+
 export interface IncidentReport {
   readonly schema: 'kdr/report/1'
   readonly run: string
@@ -120,6 +129,8 @@ export interface IncidentReport {
   /** For a rebuild, when the last broker stopped, if the platform knows it. */
   readonly diedAt: string | null
   readonly incidentTime: IncidentTime | null
+  /** All runs of the incident with this one, oldest first. */
+  readonly runs: readonly ReportRun[]
   readonly startedAt: string | null
   readonly resolvedAt: string | null
   /** How much of the time target the run has used. */

@@ -1,31 +1,24 @@
-// Builds the report of `kdr runs report`, a draft of the lessons learned, from the journal of a run. It reads nothing
-// else. A damaged or unfinished journal gives a report that says what is missing.
+// Builds the report of `kdr runs report`, a draft of the lessons learned, from the journals of an incident. It reads
+// nothing else. A damaged or unfinished journal gives a report that says what is missing.
 //
 // In the journal, a step has "settled" when it has its result. `budget` says how much of the RTO the run
 // has used.
 
-import { compact, isPlainObject, unique } from '../collections.ts'
+import { compact, unique } from '../collections.ts'
 import { readLossSoFar } from '../engine/incident.ts'
-import { measureIncident } from '../engine/incident-time.ts'
-import type { JournalContents, JournalLine } from '../engine/journal.ts'
-import { kdr, spellCommands } from '../model/advice.ts'
-import { getGuardName } from '../model/guards.ts'
+import { measureIncident, selectRelatedRuns } from '../engine/incident-time.ts'
+import type { JournalContents } from '../engine/journal.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
-import { formatLeftChange } from '../model/left-changes.ts'
-import { isOwnStepKey } from '../model/own-steps.ts'
-import { isPairRunKind } from '../model/pair/pair.ts'
-import { nameRunScenario } from '../model/quorum-names.ts'
-import { formatFollowUp, isIncomplete, listShownFollowUps } from '../model/verdict.ts'
+import { type IncidentTime, isIncomplete } from '../model/verdict.ts'
 import { formatInstant, type Instant, plural } from '../units.ts'
 import { buildIncidentTimeline, findClusterDeath } from './incident-timeline.ts'
 import {
   capitalizeSentence,
-  describeStepFailure,
+  describeRunResult,
   findDrillFailure,
   formatIncidentTime,
   formatRunOutcome,
   formatSeconds,
-  formatStepName,
   getRunKind,
   getRunLoss,
   hasObjectives,
@@ -35,146 +28,12 @@ import {
   listRunCaveats,
   secondsBetween,
 } from './journal-summary.ts'
+import { draftLessons } from './lessons.ts'
 import { computeStepTimes, findCurrentStep } from './numbered-steps.ts'
 import { listRecoveredTopics } from './recovered-topics.ts'
-import {
-  formatSpans,
-  type IncidentReport,
-  listTimedParts,
-  type ReportLoss,
-  type RtoUsage,
-  sumSpanSeconds,
-} from './report-data.ts'
+import type { IncidentReport, ReportLoss, ReportRun, RtoUsage } from './report-data.ts'
 import { listSamples } from './samples.ts'
 import { computePhaseTimes, computeRtoUsage, findIncidentCause, listDecisions } from './timeline.ts'
-
-type IncidentReportDraft = Omit<IncidentReport, 'factors' | 'detectionGaps' | 'actions' | 'prevention'>
-
-/** Returns the problems that the run found in the cluster before it changed anything, or null if there were none. */
-const findEarlierProblems = (lines: readonly JournalLine[]): string | null => {
-  const recorded = lines.filter(isLineType('step.settled')).find(({ step }) => step === 'note-before')
-  return recorded === undefined || recorded.routine ? null : recorded.detail
-}
-
-const listSkippedSteps = (lines: readonly JournalLine[]): readonly string[] =>
-  unique(lines.filter(isLineType('step.skipped')).map((line) => formatStepName(lines, line)))
-
-const listContributingFactors = (lines: readonly JournalLine[], { budget }: IncidentReportDraft): readonly string[] => {
-  const earlier = findEarlierProblems(lines)
-  const refused = lines
-    .filter(isLineType('guard.refused'))
-    .map(
-      ({ guard, because, forced }) =>
-        `The guard ${getGuardName(guard)} ${forced ? 'was overridden' : 'refused'}: ${because}`,
-    )
-  const failed = lines.filter(isLineType('step.failed')).filter(({ kind }) => kind !== 'refused')
-  return compact([
-    earlier !== null && `Already wrong before the run: ${earlier}`,
-    ...unique(refused),
-    ...unique(failed.map((line) => `Failed: ${describeStepFailure(lines, line)}`)),
-    budget !== null &&
-      budget.interruptedSeconds > 0 &&
-      `kdr was stopped or crashed, and did not run for ${formatSeconds(budget.interruptedSeconds)}`,
-    budget !== null && budget.answersSeconds >= 30 && `kdr waited ${formatSeconds(budget.answersSeconds)} for answers`,
-  ])
-}
-
-/** Lists the logs that the run could not save. Empty logs are left out, because nothing was lost with them. */
-const listUnsavedLogs = (lines: readonly JournalLine[]): readonly string[] =>
-  lines
-    .filter(isLineType('step.settled'))
-    .flatMap(({ target }) => (isPlainObject(target) && 'files' in target ? target['unreadable'] : null) ?? [])
-    .filter((log) => typeof log === 'string')
-
-/** Returns the seconds from the first alert until kdr was started, or null if the time of the alert was not given. */
-const computeAlertDelay = ({ detectedAt, startedAt }: IncidentReportDraft): number | null =>
-  detectedAt === null || startedAt === null ? null : secondsBetween(detectedAt, startedAt)
-
-const listDetectionGaps = (lines: readonly JournalLine[], draft: IncidentReportDraft): readonly string[] => {
-  const alertDelay = computeAlertDelay(draft)
-  const logs = listUnsavedLogs(lines)
-  const unknownFailures = lines
-    .filter(isLineType('step.failed'))
-    .filter(({ kind, key }) => kind === 'unknown' && !isOwnStepKey(key))
-  return compact([
-    alertDelay !== null && `${formatSeconds(alertDelay)} passed from the first alert until kdr was started`,
-    logs.length > 0 && `These logs could not be saved: ${logs.join(', ')}`,
-    ...unique(unknownFailures.map(({ why }) => `kdr could not see enough: ${why}`)),
-    ...lines
-      .filter(isLineType('note'))
-      .flatMap((note) => (note.kind === 'no-survey' ? [capitalizeSentence(note.text)] : [])),
-  ])
-}
-
-/**
- * Names the longest part of the run, as in `the step “5. Start the broker” took 12 min`. Returns null if the journal
- * has no times.
- */
-const describeLongestPart = (draft: IncidentReportDraft): string | null => {
-  const { kind, parts } = listTimedParts(draft)
-  const [longest] = parts.toSorted((a, b) => sumSpanSeconds(b.spans) - sumSpanSeconds(a.spans))
-  return longest === undefined ? null : `the ${kind} “${longest.title}” took ${formatSpans(longest.spans)}`
-}
-
-const listProcessActions = (draft: IncidentReportDraft): readonly string[] => {
-  const { budget, loss, incidentTime } = draft
-  if (budget === null || !hasObjectives(draft.kind)) return []
-  const longest = describeLongestPart(draft)
-  const hasMissedTarget = budget.usedSeconds > budget.targetSeconds
-  return compact([
-    hasMissedTarget && longest !== null && `Shorten the recovery: ${longest}`,
-    !hasMissedTarget &&
-      incidentTime?.isTargetMissed === true &&
-      `Begin sooner: ${formatSeconds(incidentTime.seconds - budget.usedSeconds)} passed before this run`,
-    budget.answersSeconds >= 30 &&
-      `Agree on who answers kdr at night: it waited ${formatSeconds(budget.answersSeconds)}`,
-    ((loss?.records ?? 0) > 0 || (loss?.seconds ?? 0) > 0) && 'Back up more often, so that fewer records can be lost',
-  ])
-}
-
-const listMonitoringActions = (delay: number | null): readonly string[] => {
-  if (delay === null) return ['Find out which alert reported this failure, and when. If none did, add one']
-  return delay < 300
-    ? []
-    : [
-        'Make sure that alerts reach the on-call engineer sooner: ' +
-          `${formatSeconds(delay)} passed until the recovery began`,
-      ]
-}
-
-const listActionItems = (
-  lines: readonly JournalLine[],
-  draft: IncidentReportDraft,
-  next: string | null,
-): IncidentReport['actions'] => {
-  const earlier = findEarlierProblems(lines)
-  return {
-    immediate: compact([
-      next,
-      ...(draft.verdict?.left ?? []).map(
-        (each) => `Left changed: ${formatLeftChange(each)}. ${each.undo}: ${each.commands.join('; ')}`,
-      ),
-      ...listShownFollowUps(draft.verdict ?? {}).map((each) => capitalizeSentence(formatFollowUp(each, Infinity))),
-      draft.cause.text !== null && `Find out why this happened: ${draft.cause.text}`,
-      earlier !== null && `Repair what was wrong before the run: ${earlier}`,
-      ...listSkippedSteps(lines).map((name) => `Do what was skipped: ${name}`),
-    ]),
-    process: listProcessActions(draft),
-    monitoring: listMonitoringActions(computeAlertDelay(draft)),
-  }
-}
-
-const listPreventionMeasures = (
-  { earlier, scenario, title, kind }: IncidentReportDraft,
-  selection: CommandSelection | undefined,
-): IncidentReport['prevention'] => {
-  const drills = earlier?.drills.runs ?? 0
-  const history = drills === 0 ? 'no earlier drill' : `${drills} so far`
-  const name = isPairRunKind(scenario) ? 'failover' : nameRunScenario({ scenario: `${scenario}`, title })
-  const drill = spellCommands(kdr('drill', name), selection)
-  const practice = `Practise this recovery every month: ${drill} (${history} on this machine)`
-  return { infrastructure: [], automation: [], training: kind === 'recovery' ? [practice] : [] }
-}
 
 interface ReportRequest extends JournalContents {
   readonly run: string
@@ -184,7 +43,7 @@ interface ReportRequest extends JournalContents {
   /** The time of the first alert, which only people know. */
   readonly detected: Instant | null
   readonly earlier: IncidentReport['earlier']
-  /** The journals of the earlier runs for the same failure. */
+  /** The journals of the other runs of the incident. */
   readonly incidentRuns?: readonly JournalContents['lines'][]
   /** What to do now, with its command; null: nothing. */
   readonly next: string | null
@@ -243,17 +102,33 @@ const listJournalGaps = ({ torn, broken, unreadable, finished }: ReportRequest):
       'The run has not finished: this page shows it up to the last line of its journal',
   ])
 
+/** Says how the incident's time compares with the target, unless the ending of a verified run says that. */
+const describeTarget = ({ verified, targetSeconds }: RtoUsage, time: IncidentTime | null): string | null => {
+  const target = `time target of ${formatSeconds(targetSeconds)}`
+  if (time === null) return null
+  if (time.seconds > targetSeconds)
+    return verified ? null : `The ${target} was missed: the incident lasted ${formatIncidentTime(time)}.`
+  return verified && time.isLowerBound ? `That does not show whether the ${target} was met.` : null
+}
+
 const formatSummary = (
   { finished, unreadable, lines }: ReportRequest,
   budget: RtoUsage | null,
   kind: IncidentReport['kind'],
+  incidentTime: IncidentTime | null,
 ): string => {
   const isTimed = hasObjectives(kind)
   if (budget === null) return 'The beginning of the journal is missing.'
   if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is corrupted.'
-  const [own, target] = [formatSeconds(budget.usedSeconds), isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : '']
-  const incidentTime = finished?.verdict.incidentTime
-  const time = incidentTime ? `${formatIncidentTime(incidentTime)}${target} (this run: ${own})` : `${own}${target}`
+  const own = formatSeconds(budget.usedSeconds)
+  // "At least 5 min of 10 min" would read as a target that was met.
+  const isUndecided = incidentTime?.isLowerBound === true && !incidentTime.isTargetMissed
+  const target = isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : ''
+  if (finished === null && (incidentTime?.seconds ?? 0) <= budget.usedSeconds)
+    return `Not finished after ${own}${target}.`
+  const time = incidentTime
+    ? `${formatIncidentTime(incidentTime)}${isUndecided ? '' : target} (this run: ${own})`
+    : `${own}${target}`
   if (finished === null) return `Not finished after ${time}.`
 
   const outcome = formatRunOutcome(lines, finished)
@@ -305,7 +180,31 @@ const findIncidentTime = (
 }
 
 const compareByStart = ([one]: ReportRequest['lines'], [other]: ReportRequest['lines']): number =>
-  secondsBetween(other?.at ?? '', one?.at ?? '')
+  (one?.at ?? '').localeCompare(other?.at ?? '')
+
+const toReportRuns = (lines: ReportRequest['lines']): readonly ReportRun[] => {
+  const [started] = lines
+  if (started?.type !== 'run.started') return []
+  const end = lines.findLast(isLineType('run.finished', 'run.resumed'))
+  const result = end?.type === 'run.finished' ? describeRunResult(lines, end) : 'not finished'
+  return [{ run: started.run, title: started.title, startedAt: started.at, result }]
+}
+
+/** Points to the run that has the end of the incident, if that is not the reported one. */
+const describeSequel = ({ lines, finished }: ReportRequest, others: readonly ReportRequest['lines'][]) => {
+  const getEnd = (run: ReportRequest['lines']) => run.at(-1)?.at ?? ''
+  const last = others.filter((run) => getEnd(run) > getEnd(lines)).sort((a, b) => getEnd(a).localeCompare(getEnd(b)))
+  const [sequel] = finished?.verdict.incident?.over === true ? [] : toReportRuns(last.at(-1) ?? [])
+  return sequel === undefined ? null : `The incident went on with run ${sequel.run}: ${sequel.result}.`
+}
+
+/** The first run that has found a cause saw the failure before any repair. The files are those of the reported run. */
+const findCause = (lines: ReportRequest['lines'], runs: readonly ReportRequest['lines'][]): IncidentReport['cause'] => {
+  const own = findIncidentCause(lines)
+  const [first, ...later] = compact(runs.map((run) => findIncidentCause(run).text))
+  const evidence = [...unique(later).flatMap((text) => (text === first ? [] : `Found later: ${text}`)), ...own.evidence]
+  return { ...own, text: first ?? null, evidence }
+}
 
 const getReportState = ({ unreadable, finished }: ReportRequest): IncidentReport['state'] => {
   if (unreadable !== null) return 'unreadable'
@@ -318,7 +217,9 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     given.broken !== null && given.finished !== null && hasRunSucceeded(given.finished)
       ? { ...given, finished: null }
       : given
-  const { lines, run, finished, detected, earlier, next, incidentRuns = [] } = request
+  const { lines, run, finished, detected, earlier, incidentRuns = [] } = request
+  const others = selectRelatedRuns(lines, incidentRuns)
+  const runs = [...others, lines].sort(compareByStart)
   const started = lines.find(isLineType('run.started'))
   const kind = started === undefined ? null : getRunKind(started)
   const caveats = finished === null ? [] : listRunCaveats(lines, finished)
@@ -338,22 +239,25 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     state: getReportState(request),
     outcome: finished?.outcome ?? null,
     summary: compact([
-      formatSummary(request, budget, kind),
+      formatSummary(request, budget, kind, incidentTime),
+      budget !== null && finished !== null && describeTarget(budget, incidentTime),
       kind === 'recovery' && loss !== null && request.unreadable === null && describeReportedLoss(loss, finished),
+      describeSequel(request, others),
     ]).join(' '),
     caveats,
     verdict: finished?.verdict ?? null,
     missing: listJournalGaps(request),
     failedAt,
-    diedAt: findClusterDeath([...incidentRuns, lines]),
+    diedAt: findClusterDeath(runs),
     incidentTime,
     detectedAt: detected === null ? null : formatInstant(detected),
+    runs: runs.flatMap(toReportRuns),
     startedAt: started?.at ?? null,
     resolvedAt: started !== undefined && budget?.verified === true ? findProofTime(lines, started, budget) : null,
     budget,
     loss,
     earlier,
-    timeline: buildIncidentTimeline(lines, incidentRuns, detected, failedAt),
+    timeline: buildIncidentTimeline(lines, others, detected, failedAt),
     phases: computePhaseTimes(lines),
     steps: computeStepTimes(lines),
     stoppedAt: findCurrentStep(lines) ?? null,
@@ -361,15 +265,13 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     ...(started?.scenario === 'topic' && {
       topics: listRecoveredTopics([...incidentRuns, lines].sort(compareByStart)),
     }),
-    cause: findIncidentCause(lines),
+    cause: findCause(lines, runs),
     why: finished?.why ?? null,
-    decisions: listDecisions(lines),
+    // The number of a step means something only in the reported run.
+    decisions: [
+      ...others.flatMap(listDecisions).map(({ number: _, ...decision }) => decision),
+      ...listDecisions(lines),
+    ].sort((one, other) => one.at.localeCompare(other.at)),
   }
-  return {
-    ...draft,
-    factors: listContributingFactors(lines, draft),
-    detectionGaps: listDetectionGaps(lines, draft),
-    actions: listActionItems(lines, draft, next),
-    prevention: listPreventionMeasures(draft, given.selection),
-  }
+  return { ...draft, ...draftLessons(lines, runs, draft, request) }
 }

@@ -1,7 +1,7 @@
 // Reads the course of a run from its journal: the cause of the failure, the timeline, the decisions, and where the time
 // went. A step has settled when the journal has its result.
 
-import { omitUndefined } from '../collections.ts'
+import { omitUndefined, sumBy } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import { getGuardName } from '../model/guards.ts'
@@ -52,7 +52,7 @@ const findFirstResult = (lines: readonly JournalLine[], step: string): StepResul
 /** Returns the result of a step as text, without the classification's own prefix, as in `killed: kafka3 …`. */
 export const getStepDetail = (line: StepResultLine): string => {
   const text = line.type === 'step.settled' ? line.detail : line.why
-  return line.step === 'classify-failure' ? text.replace(/^[a-z-]+: /, '') : text
+  return line.step === 'classify-failure' ? text.replace(/^[a-z -]{1,24}: /, '') : text
 }
 
 /**
@@ -285,16 +285,14 @@ export const computePhaseTimes = (lines: readonly JournalLine[]): readonly Phase
   return [...phases].map(([phase, { title, spans }]) => ({ phase, title, spans }))
 }
 
-/** Sums up the time from each question to its answer, where a person gave that answer. */
-const sumAnswerSeconds = (lines: readonly JournalLine[]): number => {
+/** Lists the time from each question to its answer, where a person gave that answer. */
+export const listAnswerSeconds = (lines: readonly JournalLine[]): readonly number[] => {
   let asked: string | null = null
-  let waited = 0
-  for (const line of lines) {
+  return lines.flatMap((line) => {
     if (line.type === 'gate.asked' || line.type === 'step.failed') asked = line.at
-    if ((line.type === 'gate.answered' || line.type === 'failure.answered') && line.by === 'operator' && asked !== null)
-      waited += secondsBetween(asked, line.at)
-  }
-  return waited
+    const isAnswer = (line.type === 'gate.answered' || line.type === 'failure.answered') && line.by === 'operator'
+    return isAnswer && asked !== null ? [secondsBetween(asked, line.at)] : []
+  })
 }
 
 /** Sums up the time in which kdr did not run: from the last line before each resume until that resume. */
@@ -319,7 +317,7 @@ export const computeRtoUsage = (
     targetSeconds: started.rtoTargetSeconds,
     usedSeconds: rto ?? secondsBetween(started.at, (finished ?? lines.at(-1) ?? started).at),
     verified: rto !== null,
-    answersSeconds: sumAnswerSeconds(lines),
+    answersSeconds: sumBy(listAnswerSeconds(lines), (wait) => wait),
     interruptedSeconds: sumInterruptedSeconds(lines),
   }
 }

@@ -256,10 +256,15 @@ const buildSharedFields = ({
   signals: unknown('logs were not read', INSPECT_SOURCE),
 })
 
-/** Returns when a container stopped. After a crash of its machine, it may have only the end of an earlier run. */
-const getContainerStopTime = (container: DockerContainer): Pick<ClusterNode, 'stoppedAt'> => {
+/**
+ * Returns when a container stopped. While it runs, or after a crash of its machine, it has only the end of an earlier
+ * process.
+ */
+const getContainerStopTime = (container: DockerContainer): Pick<ClusterNode, 'stoppedAt' | 'lastProcess'> => {
   const { startedAt, finishedAt } = container
-  return hasProcess(container) || finishedAt === null || finishedAt < (startedAt ?? 0) ? {} : { stoppedAt: finishedAt }
+  if (finishedAt === null) return {}
+  if (hasProcess(container)) return { lastProcess: { startedAt: null, endedAt: finishedAt } }
+  return finishedAt < (startedAt ?? 0) ? {} : { stoppedAt: finishedAt, lastProcess: { startedAt, endedAt: finishedAt } }
 }
 
 const getContainerStartTime = (container: DockerContainer): ClusterNode['startedAt'] => {

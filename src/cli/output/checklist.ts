@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { compact } from '../../collections.ts'
 import type { Gate, RunEvent } from '../../engine/events.ts'
 import { isDestructiveEffect, isHarmlessEffect } from '../../engine/step.ts'
+import { formatTaskTitle } from '../../engine/task-titles.ts'
 import { getGuardName } from '../../model/guards.ts'
 import { formatLocation } from '../../model/location.ts'
 import { hasUnexpectedDoubt, sumLostRecords } from '../../model/loss.ts'
@@ -39,14 +40,6 @@ const MAX_COMMAND_ROWS = 2
 const MIN_SHOWN_SECONDS = 1
 /** The kinds of failure that get no label, because their reasons already say what happened. */
 const UNLABELLED_FAILURE_KINDS = new Set(['failed', 'deadline', 'refused'])
-
-/**
- * Returns the title of a task. If the task repeats for several items, such as brokers, the title also names the item.
- */
-const formatTaskTitle = ({ step, key, title }: RunEventOfType<'step.started'>): string => {
-  const item = key.slice(step.length)
-  return item === '' || title.endsWith(` ${item.slice(1, -1)}`) ? title : `${title} ${item}`
-}
 
 /** Whether a result says that records or other data are lost, or may be. */
 const reportsLoss = ({
@@ -91,7 +84,7 @@ export class Checklist {
   }
 
   titleOf(key: string): string {
-    return this.#titles.get(key) ?? key.replaceAll('-', ' ')
+    return this.#titles.get(key) ?? key.replace(/\[.*/, '').replaceAll('-', ' ')
   }
 
   /** Returns `lines`, preceded by any headings that are not shown yet. Also remembers that the task has been shown. */
@@ -170,11 +163,10 @@ export class Checklist {
    */
   formatJournalled(line: RunEvent): readonly string[] {
     this.#follow(line)
+    if ('key' in line && line.title) this.#titles.set(line.key, formatTaskTitle(line.title, line))
     if (line.type === 'step.intent' && (line.effect !== 'probe' || this.#options.verbose))
       return this.announce(line.key, this.formatItem(`${this.#options.style.busy} ${line.preview.sentence}`))
     if (line.type === 'gate.asked') return this.announce(line.key, this.formatItem(`? asks: ${line.gate.text[0]}`))
-    if ((line.type === 'step.settled' || line.type === 'step.failed') && line.title)
-      this.#titles.set(line.key, line.title)
     return this.format(line)
   }
 
@@ -219,7 +211,7 @@ export class Checklist {
     const { key } = event
     switch (event.type) {
       case 'step.started':
-        this.#titles.set(key, formatTaskTitle(event))
+        this.#titles.set(key, formatTaskTitle(event.title, event))
         return []
       case 'step.preview':
         return this.#formatLivePreview(event)

@@ -295,8 +295,12 @@ const wrapLines = (lines: readonly Message[], { columns, selection }: AdviceLayo
 const MAX_GROUP_RESETS = 5
 
 /** Formats the `To do:` lines. A command that mends something gets its own unwrapped line, to be pasted. */
-const formatFollowUps = (followUps: readonly FollowUp[], layout: AdviceLayout): readonly string[] => {
-  const wrap = (text: string) => wrapLines([`To do: ${text}`], layout)
+export const formatFollowUps = (
+  followUps: readonly FollowUp[],
+  layout: AdviceLayout,
+  label = 'To do: ',
+): readonly string[] => {
+  const wrap = (text: string) => wrapLines([`${label}${text}`], layout)
   const hidden = followUps.filter(({ kind }) => kind === 'reset-offsets').slice(MAX_GROUP_RESETS)
   const lines = followUps
     .filter((each) => !hidden.includes(each))

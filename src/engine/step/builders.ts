@@ -119,7 +119,7 @@ export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOpt
  */
 export class UndecidedError extends Error {
   constructor(step: string) {
-    super(`it depends on step ${step}, which has no result yet`)
+    super(`it depends on ${step}, which has no result yet`)
   }
 }
 
@@ -143,7 +143,7 @@ export const decide = <T>(spec: DecideSpec<T> & NoOptionalFields<T>): Journalled
       },
     },
     value: () => {
-      if (taken === null) throw new UndecidedError(spec.id)
+      if (taken === null) throw new UndecidedError(`"${spec.title}"`)
       return taken.value
     },
     valueOrNull: () => taken?.value ?? null,

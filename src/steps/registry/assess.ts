@@ -134,7 +134,7 @@ export const loadManifestRecords = async (
   loss: Decision<SchemaLoss>,
 ) => {
   const topic = loss.value().topic ?? getRegistryView(await world.survey())?.topic
-  if (topic === undefined) throw new UndecidedError('check-registry')
+  if (topic === undefined) throw new UndecidedError('the check of the registry')
   const saved = manifest && (await reloadSchemaManifest(world, manifest))
   // While no instance runs, only the export can show that the registry is Karapace.
   const flavour = hasRepeatedId(saved?.versions.map(toSchemaKey) ?? []) ? 'karapace' : loss.value().flavour

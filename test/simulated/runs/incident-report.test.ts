@@ -1,9 +1,14 @@
 // Every command tells the whole incident: its beginning, its time and its end.
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, it } from 'vitest'
+import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
+import { damageSimFiles } from '../../../src/adapters/simulated/disks.ts'
 import { known } from '../../../src/model/known.ts'
 import { formatInstant, minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { registerSampleSchemas } from '../../helpers/sample-schemas.ts'
+import { createTestFolder } from '../../helpers/temp-folder.ts'
 import { useCommandLine } from '../command-line.ts'
 import { REGISTRY_URLS } from '../registry-setup.ts'
 import { reportStopTimes } from '../stop-times.ts'
@@ -112,6 +117,60 @@ it.each([
   if (isRepaired) await faults.inject('kill-broker', { broker: 1 }, NO_ABORT)
   expect((await kdr(RECOVER)).text).toMatch(ending)
   expect(JSON.parse((await kdr('runs show -o json')).out).verdict.incident.earlierRuns).toEqual([run])
+  expect((await kdr('runs report')).text.includes(run)).toBe(!isRepaired)
+})
+
+it('keeps two failures of one broker apart if it has worked between them', async () => {
+  const { kdr, ports, faults } = await stage()
+  const { run } = JSON.parse((await kdr('recover single-broker -o json')).out)
+  await kdr(RECOVER, 'other')
+  const startedAt = ports.clock.now()
+  await ports.clock.sleep(minutes(20))
+  await faults.inject('kill-broker', { broker: 3 }, NO_ABORT)
+  reportStopTimes(ports, { lastProcess: { startedAt, endedAt: ports.clock.now() } })
+  expect((await kdr(RECOVER)).text).toMatch(/Time: \S+ s since the failure; RTO 2 min: target met/)
+  expect((await kdr('runs report')).text).not.toMatch(new RegExp(`${run}|Earlier run|missed`))
+  expect((await kdr(`runs report ${run}`)).text).not.toMatch(/Later run|went on/)
+})
+
+it('tells a crash loop as one outage, with all its runs and the missed target', async () => {
+  const { kdr, deploy } = openCommandLine()
+  const { ports, state } = deploy({ mode: 'kraft', restartPolicy: 'always' })
+  Object.assign(ports.platform, { identity: async () => ({ platform: 'process', cluster: 'prod', identity: 'lab' }) })
+  const [node, { members }] = [getSimNode(state, 'kafka3'), ports.platform]
+  // Like the kubelet, the platform knows only the last exit. Each process has got far enough to register.
+  const withLastExit: typeof members = async (...args) =>
+    (await members(...args)).map((each) => {
+      const { stoppedAt } = node
+      if (each.name !== node.name || stoppedAt === undefined) return each
+      const lastProcess = { startedAt: stoppedAt - 9000, endedAt: stoppedAt }
+      return { ...each, lastProcess, ...(node.state === 'stopped' && { stoppedAt }) }
+    })
+  Object.assign(ports.platform, { members: withLastExit })
+  damageSimFiles(state, node, ['checkpoint'])
+  await ports.clock.sleep(minutes(1))
+  const firstKnownExit = formatInstant(node.stoppedAt!)
+  const first = JSON.parse((await kdr('recover single-broker -o json')).out).run
+  await ports.clock.sleep(minutes(12))
+  const second = JSON.parse((await kdr('recover single-broker -o json')).out).run
+  expect((await kdr('runs handover')).text).toMatch(/at least 12 min( \d+ s)? of 10 min: target missed/)
+  expect((await kdr(RECOVER)).text).toMatch(/Time: at least 1\d min.*RTO 10 min: TARGET MISSED/)
+
+  const report = JSON.parse((await kdr('runs report -o json')).out)
+  expect(report.incidentTime).toMatchObject({ failedAt: firstKnownExit, isTargetMissed: true })
+  expect(report.runs.map(({ run }: { run: string }) => run)).toEqual([first, second, report.run])
+  expect(report.summary).toMatch(/in at least 1\d min.* of 10 min .*but: time target missed/)
+  expect(report.actions.process).toEqual([expect.stringContaining('Find out why the first run did not end')])
+  const file = join(createTestFolder('report'), 'report.html')
+  await kdr(`runs report --html ${file}`)
+  for (const page of [(await kdr('runs report')).text, readFileSync(file, 'utf8')])
+    for (const text of [first, second, 'time target missed']) expect(page).toContain(text)
+  expect((await kdr('objectives')).text).toMatch(
+    /single-broker 10 min 1 of \d runs? ≥1\d min|single-broker 10 min 1 run ≥1\d min/,
+  )
+  expect((await kdr(`runs report ${first}`)).text).toContain(
+    `The incident went on with run ${report.run}: recovered, time target missed.`,
+  )
 })
 
 it.each([

@@ -49,12 +49,16 @@ it('begins with the first run if that is earlier than the stop', () => {
 })
 
 const stopped = (member: string, since: string | null = null) => ({ member, hasProcess: false, since })
+const LATER = '2026-01-15T02:45:00Z'
 const hung = (member: string, since: string) => ({ member, hasProcess: true, since })
 
 it.each([
   ['its node runs again', false, [stopped('a')], [stopped('b')]],
-  ['its node has run, and stopped again', false, [stopped('a')], [stopped('a', JUST_NOW)]],
-  ['its node was started, and hangs now', false, [stopped('a')], [hung('a', JUST_NOW)]],
+  ['its node has worked, and stopped again', false, [stopped('a')], [{ ...stopped('a', JUST_NOW), workedFrom: LATER }]],
+  ['its node has worked, and hangs now', false, [stopped('a')], [{ ...hung('a', LATER), workedFrom: LATER }]],
+  ['its node worked only before', true, [hung('a', LAST_WEEK)], [{ ...hung('a', LAST_WEEK), workedFrom: LAST_WEEK }]],
+  ['its node has only started and exited again', true, [stopped('a')], [stopped('a', JUST_NOW)]],
+  ['its node has just started again', true, [stopped('a')], [hung('a', JUST_NOW)]],
   ['it saw no node down', false, [], [stopped('a')]],
   ['its node is still down', true, [stopped('a', LAST_WEEK)], [stopped('a', LAST_WEEK)]],
   ['one of its nodes has no known run since', true, [stopped('a'), stopped('b')], [stopped('b')]],
@@ -66,6 +70,35 @@ it.each([
   const earlier = toJournal([sample({}, { down: downThen, at: EARLIER })], { at: EARLIER })
   const time = measureIncident(toJournal([sample({}, { down: downNow })]), [earlier], END)
   expect(time?.seconds).toBe(counts ? 1230 : 30)
+})
+
+it.each([
+  ['as often as a crash loop does', true, 40, LAST_WEEK],
+  ['too seldom for a crash loop', false, 9, LAST_WEEK],
+  ['not at all, because it cannot start', true, 4, LAST_WEEK],
+  ['a few times since someone has just replaced it', true, 5, EARLIER],
+  ['a few times since it was replaced long ago', false, 5, '2026-01-15T00:10:00Z'],
+])('if a pod has restarted %s, a run of 3 h ago counts for the time: %s', (_, counts, count, since) => {
+  const at = '2026-01-15T00:00:00Z'
+  const looping = (restarts: object) => [{ ...stopped('a'), restarts: { lastSeconds: 10, ...restarts } }]
+  const earlier = toJournal([sample({}, { down: looping({ count: 4, since: LAST_WEEK }), at })], { at })
+  const time = measureIncident(toJournal([sample({}, { down: looping({ count, since }) })]), [earlier], END)
+  expect(time?.seconds).toBe(counts ? 10_830 : 30)
+})
+
+it('dates a crash loop by its earliest exit, also if kdr first saw the node running', () => {
+  const seen = { type: 'cluster.sampled', down: [{ ...hung('a', JUST_NOW), failingSince: EARLIER }] }
+  expect(measureIncident(toJournal([seen]), [], { ...END, running: ['a'] })).toEqual({
+    failedAt: EARLIER,
+    seconds: 1230,
+    isLowerBound: true,
+    isTargetMissed: true,
+  })
+})
+
+it('misses the target while the incident goes on', () => {
+  const time = measureIncident(toJournal([]), [], { seconds: 601, running: null, isOver: false })
+  expect(time?.isTargetMissed).toBe(true)
 })
 
 it('counts a run whose node kdr has started, in that run or a later one', () => {

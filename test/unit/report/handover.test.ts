@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { createFileLock } from '../../../src/adapters/system/file-lock.ts'
 import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
 import type { JournalEntry } from '../../../src/engine/events.ts'
+import { buildVerdict } from '../../../src/model/verdict.ts'
 import type { Handover } from '../../../src/report/handover.ts'
 import { writeDeadCluster } from '../../helpers/dead-cluster.ts'
 import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
@@ -76,4 +77,31 @@ it.each([OPEN, DONE])('fits the handover summary of run %s on a screen of 80 col
   expect(lines.filter((line) => line.length > 80)).toEqual([])
   for (const part of ['Happened', 'Now', 'Under way', 'Next', 'Do not', 'Lock'])
     expect(out).toMatch(new RegExp(`^${part} `, 'm'))
+})
+
+const STOP_CLIENTS = { kind: 'stop-clients', when: 'before-opening', text: 'stop the clients', command: null } as const
+const BLOCKED = `${LONG}Stop the producers of these topics`
+const failed = { type: 'step.failed', ...at, title: 'Start it', why: BLOCKED, hint: null, kind: 'blocked' } as const
+const stoppedBy = (cause: 'SIGINT' | null, why: string) => ({
+  ...({ outcome: 'stopped', exitCode: 6, rtoSeconds: null, why, hint: null } as const),
+  verdict: buildVerdict({ cause, detail: cause === null ? why : null }),
+})
+
+it.each([
+  ['has ended at it', true, [failed], stoppedBy(null, BLOCKED)],
+  ['got Ctrl-C at its question', true, [failed], stoppedBy('SIGINT', 'stopped by SIGINT')],
+  ['was killed at its question', true, [failed], null],
+  ['has passed it since', false, [failed, { type: 'step.nothing', ...at, why: 'it runs' }], null],
+] as const)('shows the whole reason of a failed task if the run %s: %s', async (name, isShown, entries, end) => {
+  const run = `20261223-011855-single-broker-${name.length}${Number(isShown)}${Number(end === null)}cc`
+  writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), run, [
+    makeRunStarted(run, target),
+    { type: 'todo.foreseen', followUps: [{ ...STOP_CLIENTS, topics: ['orders'] }] },
+    ...entries,
+    ...(end === null ? [] : [makeRunFinished(run, end)]),
+  ])
+  const { out } = await kdr(['runs', 'handover', run], { COLUMNS: '80' })
+  expect(/^Blocked .*Stop the producers of these topics/m.test(out.replaceAll(/\n +/g, ' ')), out).toBe(isShown)
+  expect(out).toMatch(/^To do +stop the clients \(topic orders\)$/m)
+  expect(out.split('\n').filter(({ length }) => length > 80)).toEqual([])
 })

@@ -115,16 +115,20 @@ describe('a run that was stopped after a verification', () => {
 })
 
 it.each([
-  ['000001', 'good', 'Recovered and verified, in at least 12 s of 10 min (this run: 12 s). No record was lost.'],
+  [
+    '000001',
+    'good',
+    'Recovered and verified, in at least 12 s (this run: 12 s). That does not show whether the time target of 10 min was met. No record was lost.',
+  ],
   [
     '000002',
     'warn',
-    'Recovered and verified, in at least 12 s of 10 min (this run: 12 s), but: the drill failed. 4 records were lost.',
+    'Recovered and verified, in at least 12 s (this run: 12 s), but: the drill failed. That does not show whether the time target of 10 min was met. 4 records were lost.',
   ],
   [
     '000004',
     'warn',
-    'Recovered and verified, in at least 12 s of 10 min (this run: 12 s). The records of 30 s were lost.',
+    'Recovered and verified, in at least 12 s (this run: 12 s). That does not show whether the time target of 10 min was met. The records of 30 s were lost.',
   ],
   ['000005', 'good', 'Passed.'],
   ['000006', 'good', 'Test delivered.'],

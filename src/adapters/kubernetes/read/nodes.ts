@@ -38,7 +38,15 @@ import {
   getEventsByUid,
   listEventObjectNames,
 } from './placement.ts'
-import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, getPodStopTime, isPodReady } from './pods.ts'
+import {
+  getPodHistory,
+  getPodIncarnation,
+  getPodLastExit,
+  getPodStartTime,
+  getPodState,
+  getPodStopTime,
+  isPodReady,
+} from './pods.ts'
 import { findRaisedMemoryLimit } from './precautions.ts'
 import { findCrashLoopExit, findPodRepair } from './repairs.ts'
 import { findEarlierPod, findFinishedRollout, findPodRollout, isStuckOnOldRevision } from './rollouts.ts'
@@ -209,6 +217,7 @@ const getLifecycle = ({ pod, name }: ExpectedPod, kubeletProblem: string | null)
     state,
     startedAt: getPodStartTime(pod),
     ...(state.value === 'stopped' && getPodStopTime(pod)),
+    ...getPodHistory(pod),
     restarts: known(restarts, source),
     lastExit: getPodLastExit(pod),
   }

@@ -12,7 +12,7 @@ import { errorMessage, KdrError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import { isStackFrame } from '../../../model/formats/log-lines.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
-import type { NodeExitStatus, NodeState } from '../../../model/node.ts'
+import type { ClusterNode, NodeExitStatus, NodeState } from '../../../model/node.ts'
 import { asWaitingCode, type WaitingReason } from '../../../model/node.ts'
 import { poll } from '../../../ports/retry.ts'
 import {
@@ -141,6 +141,20 @@ export const getPodStopTime = (pod: V1Pod): { readonly stoppedAt?: Instant } => 
   const status = getMainContainerStatus(pod)
   const endedAt = status?.state?.running ? null : toInstantOrNull(getLastTermination(status)?.finishedAt)
   return endedAt ? { stoppedAt: endedAt + 1000 } : {}
+}
+
+/** Returns what the pod's status says of its past, from which kdr dates a crash loop. */
+export const getPodHistory = (pod: V1Pod): Pick<ClusterNode, 'lastProcess' | 'createdAt' | 'unreadySince'> => {
+  const last = getLastTermination(getMainContainerStatus(pod))
+  const endedAt = toInstantOrNull(last?.finishedAt)
+  const unready = pod.status?.conditions?.find(({ type, status }) => type === 'Ready' && status === 'False')
+  const [createdAt, unreadySince] = [pod.metadata?.creationTimestamp, unready?.lastTransitionTime].map(toInstantOrNull)
+  // Kubernetes records whole seconds. Rounding up keeps the time since a failure a lower bound.
+  return {
+    ...(endedAt && { lastProcess: { startedAt: toInstantOrNull(last?.startedAt) || null, endedAt: endedAt + 1000 } }),
+    ...(createdAt && { createdAt }),
+    ...(unreadySince && { unreadySince: unreadySince + 1000 }),
+  }
 }
 
 export const getPodStartTime = (pod: V1Pod): Known<Instant | null> => {

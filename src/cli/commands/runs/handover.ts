@@ -16,14 +16,22 @@ import { needsRunningServers, withAbandonedRestore } from '../../../operations/w
 import type { World } from '../../../operations/world.ts'
 import type { TeamLock } from '../../../ports/run-store.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
-import { chooseRunToHandOver, describeUnreadableRun, isResumable, type RunSummary } from '../../../report/history.ts'
+import {
+  chooseRunToHandOver,
+  describeUnreadableRun,
+  isResumable,
+  listOtherJournals,
+  listRunSummaries,
+  type RunSummary,
+} from '../../../report/history.ts'
+import { formatIncidentTime } from '../../../report/journal-summary.ts'
 import { formatStepPosition } from '../../../report/numbered-steps.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatInstant, seconds } from '../../../units.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
-import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { clipText, fitTexts, loadTextStyle } from '../../output/text.ts'
+import { formatDurationSeconds, formatFollowUps } from '../../output/run-messages.ts'
+import { clipText, fitTexts, loadTextStyle, wrapText } from '../../output/text.ts'
 import { openDiagnosisPorts } from '../../run/diagnosis-ports.ts'
 import { adoptClusterOfRun, openRunHistory, type RunHistory, withClusterOfSummary } from '../../run/team-history.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
@@ -146,7 +154,10 @@ const formatLockState = ({ lock, lockUnknown }: Handover, { isShared, isClusterR
   return `${lock.user}@${lock.host}, pid ${lock.pid}, since ${lock.since.slice(11, 16)} UTC; ${state}`
 }
 
-/** The most rows for each section, chosen so that the handover fits a terminal of 24 rows, apart from `Left`. */
+/**
+ * The most rows for each section, chosen so that the handover fits a terminal of 24 rows. `Blocked`, `To do` and `Left`
+ * are never shortened.
+ */
 const MAX_ROWS_BY_SECTION = {
   heading: 2,
   step: 1,
@@ -158,11 +169,13 @@ const MAX_ROWS_BY_SECTION = {
   lock: 2,
 } as const
 
-/** Returns a text such as `, 4 min of 10 min`, or an empty one if either time is unknown. */
-const formatElapsedTime = ({ elapsedSeconds: elapsed, rtoTargetSeconds: target, state }: Handover): string => {
-  if (elapsed === null || target === null) return ''
-  const missed = elapsed > target && state !== 'finished' ? ': target missed' : ''
-  return `, ${formatDurationSeconds(elapsed)} of ${formatDurationSeconds(target)}${missed}`
+/** Returns a text such as `, 4 min of 10 min`, or an empty one if either time is unknown. It counts the whole incident. */
+const formatElapsedTime = ({ elapsedSeconds, incidentTime, rtoTargetSeconds: target, state }: Handover): string => {
+  if (elapsedSeconds === null || target === null) return ''
+  const time = incidentTime ?? { seconds: elapsedSeconds, isLowerBound: false }
+  const missed = time.seconds > target && state !== 'finished' ? ': target missed' : ''
+  const separator = time.isLowerBound && time.seconds <= target ? '; RTO' : ' of'
+  return `, ${formatIncidentTime(time)}${separator} ${formatDurationSeconds(target)}${missed}`
 }
 
 const formatHandover = (
@@ -171,12 +184,21 @@ const formatHandover = (
   columns: number,
   bold: (text: string) => string,
 ): readonly string[] => {
+  const width = columns - 11
+  const label = (name: string, lines: readonly string[]): readonly string[] =>
+    lines.map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
   const section = (name: string, texts: readonly string[], rows: number): readonly string[] =>
     // A command stays on one line, so that it can be copied.
-    fitTexts(texts.slice(0, rows), rows, name === 'Next' && texts[0]?.startsWith('kdr ') ? Infinity : columns - 11)
-      .flat()
-      .map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
+    label(
+      name,
+      fitTexts(texts.slice(0, rows), rows, name === 'Next' && texts[0]?.startsWith('kdr ') ? Infinity : width).flat(),
+    )
 
+  const { blocker, followUps, next } = handover
+  const toDo = [
+    ...(blocker?.hint && blocker.hint !== next ? wrapText(blocker.hint, width, '', '  ') : []),
+    ...formatFollowUps(followUps, { columns: width }, ''),
+  ]
   const { title, cluster, result, startedAt } = handover
   const subject = `${title ?? handover.run} on ${cluster ?? 'an unknown cluster'}`
   const heading = `${subject}: ${result}${formatElapsedTime(handover)}`
@@ -191,9 +213,11 @@ const formatHandover = (
     ),
     ...(handover.step === null ? [] : section('Step', [formatStepPosition(handover.step)], MAX_ROWS_BY_SECTION.step)),
     ...section('Happened', handover.happened, MAX_ROWS_BY_SECTION.happened),
+    ...label('Blocked', blocker === null ? [] : wrapText(blocker.why, width)),
     ...section('Now', handover.now, MAX_ROWS_BY_SECTION.now),
     ...section('Left', handover.left.map(formatLeftChange), 2 * handover.left.length),
     ...section('Under way', [handover.underWay ?? 'nothing'], MAX_ROWS_BY_SECTION.underWay),
+    ...label('To do', toDo),
     ...section('Next', [handover.next ?? 'nothing'], MAX_ROWS_BY_SECTION.next),
     ...section(
       'Do not',
@@ -216,6 +240,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     ...summary,
     ...cluster,
     at: formatInstant(clock.now()),
+    incidentRuns: summary.finished === null ? listOtherJournals(summary, listRunSummaries(store)) : [],
     isAbandoned: summary.abandoned !== undefined,
     unreadable: describeUnreadableRun(summary),
     doNot: unique(rules.flatMap(({ doNot }) => doNot.map(({ text }) => text))),

@@ -2,7 +2,6 @@
 // file.
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
-import { listJoinedRuns } from '../../../engine/incident.ts'
 import { mapStrings } from '../../../engine/journal-values.ts'
 import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
@@ -12,6 +11,7 @@ import {
   chooseRunToReport,
   describeUnreadableRun,
   isResumable,
+  listOtherJournals,
   listRunSummaries,
   type RunSummary,
   toPastRuns,
@@ -74,16 +74,13 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { html: file, detected = null } = options
   const { store } = await openRunHistory(invocation)
   const summary = adoptClusterOfRun(invocation, chooseRunToReport(store, args[0], invocation.globals.cluster))
-  const [all, joined] = [
-    listRunSummaries(store),
-    [...listJoinedRuns(summary), ...(summary.finished?.verdict.incident?.earlierRuns ?? [])],
-  ]
+  const all = listRunSummaries(store)
   const drafted = buildIncidentReport({
     ...summary,
     unreadable: describeUnreadableRun(summary),
     detected,
     earlier: summariseEarlierRuns(all, summary),
-    incidentRuns: all.flatMap(({ run: id, lines }) => (joined.includes(id) ? [lines] : [])),
+    incidentRuns: listOtherJournals(summary, all),
     next: spellCommands(formatNextAction(summary), terminal.selection),
     selection: terminal.selection,
   })

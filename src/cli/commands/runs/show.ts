@@ -9,6 +9,7 @@ import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
 import { getGuardName } from '../../../model/guards.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../model/run-id.ts'
+import { formatFollowUp } from '../../../model/verdict.ts'
 import { formatResumeCommand } from '../../../operations/resume-command.ts'
 import type { LocalState } from '../../../operations/world.ts'
 import { poll } from '../../../ports/retry.ts'
@@ -19,6 +20,7 @@ import {
   describeFoundLoss,
   describeRunResult,
   findDrillFailure,
+  findTaskTitle,
   hasRunSucceeded,
   isOvertakenMark,
   type JournalLineOf,
@@ -58,13 +60,16 @@ const formatFinishedLine = (lines: readonly JournalLine[], line: JournalLineOf<'
 const formatResumedLine = ({ actor, mode, reason }: JournalLineOf<'run.resumed'>): string =>
   `resumed by ${actor.user}@${actor.host} (${mode})${reason === null ? '' : `: ${reason}`}`
 
-const formatRefusalLine = ({ key, guard, forced, because, protects }: JournalLineOf<'guard.refused'>): string => {
+const formatRefusalLine = (
+  task: string,
+  { guard, forced, because, protects }: JournalLineOf<'guard.refused'>,
+): string => {
   const protectedItems = protects.length === 0 ? '' : ` (${joinWithLimit(protects)})`
-  return `${key} ${getGuardName(guard)} ${forced ? 'was forced' : 'refused'}: ${because}${protectedItems}`
+  return `${task} ${getGuardName(guard)} ${forced ? 'was forced' : 'refused'}: ${because}${protectedItems}`
 }
 
-const formatSettledLine = ({ key, seconds, detail, proves }: JournalLineOf<'step.settled'>): string =>
-  `${key} done in ${formatDurationSeconds(seconds)}: ${detail}${proves === null ? '' : ` [proves ${proves}]`}`
+const formatSettledLine = (task: string, { seconds, detail, proves }: JournalLineOf<'step.settled'>): string =>
+  `${task} done in ${formatDurationSeconds(seconds)}: ${detail}${proves === null ? '' : ` [proves ${proves}]`}`
 
 /**
  * Formats how the run has ended. Returns nothing for a damaged journal, whose last good line may be the one that was
@@ -83,8 +88,20 @@ const formatRunSummary = (
   ])
 }
 
+/** Names a task by its title. With -v, or without a title, it has the key by which JSON and the configuration know it. */
+const nameTask = (
+  lines: readonly JournalLine[],
+  line: Extract<JournalLine, { key: string }>,
+  verbose: boolean,
+): string => {
+  // The key of a prune's task has the name of a backup.
+  const title = verbose || line.key.includes('/') ? undefined : findTaskTitle(lines, line)
+  return title ? `${title}:` : line.key
+}
+
 /** Formats a journal line as text. Returns null if the lines around it already say the same. */
-const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): string | null => {
+const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine, verbose: boolean): string | null => {
+  const task = 'key' in line ? nameTask(lines, line, verbose) : ''
   switch (line.type) {
     case 'run.started':
       return `${line.title} started on ${line.cluster} by ${line.actor.user}@${line.actor.host} (${line.mode})`
@@ -99,31 +116,33 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
     case 'choice.made':
       return `${line.title ?? line.choose}: ${line.because}`
     case 'gate.asked':
-      return `${line.key} ${formatGateSummary(line.gate)}`
+      return `${task} ${formatGateSummary(line.gate)}`
     case 'gate.answered':
-      return `${line.key} ${line.approved ? 'approved' : 'declined'} by ${line.by}: ${line.answer}`
+      return `${task} ${line.approved ? 'approved' : 'declined'} by ${line.by}: ${line.answer}`
     case 'guard.refused':
-      return formatRefusalLine(line)
+      return formatRefusalLine(task, line)
     case 'step.intent':
-      return `${line.key} begins: ${line.preview.sentence}`
+      return `${task} begins: ${line.preview.sentence}`
     case 'step.acted':
-      return `${line.key} has acted, waiting for the effect`
+      return `${task} has acted, waiting for the effect`
     case 'step.settled':
-      return formatSettledLine(line)
+      return formatSettledLine(task, line)
     case 'step.nothing':
-      return `${line.key} nothing to do: ${line.why}`
+      return `${task} nothing to do: ${line.why}`
     case 'step.failed':
-      return `${line.key} ${line.kind}: ${line.why}`
+      return `${task} ${line.kind}: ${line.why}`
     case 'step.skipped':
-      return `${line.key} skipped: ${line.reason}`
+      return `${task} skipped: ${line.reason}`
     case 'failure.answered':
-      return `${line.key} ${line.by === 'policy' ? 'without a question, kdr' : line.by} chose: ${line.choice}`
+      return `${task} ${line.by === 'policy' ? 'without a question, kdr' : line.by} chose: ${line.choice}`
     case 'loss.found':
       return describeFoundLoss(line)
     case 'schema-ids.reserved':
       return `reserved the schema ids up to ${line.highestId}`
     case 'change.confirmed':
-      return `${line.task}: Kafka has accepted a part of the change`
+      return `${findTaskTitle(lines, { step: line.task, key: line.task }) ?? line.task}: Kafka has accepted a part of the change`
+    case 'todo.foreseen':
+      return `to do: ${line.followUps.map((each) => formatFollowUp(each)).join('; ')}`
     case 'evidence.kept':
       return `kept ${line.file}`
     case 'note':
@@ -159,7 +178,7 @@ const printTimeline = (terminal: Terminal, style: TextStyle, lines: readonly Jou
     if (number !== undefined) headings.enter(number)
     printLines(terminal, headings.take())
 
-    const text = formatJournalLine(lines, line)
+    const text = formatJournalLine(lines, line, terminal.verbose)
     if (text === null) continue
     const stamp = `${line.at.slice(11, 19)} +${formatDuration(Date.parse(line.at) - start).padStart(11)}  `
     terminal.out(...wrapText(text, terminal.columns, stamp, ' '.repeat(stamp.length)))

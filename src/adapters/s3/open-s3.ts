@@ -13,6 +13,8 @@ import { listS3ExpiryRules } from './lifecycle.ts'
 import { openS3Listing, UPLOAD_MARK_KEY } from './listing.ts'
 import { computeLockEnd, openS3Retention, removeS3Object } from './object-lock.ts'
 
+export { readAwsSettings } from '../aws/settings.ts'
+
 /**
  * Returns the request parameters for a new object. `mark` is the random id by which kdr recognises its own upload. It
  * is null for the objects of kdr's own locks, which get no storage class and no Object Lock.

@@ -1,7 +1,7 @@
 // Builds the manifest of a Kubernetes Job that runs one kdr command, for --in-cluster and for CronJobs. This file also
 // has the flags of --in-cluster, and the function with which a worker (one pod of such a Job) finds out its number.
 import type { BackupWorker } from '../../backup/shards/worker.ts'
-import { compact, omitUndefined } from '../../collections.ts'
+import { compact, omitUndefined, unique } from '../../collections.ts'
 import { type BucketScheme, parseBucketLocation } from '../../config/backup.ts'
 import type { PlatformSettings } from '../../config/load.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
@@ -14,6 +14,7 @@ import { type CommonOptions, createIntegerParser, type OptionsOf } from '../flag
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import type { ChosenStore } from '../wiring/backup-store.ts'
+import { listSdkVariables, type PodEnvironment, planPodEnvironment } from './environment.ts'
 import { buildPodConfig, formatYamlDocuments, type PodConfig, readClusterSections, readPodPairs } from './pod-config.ts'
 import { listPodLoginWarnings } from './pod-login.ts'
 import { buildJobPodMetadata, choosePodPolicy, POD_POLICY_FLAGS, type PodPolicy } from './pod-policy.ts'
@@ -67,6 +68,7 @@ export interface KdrPodSettings {
   readonly configText: string
   readonly cluster: string
   readonly policy: PodPolicy
+  readonly environment?: PodEnvironment
   /** The kind of bucket, if the store is one. */
   readonly scheme?: BucketScheme | undefined
   /**
@@ -148,6 +150,7 @@ export const buildKdrPodSpec = (
     cluster,
     folder,
     scheme = 's3',
+    environment,
     policy: { user, cpuLimit },
   }: KdrPodSettings,
   config: KubernetesManifest,
@@ -174,6 +177,7 @@ export const buildKdrPodSpec = (
       env: [
         { name: 'KDR_CONFIG', value: '/etc/kdr/config.yaml' },
         { name: 'XDG_STATE_HOME', value: '/state' },
+        ...Object.entries(environment?.values ?? {}).map(([name, value]) => ({ name, value })),
         ...(workers === null ? [] : listWorkerVariables(needsCluster)),
         ...[...new Set([...podConfig.variables, ...(folder === null ? BUCKET_VARIABLES[scheme] : [])])].map((name) => ({
           name,
@@ -266,13 +270,14 @@ export const buildKdrPodSettings = (
         `set kafka.bootstrap of ${other} to an address that they can reach`,
     )
 
+  const environment = planPodEnvironment(invocation.env, listSdkVariables(invocation.env, chosen.settings, store.where))
   const config = buildPodConfig(name, cluster, {
     pairs,
     platform: { kubernetes: location },
     backup,
     base,
     home,
-    variables: chosen.settings.clientInputs?.variables,
+    variables: [...(chosen.settings.clientInputs?.variables ?? []), ...environment.fromSecret],
   })
 
   const { image = 'kdr', secret = 'kdr', claim } = invocation.options
@@ -288,9 +293,28 @@ export const buildKdrPodSettings = (
     configText: formatYamlDocuments([config.settings]),
     cluster: name,
     policy: choosePodPolicy(invocation.options, namespacePolicy),
+    environment,
     scheme: bucket?.scheme,
     folder: bucket ? null : { path: store.where, claim: claim ?? DEFAULT_BACKUP_CLAIM, create: claim === undefined },
   }
+}
+
+/** Lists warnings about the operator's variables that will not work in the pods as they do on this machine. */
+export const listEnvironmentWarnings = (setting: KdrPodSettings): readonly string[] => {
+  const { environment, secret, config, folder, scheme = 's3' } = setting
+  const { loopback = [], others = [] } = environment ?? {}
+  const optional = folder === null ? [...BUCKET_VARIABLES[scheme], ...PROXY_VARIABLES] : []
+  const isOptional = (name: string) => optional.some((each) => each.toUpperCase() === name.toUpperCase())
+  const unread = others.filter((name) => !config.variables.includes(name))
+  const forSecret = unique(unread.filter(isOptional).map((name) => name.toUpperCase()))
+  const dropped = unread.filter((name) => !isOptional(name))
+  return compact([
+    ...loopback.map((name) => `warning: ${name} names this machine, which the pods cannot reach by that address`),
+    dropped.length > 0 &&
+      `warning: the pods do not get these variables of this machine: ${dropped.join(', ')}. ` +
+        'If they need one, add it to the manifests',
+    forSecret.length > 0 && `note: the pods get ${forSecret.join(', ')} only from the Secret ${secret}`,
+  ])
 }
 
 /** Returns the command that creates the pods' Secret, or null if they need none. kdr never prints the Secret. */

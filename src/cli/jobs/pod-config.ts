@@ -78,7 +78,7 @@ interface PodConfigSources {
   readonly backup: ConfigSection
   readonly base: string
   readonly home: string | null
-  /** The environment variables that a client.properties reads. */
+  /** Further variables that the Secret must have, such as those that a client.properties reads. */
   readonly variables?: readonly string[] | undefined
   readonly pairs?: PodPairs | undefined
 }

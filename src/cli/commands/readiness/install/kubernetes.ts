@@ -23,11 +23,12 @@ import {
   formatCreateSecretCommand,
   type KdrPodSettings,
   type KubernetesManifest,
+  listEnvironmentWarnings,
   type PodInvocation,
 } from '../../../jobs/job-spec.ts'
 import { buildJobPodMetadata } from '../../../jobs/pod-policy.ts'
 import { printWrapped } from '../../../output/text.ts'
-import { chooseBackupStore } from '../../../wiring/backup-store.ts'
+import { chooseBackupStore, readS3ProfileVariables } from '../../../wiring/backup-store.ts'
 import { chooseNamedCluster, loadCommandConfig, withClusterName } from '../../../wiring/cluster-names.ts'
 import { openDisposableFaults } from '../../../wiring/labs.ts'
 import { locatePlatform } from '../../../wiring/location.ts'
@@ -321,7 +322,11 @@ export const buildKubernetesSchedule = async (
 ) => {
   const store = chooseBackupStore(invocation)
   const namespacePolicy = await tryReadPolicy(invocation, chosen.settings)
-  const basePods = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT, namespacePolicy, {
+  const withProfile = {
+    ...invocation,
+    env: { ...invocation.env, ...(await readS3ProfileVariables(store, invocation.env)) },
+  }
+  const basePods = buildKdrPodSettings(withProfile, chosen, store, BACKUP_SERVICE_ACCOUNT, namespacePolicy, {
     withPairs: true,
   })
   const backupPods = {
@@ -333,6 +338,8 @@ export const buildKubernetesSchedule = async (
       ? { ...basePods.folder, claim: withPrefix(basePods.folder.claim, prefix) }
       : basePods.folder,
   }
+
+  for (const warning of listEnvironmentWarnings(backupPods)) printWrapped(invocation.terminal, warning)
 
   const notes = [...(await formatSecretNote(backupPods, chosen.settings, invocation)), ...formatBucketNote(backupPods)]
   const [drillJobs, otherJobs] = [jobs.filter(({ drillsLab }) => drillsLab), jobs.filter(({ drillsLab }) => !drillsLab)]

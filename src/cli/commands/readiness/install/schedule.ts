@@ -2,7 +2,6 @@
 // Kubernetes, systemd and cron. Also prints them as lines of a crontab, or as a script that writes systemd timers. Cron
 // and systemd start a job with none of the operator's environment variables, so kdr lists those that the jobs need.
 import { compact, unique } from '../../../../collections.ts'
-import { parseBucketLocation } from '../../../../config/backup.ts'
 import { usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
 import { addSelection, omitFlags } from '../../../../model/kdr-command.ts'
@@ -10,6 +9,7 @@ import type { ChosenCluster } from '../../../../operations/world.ts'
 import { ALL_SCENARIOS } from '../../../../scenarios/index.ts'
 import { type Millis, minutes } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
+import { listSdkVariables } from '../../../jobs/environment.ts'
 import type { KdrPodCommand } from '../../../jobs/job-spec.ts'
 import { toSafeFileName } from '../../../output/atomic-file.ts'
 import { loadCommandConfig } from '../../../wiring/cluster-names.ts'
@@ -99,28 +99,6 @@ const findEnvReferences = (value: unknown): readonly string[] => {
   return 'env' in value && typeof value.env === 'string' ? [value.env] : Object.values(value).flatMap(findEnvReferences)
 }
 
-/** Variables that the SDKs read by themselves. They count only if the operator has them set. */
-const AWS_SDK_VARIABLES: ReadonlySet<string> = new Set([
-  'AWS_ACCESS_KEY_ID',
-  'AWS_SECRET_ACCESS_KEY',
-  'AWS_SESSION_TOKEN',
-  'AWS_PROFILE',
-  'AWS_REGION',
-  'AWS_DEFAULT_REGION',
-  'AWS_ENDPOINT_URL',
-  'AWS_ENDPOINT_URL_S3',
-  'AWS_ROLE_ARN',
-  'AWS_WEB_IDENTITY_TOKEN_FILE',
-  'AWS_CA_BUNDLE',
-  'AWS_CONFIG_FILE',
-  'AWS_SHARED_CREDENTIALS_FILE',
-])
-const GOOGLE_VARIABLES = ['GOOGLE_APPLICATION_CREDENTIALS', 'STORAGE_EMULATOR_HOST']
-const AZURE_VARIABLE_PATTERN = /^AZURE_(STORAGE|TENANT|CLIENT|FEDERATED|AUTHORITY|TOKEN)_/
-/** Matches the proxy variables, which kdr may need to reach a bucket, a token server or an API server. */
-const PROXY_VARIABLE_PATTERN = /^(?:https?|no)_proxy$/i
-const TRUST_VARIABLES = ['NODE_EXTRA_CA_CERTS', 'SSL_CERT_FILE', 'SSL_CERT_DIR']
-const KERBEROS_VARIABLES = ['KRB5_CONFIG', 'KRB5CCNAME', 'KRB5_CLIENT_KTNAME']
 const VARIABLES_BY_PLATFORM: Readonly<Record<string, readonly string[]>> = {
   kubernetes: ['KUBECONFIG'],
   docker: ['DOCKER_HOST', 'DOCKER_CONTEXT'],
@@ -130,7 +108,7 @@ const VARIABLES_BY_PLATFORM: Readonly<Record<string, readonly string[]>> = {
 /** Lists the environment variables that the jobs need. `lab` is the name of the cluster that is drilled. */
 export const listScheduleVariables = (
   invocation: Invocation,
-  { name, settings: { platform, sasl, tls, clientInputs } }: ChosenCluster,
+  { name, settings: cluster }: ChosenCluster,
   store: string,
   lab: string | undefined,
 ): readonly string[] => {
@@ -145,24 +123,11 @@ export const listScheduleVariables = (
     steps: null,
   }))
 
-  const mechanism: string | undefined = sasl?.mechanism
-  const scheme = parseBucketLocation(store)?.scheme
-  const usesAws = scheme === 's3' || mechanism === 'aws-msk-iam'
-  const usesHttp = usesAws || scheme !== undefined || mechanism === 'oauthbearer' || platform.kind === 'kubernetes'
-  const inherited = [
-    ...(usesAws ? AWS_SDK_VARIABLES : []),
-    ...(scheme === 'gs' ? GOOGLE_VARIABLES : []),
-    ...(scheme === 'az' ? Object.keys(env).filter((each) => AZURE_VARIABLE_PATTERN.test(each)) : []),
-    ...(usesHttp ? Object.keys(env).filter((each) => PROXY_VARIABLE_PATTERN.test(each)) : []),
-    ...(usesHttp || tls !== null ? TRUST_VARIABLES : []),
-    ...(mechanism === 'gssapi' ? KERBEROS_VARIABLES : []),
-    ...(VARIABLES_BY_PLATFORM[platform.kind] ?? []),
-  ]
-
   return unique([
     ...findEnvReferences([settings.backup, clusterSections]),
-    ...(clientInputs?.variables ?? []),
-    ...inherited.filter((each) => Boolean(env[each])),
+    ...(cluster.clientInputs?.variables ?? []),
+    ...listSdkVariables(env, cluster, store, cluster.platform.kind === 'kubernetes'),
+    ...(VARIABLES_BY_PLATFORM[cluster.platform.kind] ?? []).filter((each) => Boolean(env[each])),
   ])
 }
 

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as fc from 'fast-check'
-import { afterAll, expect, it } from 'vitest'
+import { afterAll, describe, expect, it } from 'vitest'
 import { parseAllDocuments } from 'yaml'
 import { parseConfig } from '../../../../../../src/config/parse.ts'
 import { createKdrRunner } from '../../../../../helpers/kdr.ts'
@@ -54,5 +54,67 @@ it('kdr readiness install copies the configured durations, and the Azure storage
     retryTimeout: 1_800_000,
     protect: { every: 20_000 },
     azure: { account: 'acme' },
+  })
+})
+
+describe('the variables that say where an S3 bucket is', () => {
+  const installForS3 = async (variables: Readonly<Record<string, string>>) => {
+    const flags = ['--store', 's3://backups/prod', ...FOR_KUBERNETES.split(' ')]
+    const { code, out, err } = await kdr(['readiness', 'install', 'protect', ...flags], {
+      LOGIN: 'x7Kq2p',
+      ...variables,
+    })
+    expect(code, err).toBe(0)
+    const deployments = parseAllDocuments(out)
+      .map((each) => each.toJS())
+      .filter(({ kind }) => kind === 'Deployment')
+    expect(deployments).toHaveLength(2)
+    const pods = deployments.map(({ spec }) => spec.template.spec.containers[0].env)
+    return { out, pods, err: err.replaceAll(/\s+/g, ' ') }
+  }
+
+  it('reach every printed pod, and the keys reach it only through the Secret', async () => {
+    const { out, err, pods } = await installForS3({
+      AWS_REGION: 'eu-north-1',
+      AWS_ENDPOINT_URL: 'https://s3.invalid:9000',
+      AWS_ACCESS_KEY_ID: 'AKIAQ7R2',
+      AWS_SECRET_ACCESS_KEY: 'w9Zt4kLm',
+    })
+    for (const env of pods) {
+      expect(env).toContainEqual({ name: 'AWS_REGION', value: 'eu-north-1' })
+      expect(env).toContainEqual({ name: 'AWS_ENDPOINT_URL', value: 'https://s3.invalid:9000' })
+    }
+    expect(out + err).not.toMatch(/AKIAQ7R2|w9Zt4kLm/)
+    expect(err).toContain('the pods get AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY only from the Secret kdr')
+  })
+
+  it('are left out if they are not set, so that a cloud role can set them', async () => {
+    expect((await installForS3({})).out).not.toMatch(/AWS_REGION|AWS_ENDPOINT/)
+  })
+
+  it('come from the AWS profile if only that names the server', async () => {
+    const profile = join(kdr.home, 'aws-config')
+    writeFileSync(profile, '[default]\nregion = garage\nendpoint_url = https://s3.invalid\n')
+    const [env] = (await installForS3({ AWS_CONFIG_FILE: profile })).pods
+    expect(env).toContainEqual({ name: 'AWS_ENDPOINT_URL_S3', value: 'https://s3.invalid' })
+    expect(env).toContainEqual({ name: 'AWS_REGION', value: 'garage' })
+  })
+
+  it('must be in the Secret if the address has a login', async () => {
+    const { out, err, pods } = await installForS3({ AWS_ENDPOINT_URL: 'https://ann:p4ssW0rd@s3.invalid' })
+    const secretKeyRef = { name: 'kdr', key: 'AWS_ENDPOINT_URL', optional: false }
+    expect(pods[0]).toContainEqual({ name: 'AWS_ENDPOINT_URL', valueFrom: { secretKeyRef } })
+    expect(out).toContain('--from-literal=AWS_ENDPOINT_URL""="$AWS_ENDPOINT_URL"')
+    expect(out + err).not.toContain('p4ssW0rd')
+  })
+
+  it('are named in a warning if they cannot work in a pod', async () => {
+    const { err } = await installForS3({
+      AWS_ENDPOINT_URL: 'http://localhost:9000',
+      AWS_PROFILE: 'ops',
+      AWS_CA_BUNDLE: '/ca.pem',
+    })
+    expect(err).toContain('AWS_ENDPOINT_URL names this machine')
+    expect(err).toContain('the pods do not get these variables of this machine: AWS_PROFILE, AWS_CA_BUNDLE')
   })
 })

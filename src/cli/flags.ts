@@ -216,4 +216,4 @@ export type CommonOptions = OptionsOf<
 export type ApprovalOptions = CommonOptions & OptionsOf<typeof APPROVAL_FLAGS & typeof UNFENCED_FLAG>
 
 /** The parts that `kdr readiness install` can print. They are here because the summary in tree.ts lists them too. */
-export const INSTALL_PARTS = ['schedule', 'alerts', 'dashboard', 'workers', 'protect'] as const
+export const INSTALL_PARTS = ['schedule', 'alerts', 'dashboard', 'workers', 'protect', 'roles'] as const

@@ -80,6 +80,8 @@ export interface KubeClient {
   readonly namespace: string
   /** Whether kdr runs in a pod of this cluster: then names resolve, and kdr needs no tunnel. */
   readonly inCluster: boolean
+  /** The namespace of the context, or of the pod in which kdr runs. */
+  readonly defaultNamespace?: string
   readonly userAgent: string
   /**
    * Returns the context and server that the kubeconfig names now. They may have changed since the client was opened.
@@ -281,6 +283,7 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
     server,
     namespace,
     inCluster,
+    defaultNamespace: loaded.defaultNamespace,
     userAgent,
     target: () => pick(loadKubeconfig(choice), ['context', 'server']),
     call,

@@ -5,6 +5,7 @@ import { omitUndefined } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
+import { readAwsSettings } from '../aws/settings.ts'
 import type { Bucket, PartUpload } from '../stores/bucket.ts'
 import { isValidObjectName, objectExistsError, type UnfinishedWrites } from '../stores/objects.ts'
 import { openBucketStore } from '../stores/open-bucket.ts'
@@ -12,8 +13,6 @@ import { buildSseParams, getS3Status, isS3Conflict, S3Connection, type S3StoreOp
 import { listS3ExpiryRules } from './lifecycle.ts'
 import { openS3Listing, UPLOAD_MARK_KEY } from './listing.ts'
 import { computeLockEnd, openS3Retention, removeS3Object } from './object-lock.ts'
-
-export { readAwsSettings } from '../aws/settings.ts'
 
 /**
  * Returns the request parameters for a new object. `mark` is the random id by which kdr recognises its own upload. It
@@ -172,4 +171,10 @@ export const openS3Store = (options: S3StoreOptions): BackupStore => {
     removeUnfinished: (what, signal) => abortStaleUploads(s3, what, signal).catch(onCode(0, 'store-denied')),
   }
   return openBucketStore(bucket, options)
+}
+
+/** Returns the server that the environment or the AWS profile names in place of Amazon's, as variables. */
+export const readS3ServerVariables = async (): Promise<Readonly<Record<string, string>>> => {
+  const { s3Endpoint, region } = await readAwsSettings()
+  return s3Endpoint ? { AWS_ENDPOINT_URL_S3: s3Endpoint, ...(region && { AWS_REGION: region }) } : {}
 }

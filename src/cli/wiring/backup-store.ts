@@ -332,6 +332,5 @@ export const toStoreAccess = (chosen: ChosenStore): StoreAccess => ({
 export const readS3ProfileVariables = async ({ where, settings }: ChosenStore, env: Invocation['env']) => {
   const isNamed = Boolean(settings.s3.endpoint || env['AWS_ENDPOINT_URL_S3'] || env['AWS_ENDPOINT_URL'])
   if (isNamed || parseBucketLocation(where)?.scheme !== 's3') return {}
-  const { s3Endpoint, region } = await (await import('../../adapters/s3/open-s3.ts')).readAwsSettings()
-  return s3Endpoint ? omitUndefined({ AWS_ENDPOINT_URL_S3: s3Endpoint, AWS_REGION: region }) : {}
+  return (await import('../../adapters/s3/open-s3.ts')).readS3ServerVariables()
 }

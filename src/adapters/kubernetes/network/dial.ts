@@ -114,15 +114,24 @@ export const withShortNameLookupFallback =
       return otherDomain ? resolve(host.slice(0, -DEFAULT_CLUSTER_DOMAIN.length), options, done) : done(error, ...found)
     })
 
-const dialInCluster = (host: string, port: number, intake?: ReceiveBuffer): Duplex => {
-  const socket = connect({
-    host,
-    port,
-    lookup: withShortNameLookupFallback(lookup as LookupFunction),
-    ...buildOnReadOptions(intake),
-  })
-  socket.setNoDelay(true)
-  return socket
+/**
+ * Wraps a DNS lookup so that a short name, such as `kafka-0.kafka-headless`, means what it does in `namespace`. A pod's
+ * resolv.conf completes such a name only with the pod's own namespace.
+ */
+export const withNamespaceLookup =
+  (resolve: LookupFunction, namespace: string): LookupFunction =>
+  (host, options, done) =>
+    host.split('.').length > 2 || isLoopbackHost(host)
+      ? resolve(host, options, done)
+      : resolve(`${host}.${namespace}.svc`, options, (error, ...found) =>
+          error === null ? done(error, ...found) : resolve(host, options, done),
+        )
+
+const createInClusterDial = ({ namespace, defaultNamespace }: KubeClient): KubeDialer['dial'] => {
+  const resolve = withShortNameLookupFallback(lookup as LookupFunction)
+  const asInNamespace = defaultNamespace === namespace ? resolve : withNamespaceLookup(resolve, namespace)
+  return (host, port, intake) =>
+    connect({ host, port, lookup: asInNamespace, ...buildOnReadOptions(intake) }).setNoDelay(true)
 }
 
 // Connections from outside the cluster: kdr resolves the name through the API server.
@@ -331,7 +340,7 @@ export const openKubeDialer = (client: KubeClient): KubeDialer => {
   }
 
   return {
-    dial: client.inCluster ? dialInCluster : dialTunnel,
+    dial: client.inCluster ? createInClusterDial(client) : dialTunnel,
     close: () => {
       for (const tunnel of openTunnels) tunnel.destroy()
     },

@@ -36,6 +36,8 @@ export interface AlertScope {
   readonly labels: Readonly<Record<string, string>>
   /** The cluster's namespace, or null if it does not run on Kubernetes. */
   readonly namespace: string | null
+  /** The namespace of kdr's own objects, or null likewise. */
+  readonly ownNamespace: string | null
   /** The flags that the commands in the alerts need to select the cluster. */
   readonly selection?: CommandSelection | undefined
   readonly limits: ReadinessLimits
@@ -116,6 +118,7 @@ const buildStorageAlerts = ({
   source,
   cluster,
   namespace,
+  ownNamespace,
   prefix,
   limits: { diskUsed, backup, verified },
   seesBackups,
@@ -125,7 +128,7 @@ const buildStorageAlerts = ({
   const usesKdrMetrics = source === 'kdr' || namespace === null
   // Returns the query for the last time that one of these CronJobs has succeeded.
   const job = (...names: readonly string[]) =>
-    `kube_cronjob_status_last_successful_time{namespace=${quotePromQl(namespace ?? '')},cronjob=~"${names.join('|')}"}`
+    `kube_cronjob_status_last_successful_time{namespace=${quotePromQl(ownNamespace ?? '')},cronjob=~"${names.join('|')}"}`
   const disk = usesKdrMetrics
     ? `max by (broker, path) (kdr_disk_used_ratio${clusterSelector})`
     : `max by (persistentvolumeclaim) (1 - kubelet_volume_stats_available_bytes${namespaceSelector} / ` +

@@ -45,7 +45,7 @@ import {
   locateMetrics,
   type MetricsLocation,
 } from './metrics-folder.ts'
-import { buildLoginRbac, buildWorkerManifests, INSTALL_LABELS } from './permissions.ts'
+import { buildBackupRole, buildLoginRbac, buildWorkerManifests, INSTALL_LABELS } from './permissions.ts'
 import {
   buildProtectArgs,
   formatCrontab,
@@ -67,6 +67,12 @@ const parseInstanceFlag = (value: string): string => {
   return value
 }
 
+const parseNamespaceFlag = (value: string): string => {
+  if (!/^[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?$/.test(value))
+    throw new InvalidArgumentError('Write up to 63 small letters, digits and dashes.')
+  return value
+}
+
 export const spec = defineCommand({
   flags: {
     '--for <scheduler>': {
@@ -77,7 +83,12 @@ export const spec = defineCommand({
     '--prometheus-operator':
       'for the Prometheus Operator: print the alert rules as a PrometheusRule, and a PodMonitor for the metrics',
     '--image <image>': { help: 'container image of the CronJobs', default: 'kdr' },
-    '--secret <name>': 'Secret with the credentials of the CronJobs (default: kdr, or kdr-INSTANCE)',
+    '--own-namespace <name>': {
+      help: "put kdr's pods and their account into this namespace, so that they outlive that of Kafka",
+      parse: parseNamespaceFlag,
+    },
+    '--secret <name>':
+      'Secret with the credentials of the CronJobs (default: kdr, kdr-INSTANCE, or kdr-KAFKA_NAMESPACE)',
     '--claim <name>': 'volume claim that has the store, where that is a folder (default: a new one, kdr-backups)',
     '--workers <n>': { help: 'pods that share each backup (default: one pod makes it)', parse: parseWorkersFlag },
     '--instance <name>': {
@@ -99,7 +110,8 @@ export const spec = defineCommand({
   examples: [
     'kdr readiness install | kubectl apply -f -',
     'kdr readiness install --image registry.example/kdr:0.11.0 --lab staging',
-    'kdr readiness install protect | kubectl apply -f -',
+    'kdr readiness install protect --own-namespace kdr | kubectl apply -f -',
+    'kdr readiness install roles --own-namespace kdr > deployment/kdr-roles.yaml',
     'kdr readiness install protect --for systemd | sudo sh',
     'kdr readiness install protect --for systemd --drill-backup | sudo sh',
     'kdr readiness install workers | kubectl apply -f -',
@@ -145,9 +157,10 @@ const buildAlertScope = async (invocation: InstallInvocation, chosen: ChosenClus
     source: invocation.options.metrics,
     cluster: inPods ? toPodClusterName(chosen.name) : chosen.name,
     name: chosen.name,
-    prefix: chooseNamePrefix(invocation, chosen, invocation.options.instance),
+    prefix: chooseNamePrefix(invocation, chosen, invocation.options),
     labels: chosen.settings.prometheus?.labels ?? {},
     namespace,
+    ownNamespace: invocation.options.ownNamespace ?? namespace,
     selection: invocation.terminal.selection,
     limits: buildReadinessLimits(chosen),
     // The pod that serves the metrics does not mount a folder with backups. It can reach only a bucket.
@@ -160,13 +173,13 @@ const buildAlertScope = async (invocation: InstallInvocation, chosen: ChosenClus
 const buildPrometheusRule = (scope: AlertScope) => ({
   apiVersion: 'monitoring.coreos.com/v1',
   kind: 'PrometheusRule',
-  metadata: { name: scope.prefix, namespace: scope.namespace ?? 'monitoring', labels: INSTALL_LABELS },
+  metadata: { name: scope.prefix, namespace: scope.ownNamespace ?? 'monitoring', labels: INSTALL_LABELS },
   spec: buildAlertGroups(scope),
 })
 
 /** Builds the manifests of the alert rules for Prometheus, and of the dashboard for Grafana's sidecar. */
 const buildMonitoringManifests = (scope: AlertScope, hasOperator: boolean): readonly unknown[] => {
-  const namespace = scope.namespace ?? ''
+  const namespace = scope.ownNamespace ?? ''
   const rules = hasOperator
     ? buildPrometheusRule(scope)
     : buildInstallConfigMap(`${scope.prefix}-alerts`, namespace, {
@@ -266,6 +279,36 @@ const REPLACED_JOBS_NOTE =
   `note: kdr protect replaces the jobs ${REPLACED_JOBS.join(', ')} of this cluster; ` +
   'remove them if you have installed them'
 
+/** Says what lets the backups go on after the cluster's namespace is deleted. */
+const noteOnLostNamespace = (
+  { options: { ownNamespace } }: InstallInvocation,
+  { settings }: ChosenCluster,
+): Message => {
+  if (ownNamespace === undefined)
+    return 'note: the backups end if the namespace of Kafka is deleted; with --own-namespace kdr, they outlive it'
+  const roles = kdr('readiness', 'install', 'roles', '--own-namespace', ownNamespace)
+  const use = settings.rebuild?.deployment.length ? 'add them to the deployment files' : 'apply them again after a rebuild'
+  return advise`note: the Roles of these pods do not outlive the namespace of Kafka, so ${use}. ${roles} prints them`
+}
+
+/** Throws `usageError` if --own-namespace is missing or has no meaning. */
+const checkOwnNamespace = (
+  invocation: InstallInvocation,
+  { namespace }: AlertScope,
+  part: string | undefined,
+): void => {
+  const { ownNamespace } = invocation.options
+  const remove = 'leave out --own-namespace'
+  if (ownNamespace === undefined) {
+    if (part === 'roles')
+      throw usageError('these Roles are for pods in a namespace of their own', 'add --own-namespace NAME')
+  } else if (namespace === null || chooseScheduler(invocation, namespace) !== 'kubernetes')
+    throw usageError('--own-namespace is for pods on Kubernetes', remove)
+  else if (part === 'workers') throw usageError('the Jobs of --in-cluster run in the namespace of Kafka', remove)
+  else if (ownNamespace === namespace)
+    throw usageError(`${namespace} is the namespace of Kafka`, `name another one, or ${remove}`)
+}
+
 /**
  * Prints the scheduled jobs. The part `schedule` leaves out the alert rules and the dashboard. The part `protect` runs
  * kdr protect in place of the jobs that work on the store.
@@ -307,6 +350,7 @@ const printSchedule = async (
   if (scheduler === 'kubernetes') {
     const { notes, documents, setting } = await buildKubernetesSchedule(invocation, chosen, jobs, lab, {
       prefix: scope.prefix,
+      ownNamespace: invocation.options.ownNamespace,
       jobTimeout: invocation.options.jobTimeout ?? DEFAULT_JOB_TIMEOUT_MS,
     })
     const manifests = [
@@ -316,6 +360,7 @@ const printSchedule = async (
       ...(scheduleOnly ? [] : buildMonitoringManifests(scope, hasOperator)),
     ]
     terminal.file(...notes, ...splitLines(formatYamlDocuments(manifests)))
+    if (!scheduleOnly) printWrapped(terminal, noteOnLostNamespace(invocation, chosen))
     if (needsKdrMetrics(scope) && !hasOperator) printWrapped(terminal, SCRAPE_ANNOTATION_NOTE)
     return
   }
@@ -339,6 +384,7 @@ export const run = async (invocation: InstallInvocation): Promise<ExitName> => {
 
   const chosen = await resolveChosenCluster(invocation)
   const scope = await buildAlertScope(invocation, chosen)
+  checkOwnNamespace(invocation, scope, part)
   const printYaml = (documents: readonly unknown[]): void =>
     terminal.file(...splitLines(formatYamlDocuments(documents)))
   if (part === 'alerts')
@@ -348,6 +394,15 @@ export const run = async (invocation: InstallInvocation): Promise<ExitName> => {
     const [name, namespace] = [BACKUP_SERVICE_ACCOUNT, scope.namespace ?? throwWorkersNeedKubernetes(chosen)]
     const login = await buildLoginRbac(invocation, chosen, { name, namespace })
     printYaml([...buildWorkerManifests(name, namespace), ...login])
+  } else if (part === 'roles') {
+    const [account, namespace] = [
+      { name: BACKUP_SERVICE_ACCOUNT, namespace: scope.ownNamespace ?? '' },
+      scope.namespace ?? '',
+    ]
+    printYaml([
+      ...buildBackupRole(account, namespace),
+      ...(await buildLoginRbac(invocation, chosen, account, namespace)),
+    ])
   } else await printSchedule(invocation, chosen, part)
   return 'ok'
 }

@@ -21,6 +21,7 @@ import {
   buildKdrPodSpec,
   DRILL_SERVICE_ACCOUNT,
   formatCreateSecretCommand,
+  getKubernetesLocation,
   type KdrPodSettings,
   type KubernetesManifest,
   listEnvironmentWarnings,
@@ -39,7 +40,7 @@ import type { ScheduledJob } from './schedule.ts'
 
 /** The settings of the pods that the CronJobs and Deployments run. */
 export interface SchedulePodSettings extends KdrPodSettings {
-  /** The prefix of all object names: `kdr`, or `kdr-CLUSTER` for a second cluster in the same namespace. */
+  /** The prefix of all object names: `kdr`, or what `chooseNamePrefix` adds to tell clusters apart. */
   readonly prefix: string
   /** Kubernetes ends a Job after this time: one that hangs would keep all later ones from starting. */
   readonly jobTimeout: Millis
@@ -59,16 +60,25 @@ const toInstanceName = (cluster: string): string => {
 
 /**
  * Returns the prefix of the names of a cluster's Kubernetes objects. If several configured clusters share a namespace,
- * the first one gets `kdr` and the others `kdr-CLUSTER`. `instance`, from --instance, overrides that.
+ * the first one gets `kdr` and the others `kdr-CLUSTER`. `instance`, from --instance, overrides that. The clusters
+ * of several namespaces may share `ownNamespace`, so there each prefix also has the cluster's namespace.
  */
-export const chooseNamePrefix = (invocation: Invocation, { name, kind }: ChosenCluster, instance?: string): string => {
+export const chooseNamePrefix = (
+  invocation: Invocation,
+  { name, kind, settings }: ChosenCluster,
+  { instance, ownNamespace }: { readonly instance?: string; readonly ownNamespace?: string },
+): string => {
   const clusters = kind === 'config' ? (loadCommandConfig(invocation).settings.clusters ?? {}) : {}
   const location = clusters[name]?.platform?.kubernetes
   const [firstInNamespace = name] = Object.keys(clusters).filter((other) => {
     const { namespace, context, kubeconfig } = clusters[other]?.platform?.kubernetes ?? {}
     return namespace === location?.namespace && context === location?.context && kubeconfig === location?.kubeconfig
   })
-  const instanceName = instance ?? (firstInNamespace === name ? '' : toInstanceName(name))
+  const parts = compact([
+    ownNamespace !== undefined && getKubernetesLocation(settings.platform)?.namespace,
+    firstInNamespace !== name && name,
+  ])
+  const instanceName = instance ?? (parts.length === 0 ? '' : toInstanceName(parts.join('-')))
   return instanceName === '' ? DEFAULT_NAME_PREFIX : `${DEFAULT_NAME_PREFIX}-${instanceName}`
 }
 
@@ -280,6 +290,10 @@ const formatSecretNote = async (
   return command === null ? [] : ['# First create the Secret with the credentials:', `#   ${command}`]
 }
 
+/** The manifests have no Namespace, so that `kubectl delete -f` cannot take one with it that others use too. */
+const formatNamespaceNote = (ownNamespace: string | undefined): readonly string[] =>
+  ownNamespace === undefined ? [] : [`# The namespace ${ownNamespace} must exist.`]
+
 const formatBucketNote = ({ scheme, secret, account }: KdrPodSettings): readonly string[] => {
   const notes = {
     s3: `# Without a role for the bucket, the Secret ${secret} needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
@@ -312,16 +326,30 @@ const tryReadPolicy = async (invocation: PodInvocation, settings: ClusterSetting
   }
 }
 
+/** Reads the policy for pods in `ownNamespace`. Only the brokers show whether they are in a service mesh. */
+const tryReadPolicies = async (invocation: PodInvocation, settings: ClusterSettings, ownNamespace?: string) => {
+  const ofCluster = await tryReadPolicy(invocation, settings)
+  if (ofCluster === null || ownNamespace === undefined || settings.platform.kind !== 'kubernetes') return ofCluster
+  // The namespace may not exist yet. The cluster's policy is then the best guess.
+  const platform = { ...settings.platform, namespace: ownNamespace }
+  const own = await tryReadPolicy(invocation, { ...settings, name: `namespace ${ownNamespace}`, platform })
+  return { ...(own ?? ofCluster), hasMesh: ofCluster.hasMesh }
+}
+
 /** Builds the manifests of all scheduled jobs. The `notes` of the result say what to do before applying them. */
 export const buildKubernetesSchedule = async (
   invocation: PodInvocation,
   chosen: ChosenCluster,
   jobs: readonly ScheduledJob[],
   lab: ScheduledDrillLab | null,
-  { prefix, jobTimeout }: Pick<SchedulePodSettings, 'prefix' | 'jobTimeout'>,
+  {
+    prefix,
+    jobTimeout,
+    ownNamespace,
+  }: Pick<SchedulePodSettings, 'prefix' | 'jobTimeout'> & { readonly ownNamespace: string | undefined },
 ) => {
   const store = chooseBackupStore(invocation)
-  const namespacePolicy = await tryReadPolicy(invocation, chosen.settings)
+  const namespacePolicy = await tryReadPolicies(invocation, chosen.settings, ownNamespace)
   const withProfile = {
     ...invocation,
     env: { ...invocation.env, ...(await readS3ProfileVariables(store, invocation.env)) },
@@ -331,6 +359,7 @@ export const buildKubernetesSchedule = async (
   })
   const backupPods = {
     ...basePods,
+    namespace: ownNamespace ?? basePods.namespace,
     prefix,
     jobTimeout,
     secret: invocation.options.secret ?? prefix,
@@ -341,17 +370,26 @@ export const buildKubernetesSchedule = async (
 
   for (const warning of listEnvironmentWarnings(backupPods)) printWrapped(invocation.terminal, warning)
 
-  const notes = [...(await formatSecretNote(backupPods, chosen.settings, invocation)), ...formatBucketNote(backupPods)]
+  const notes = [
+    ...formatNamespaceNote(ownNamespace),
+    ...(await formatSecretNote(backupPods, chosen.settings, invocation)),
+    ...formatBucketNote(backupPods),
+  ]
   const [drillJobs, otherJobs] = [jobs.filter(({ drillsLab }) => drillsLab), jobs.filter(({ drillsLab }) => !drillsLab)]
   // `buildLoginRbac` asks Kubernetes. Skip it if kdr has read no policy from there, unless a KafkaUser is configured,
   // whose Secrets the pods will need.
   const skipsLoginRole = namespacePolicy === null && chosen.settings.kafkaUser === undefined
   const login = skipsLoginRole
     ? []
-    : await buildLoginRbac(invocation, chosen, { name: backupPods.account, namespace: backupPods.namespace })
+    : await buildLoginRbac(
+        invocation,
+        chosen,
+        { name: backupPods.account, namespace: backupPods.namespace },
+        basePods.namespace,
+      )
   const documents = [
     ...buildCronJobManifests(otherJobs, backupPods, [
-      ...buildBackupRbac(backupPods.account, backupPods.namespace),
+      ...buildBackupRbac(backupPods.account, backupPods.namespace, basePods.namespace),
       ...login,
     ]),
   ]

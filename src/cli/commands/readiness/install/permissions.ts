@@ -27,12 +27,24 @@ export const BACKUP_ROLE_RULES = [
 
 const RBAC_GROUP = 'rbac.authorization.k8s.io'
 
+interface PodAccount {
+  readonly name: string
+  readonly namespace: string
+}
+
+/**
+ * Names the Role of an account in a cluster's namespace. The account of --in-cluster has the same name there, so the
+ * Role of an account from another namespace needs a name of its own.
+ */
+const nameRole = (account: PodAccount, namespace: string): string =>
+  account.namespace === namespace ? account.name : `${account.name}-from-${account.namespace}`
+
 /** A Role or ClusterRole, and its binding to a service account. */
 const buildBoundRole = (
   kind: string,
   metadata: { readonly name: string; readonly namespace?: string; readonly labels: typeof INSTALL_LABELS },
   rules: readonly object[],
-  account: { readonly name: string; readonly namespace: string },
+  account: PodAccount,
 ): readonly KubernetesManifest[] => [
   { apiVersion: `${RBAC_GROUP}/v1`, kind, metadata, rules },
   {
@@ -51,7 +63,8 @@ const buildBoundRole = (
 export const buildLoginRbac = async (
   invocation: Invocation,
   { settings: { kafkaUser } }: ChosenCluster,
-  account: { readonly name: string; readonly namespace: string },
+  account: PodAccount,
+  namespace = account.namespace,
 ): Promise<readonly KubernetesManifest[]> => {
   const { signal } = invocation.interruption
   // `reads` lists the Kubernetes objects that the pods must read. It is undefined if kdr could not find out.
@@ -74,38 +87,34 @@ export const buildLoginRbac = async (
     )
   if (reads === undefined || reads.length === 0) return []
 
-  const metadata = { name: `${account.name}-secrets`, namespace: account.namespace, labels: INSTALL_LABELS }
+  const metadata = { name: `${nameRole(account, namespace)}-secrets`, namespace, labels: INSTALL_LABELS }
   return buildBoundRole('Role', metadata, buildRoleRules(reads), account)
 }
 
-/** A service account with a Role in its namespace; with `clusterRules`, also with a ClusterRole. */
-const buildRbac = (
-  account: string,
+const buildServiceAccount = (account: PodAccount): KubernetesManifest => ({
+  apiVersion: 'v1',
+  kind: 'ServiceAccount',
+  metadata: { ...account, labels: INSTALL_LABELS },
+})
+
+/** Builds the Role with which the account reads the cluster in `namespace`, and its binding. */
+export const buildBackupRole = (account: PodAccount, namespace: string): readonly KubernetesManifest[] =>
+  buildBoundRole(
+    'Role',
+    { name: nameRole(account, namespace), namespace, labels: INSTALL_LABELS },
+    BACKUP_ROLE_RULES,
+    account,
+  )
+
+/** Builds a service account in `namespace`, with a Role in the namespace of the cluster. */
+export const buildBackupRbac = (
+  name: string,
   namespace: string,
-  rules: readonly object[],
-  clusterRules?: readonly object[],
-): readonly KubernetesManifest[] => {
-  const subject = { name: account, namespace }
-  const metadata = { name: account, namespace, labels: INSTALL_LABELS }
-  const clusterWide =
-    clusterRules === undefined
-      ? []
-      : buildBoundRole(
-          'ClusterRole',
-          { name: `${account}-${namespace}`, labels: INSTALL_LABELS },
-          clusterRules,
-          subject,
-        )
-
-  return [
-    { apiVersion: 'v1', kind: 'ServiceAccount', metadata },
-    ...buildBoundRole('Role', metadata, rules, subject),
-    ...clusterWide,
-  ]
-}
-
-export const buildBackupRbac = (account: string, namespace: string): readonly KubernetesManifest[] =>
-  buildRbac(account, namespace, BACKUP_ROLE_RULES)
+  clusterNamespace = namespace,
+): readonly KubernetesManifest[] => [
+  buildServiceAccount({ name, namespace }),
+  ...buildBackupRole({ name, namespace }, clusterNamespace),
+]
 
 /**
  * Builds the objects that `--in-cluster` needs. The network policy restricts nothing: it allows outgoing traffic that
@@ -159,5 +168,11 @@ const DRILL_CLUSTER_ROLE_RULES = [
 /**
  * Builds the permissions for drills: a Role in the test cluster's namespace, and a ClusterRole for nodes and volumes.
  */
-export const buildDrillRbac = (account: string, namespace: string): readonly KubernetesManifest[] =>
-  buildRbac(account, namespace, DRILL_ROLE_RULES, DRILL_CLUSTER_ROLE_RULES)
+export const buildDrillRbac = (name: string, namespace: string): readonly KubernetesManifest[] => {
+  const [account, labels] = [{ name, namespace }, INSTALL_LABELS]
+  return [
+    buildServiceAccount(account),
+    ...buildBoundRole('Role', { ...account, labels }, DRILL_ROLE_RULES, account),
+    ...buildBoundRole('ClusterRole', { name: `${name}-${namespace}`, labels }, DRILL_CLUSTER_ROLE_RULES, account),
+  ]
+}

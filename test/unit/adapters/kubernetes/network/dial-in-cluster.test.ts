@@ -1,7 +1,10 @@
 // Lookups of pod names inside a cluster with its own DNS domain.
 import type { LookupFunction } from 'node:net'
 import { expect, it } from 'vitest'
-import { withShortNameLookupFallback } from '../../../../../src/adapters/kubernetes/network/dial.ts'
+import {
+  withNamespaceLookup,
+  withShortNameLookupFallback,
+} from '../../../../../src/adapters/kubernetes/network/dial.ts'
 
 /** The DNS of a cluster with the domain `domain`. The search list of its pods ends in that domain. */
 const pod =
@@ -27,4 +30,16 @@ it("resolves a pod's cluster.local name in a Kubernetes cluster that has another
 it('connecting from inside Kubernetes fails with ENOTFOUND for an unknown host name', async () => {
   expect(await found('prod.example', 'zk-7.zk.kafka.svc.cluster.local')).toContain('ENOTFOUND')
   expect(await found('cluster.local', 'broker.example.com')).toBe('getaddrinfo ENOTFOUND broker.example.com')
+})
+
+it("resolves a short name as in the cluster's namespace, from a pod of another one", async () => {
+  const find = (namespace: string, host: string) =>
+    new Promise((resolve) =>
+      withNamespaceLookup(pod('prod.example'), namespace)(host, {}, (error, address) =>
+        resolve(error?.message ?? address),
+      ),
+    )
+  expect(await find('kafka', 'zk-0.zk')).toBe('10.0.0.5')
+  expect(await find('kafka', 'zk-0.zk.kafka.svc')).toBe('10.0.0.5')
+  expect(await find('other', 'zk-0.zk')).toBe('getaddrinfo ENOTFOUND zk-0.zk')
 })

@@ -150,6 +150,8 @@ export interface DeploymentPlan {
   readonly changes: readonly DeploymentChange[]
   /** Parts of the files that kdr does not apply, each with the reason. Omitted: there are none. */
   readonly skipped?: readonly string[]
+  /** How a person applies the skipped parts that are still needed. Omitted: there are none. */
+  readonly unapplied?: readonly FollowUp[]
   /**
    * Set if an earlier rebuild was interrupted. Any data on the disks then belongs to the new cluster, not the lost one.
    */

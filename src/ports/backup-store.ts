@@ -158,6 +158,8 @@ export interface BackupStoreWriter {
    * throw `store-locked`.
    */
   lease(key: string, holder: string, length: Millis, signal: AbortSignal): Promise<StoreLease>
+  /** Whether a process has this lease, and has renewed it in time. It takes nothing. */
+  isLeased(key: string, signal: AbortSignal): Promise<boolean>
 }
 
 export type BackupStore = BackupStoreReader & BackupStoreWriter

@@ -308,6 +308,16 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       await (await waiting).release()
     })
 
+    it('tells whether a lease is taken, and leaves it as it is', async () => {
+      const other = subject.reopen()
+      expect(await other.isLeased('protect', signal)).toBe(false)
+      const lease = await store.lease('protect', 'kdr protect', 60_000, signal)
+      expect([await other.isLeased('protect', signal), await other.isLeased('chain', signal)]).toEqual([true, false])
+      await lease.check()
+      await lease.release()
+      expect(await other.isLeased('protect', signal)).toBe(false)
+    })
+
     it('grants a lock to exactly one of many concurrent callers', async () => {
       const taken = await Promise.allSettled(
         Array.from({ length: 8 }, (_, at) => subject.reopen().lock('chain', `kdr ${at}`, signal)),

@@ -10,6 +10,7 @@ export interface MemoryStore extends BackupStore {
 
 export const createMemoryStore = (options: { readonly partLimit?: number } = {}): MemoryStore => {
   const objects = new Map<string, Buffer>()
+  const leased = new Set<string>()
   const archived = new Set<string>()
   const describe = (name: string, bytes: number) => ({
     name,
@@ -74,7 +75,11 @@ export const createMemoryStore = (options: { readonly partLimit?: number } = {})
       for (const name of names) objects.delete(name)
     },
     removeUnfinished: async () => 0,
-    lease: async () => ({ check: async () => {}, release: async () => {} }),
+    lease: async (key) => {
+      leased.add(key)
+      return { check: async () => {}, release: async () => void leased.delete(key) }
+    },
+    isLeased: async (key) => leased.has(key),
     lock: async () => ({ release: async () => {} }),
     close: async () => {},
   }

@@ -49,6 +49,8 @@ export const createDirectoryLocks = (folder: string, requireFolder: () => Promis
   /** For each lock file, its last renewal and when this kdr first saw that. */
   const watched = new Map<string, { readonly renewal: string; readonly since: Millis }>()
 
+  const locate = (key: string): string => join(folder, `.kdr-${toLockName(key)}.lock`)
+
   /** Returns the id of the lock's owner if its lease has run out, and null otherwise. */
   const findExpiredOwner = async (path: string): Promise<string | null> => {
     const owner = await openStoreLockFile(path).read()
@@ -74,12 +76,19 @@ export const createDirectoryLocks = (folder: string, requireFolder: () => Promis
     check: async (): Promise<void> => {
       for (const lease of leases) await lease.check()
     },
+    /** Goes by the clock of the owner's machine, which is good enough for an answer that takes no lock. */
+    isLeased: async (key: string): Promise<boolean> => {
+      const owner = await openStoreLockFile(locate(key)).read().catch(onFileError(folder, 'read'))
+      if (owner?.lease === undefined || openSystemProcesses().isGone(owner)) return false
+      const file = await stat(locate(key)).catch(onCode(null, 'ENOENT'))
+      return file !== null && Date.now() - file.mtimeMs <= owner.lease
+    },
     /**
      * Takes a lock. With `lease`, the lock is a lease of that duration and is renewed in the background. Throws
      * `store-locked` (exit 8) with the current holder's name, `store-denied` or `store-full`.
      */
     take: async (key: string, holder: string, lease?: Millis): Promise<StoreLease> => {
-      const path = join(folder, `.kdr-${toLockName(key)}.lock`)
+      const path = locate(key)
       const file = openStoreLockFile(path)
       const processes = openSystemProcesses()
       const id = randomBytes(6).toString('hex')

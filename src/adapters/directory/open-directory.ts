@@ -248,5 +248,6 @@ export const openDirectoryStore = ({ path, create = false, forGroup = false }: D
     removeUnfinished: (what, signal) => removeTemporaryFiles(folder, what, signal),
     lock: (key, holder, signal) => lockAfterLeases(() => takeLock(key, holder, signal), signal),
     lease: (key, holder, length, signal) => takeLock(key, holder, signal, length),
+    isLeased: locks.isLeased,
   }
 }

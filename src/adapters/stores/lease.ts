@@ -20,6 +20,7 @@ import {
 } from './bucket.ts'
 import { downloadRange } from './download.ts'
 import {
+  createLeaseOwner,
   isLeaseFree,
   type LeaseOwner,
   LOCK_EXPIRY_MS,
@@ -255,6 +256,10 @@ export const createBucketLeases = (bucket: Bucket) => {
     check: async (): Promise<void> => {
       for (const lease of acquired) await lease.check()
     },
+    isTaken: (key: string, signal: AbortSignal): Promise<boolean> =>
+      new BucketLease(bucket, key, createLeaseOwner('', undefined))
+        .findFreeNumber(signal)
+        .then(() => false, onCode(true, 'store-locked')),
     /** Takes a lock. Throws `store-locked` (exit 8), or `store-unfit` if the server has no conditional writes. */
     take: async (key: string, owner: LeaseOwner, signal: AbortSignal): Promise<StoreLease> => {
       const lease = await acquire(key, owner, signal)

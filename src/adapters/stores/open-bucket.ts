@@ -160,5 +160,6 @@ export const openBucketStore = (currentBucket: Bucket, { asOf, outage }: BucketO
         return retryOutage((attemptSignal) => leases.take(key, owner, attemptSignal), signal)
       }, signal),
     lease: (key, holder, length, signal) => leases.take(key, createLeaseOwner(holder, length), signal),
+    isLeased: leases.isTaken,
   }
 }

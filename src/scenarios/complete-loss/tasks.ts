@@ -29,7 +29,7 @@ import {
   startApplications,
   stopApplications,
 } from '../../steps/rebuild/applications.ts'
-import { checkBackupsContinue, findNewerFolders } from '../../steps/rebuild/backups.ts'
+import { findNewerFolders } from '../../steps/rebuild/backups.ts'
 import {
   acceptLossSinceBackup,
   checkBackupCoverage,
@@ -41,6 +41,7 @@ import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum 
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
 import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
 import { startOtherServices } from '../../steps/rebuild/other-services.ts'
+import { checkProtection } from '../../steps/rebuild/protection.ts'
 import { planRegistryRebuild } from '../../steps/rebuild/registry.ts'
 import { checkStillStopped } from '../../steps/rebuild/still-stopped.ts'
 import { confirmEmptyStreamsState } from '../../steps/rebuild/streams-state.ts'
@@ -92,6 +93,7 @@ const NO_BACKUP: RestoreOptions = { ...DEFAULT_RESTORE_OPTIONS, store: '', name:
 const wireKeptVolumes = (
   { thresholds, stability, rebuild }: RecoveryOptions,
   loss: LossMeter,
+  openStore: ScenarioSources['openStore'],
 ): Partial<CompleteLossTasks> => {
   const newBrokers = recordNewBrokers()
   // The criteria by which the recovery is verified. `through` lists the brokers that kdr's test records must pass
@@ -116,6 +118,7 @@ const wireKeptVolumes = (
       verifyRecovery(criteria),
       checkStability({ ...criteria, interval: stability }),
     ],
+    verifyApplications: checkProtection(openStore),
   }
 }
 
@@ -129,7 +132,7 @@ export const wireCompleteLoss = (sources: ScenarioSources) => {
   return (recoveryOptions: RecoveryOptions): Partial<CompleteLossTasks> => {
     const backup = recoveryOptions.rebuild?.backup ?? NO_BACKUP
     return recoveryOptions.rebuild?.fromBackup === 'kept'
-      ? wireKeptVolumes(recoveryOptions, createKeptVolumesLossMeter(sources.openStore, backup.name))
+      ? wireKeptVolumes(recoveryOptions, createKeptVolumesLossMeter(sources.openStore, backup.name), sources.openStore)
       : wireRebuildAndRestore(recoveryOptions, sources, backup, getChainOpener(backup))
   }
 }
@@ -386,7 +389,7 @@ const wireRebuildAndRestore = (
         problems,
       ),
       comparison.step,
-      checkBackupsContinue(restore, openStore, restoreNote),
+      ...checkProtection(openStore, { restore, note: restoreNote, formerId: rebuild?.backupOf ?? null }),
       showClientNeeds('at-end', stages, fenceInputs),
       requireGroupsOpen(stages),
       requireApplicationsBack(applications, problems),

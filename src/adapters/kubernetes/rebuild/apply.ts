@@ -27,6 +27,7 @@ import {
 import type { RoleSelectors } from '../read/roster.ts'
 import { getSavedReplicas } from './applications.ts'
 import { badDeploymentError } from './manifests.ts'
+import { isInstalledByKdr } from './optional-objects.ts'
 import { countFormerPods, isClusterWorkload } from './statefulsets.ts'
 
 interface OpenApiSchema {
@@ -298,6 +299,8 @@ export const withRebuildScale = async (
   signal: AbortSignal,
 ): Promise<ScalableManifest> => {
   if (manifest.kind !== 'Deployment' && manifest.kind !== 'StatefulSet') return manifest
+  // kdr protect pauses by itself until the data is back, and no later step would start it.
+  if (live === null && isInstalledByKdr(manifest)) return manifest
   if (!isClusterWorkload(manifest as V1Deployment | V1StatefulSet, selectors)) return keepScaledDown(manifest, live)
   if (manifest.spec?.replicas != null || live?.spec?.replicas !== 0) return manifest
   const replicas = await countFormerPods(client, live as V1StatefulSet, signal)
@@ -416,10 +419,3 @@ export const createLikeKubectl = async (
     if (error.code !== 'conflict') throw toManifestError(client, input.manifest, error) ?? error
   }
 }
-
-/**
- * Returns whether kdr was denied applying a Namespace, which its own Role does not allow. The namespace already exists
- * by then, so the rebuild continues without that manifest.
- */
-export const isForbiddenNamespace = ({ kind }: KubeManifest, error: unknown): boolean =>
-  kind === 'Namespace' && hasCode(error, 'forbidden')

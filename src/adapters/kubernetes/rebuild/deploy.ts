@@ -25,8 +25,9 @@ import { readPodNodes } from '../read/nodes.ts'
 import { isStatefulSetClaim, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
 import { listResourcePage, listResources } from '../resources.ts'
 import { scaleAndAnnotate } from './applications.ts'
-import { applyLikeKubectl, isForbiddenNamespace, readLiveObject, withRebuildScale } from './apply.ts'
+import { applyLikeKubectl, readLiveObject, withRebuildScale } from './apply.ts'
 import { createLostNamespace, waitForNamespaceDeletion } from './namespaces.ts'
+import { canSkipManifest } from './optional-objects.ts'
 import { type KubeRebuildContext, type KubeRebuildSource, planKubeRebuild } from './plan.ts'
 import {
   deleteLostClaim,
@@ -282,6 +283,7 @@ export const applyAndScale = async (
   { manifests, statefulSets }: Pick<KubeRebuildSource, 'manifests' | 'statefulSets'>,
   wait: RebuildWait,
   signal: AbortSignal,
+  allManifests = manifests,
 ): Promise<void> => {
   const { client } = context
   for (const manifest of manifests) {
@@ -289,7 +291,7 @@ export const applyAndScale = async (
     // Each attempt reads the object first, and so finds a write whose answer was lost.
     await askThroughOutages((attempt) => applyWithMark(context, manifest, attempt), wait, signal).catch(
       (error: unknown) => {
-        if (!isForbiddenNamespace(manifest, error)) throw error
+        if (!canSkipManifest(manifest, allManifests, error)) throw error
       },
     )
   }
@@ -360,7 +362,7 @@ export const deployKubeCluster = async (
     await deleteLostClaim(client, claim, signal)
 
   const { first, brokers } = splitQuorumFromBrokers(plan.parts, selectors)
-  await applyAndScale(context, first, request, signal)
+  await applyAndScale(context, first, request, signal, plan.parts.manifests)
   await waitForStatefulSets(context, (statefulSet) => isQuorumStatefulSet(statefulSet, selectors), request, signal)
 
   await applyAndScale(context, brokers, request, signal)

@@ -281,3 +281,11 @@ export const openManifestReader = (paths: readonly string[], namespace: string):
     return manifests
   }
 }
+
+/** Lists those of the files in these paths that have one of the manifests. Throws `bad-deployment`. */
+export const listFilesWith = (paths: readonly string[], manifests: readonly KubeManifest[], namespace: string) => {
+  const keys = new Set(manifests.map(getObjectKey))
+  return paths
+    .flatMap(listManifestFiles)
+    .filter((file) => readKubeManifests([file], namespace).some((each) => keys.has(getObjectKey(each))))
+}

@@ -14,15 +14,10 @@ import { getRolesOfPod, type RoleSelectors } from '../read/roster.ts'
 import { identifyManifests } from '../read/unlabelled.ts'
 import { getControllerRef, listResourcePage } from '../resources.ts'
 import { STRIMZI_CLUSTER_LABEL } from '../strimzi/resources.ts'
-import {
-  applyLikeKubectl,
-  isForbiddenNamespace,
-  readLiveObject,
-  SERVER_METADATA_FIELDS,
-  withRebuildScale,
-} from './apply.ts'
+import { applyLikeKubectl, readLiveObject, SERVER_METADATA_FIELDS, withRebuildScale } from './apply.ts'
 import { badDeploymentError, groupByApplyStage, isHelmOutput, readKubeManifests } from './manifests.ts'
 import { createLostNamespace, listLostNamespaces } from './namespaces.ts'
+import { adviseOnSkippedManifests, canSkipManifest } from './optional-objects.ts'
 import {
   hasRebuildMark,
   isClaimLost,
@@ -228,8 +223,9 @@ const findStoppedServices = (
   planned: readonly PlannedManifest[],
 ): Pick<DeploymentPlan, 'stoppedServices'> => {
   const { client } = context
-  const names = planned.flatMap(({ manifest, live }) => {
+  const names = planned.flatMap(({ manifest, live, isSkipped }) => {
     const { kind, metadata } = manifest
+    if (isSkipped) return []
     if (!['Deployment', 'StatefulSet'].includes(kind) || isClusterManifest(manifest, context)) return []
     if ((manifest as V1StatefulSet).spec?.replicas === 0 || (live as V1StatefulSet | undefined)?.status?.readyReplicas)
       return []
@@ -303,7 +299,7 @@ const planManifests = async (
     Promise.all(
       stage.map((manifest) =>
         planManifest(context, manifest, earlier, signal).catch((error: unknown): PlannedManifest => {
-          if (!isForbiddenNamespace(manifest, error)) throw error
+          if (!canSkipManifest(manifest, manifests, error)) throw error
           return { manifest, change: null, isSkipped: true }
         }),
       ),
@@ -367,9 +363,9 @@ export const planKubeRebuild = async (
 
   const lostNamespaces = await listLostNamespaces(context.client, parts.manifests, signal)
   const planned = await planManifests(context, parts.manifests, lostNamespaces, signal)
-  const skipped = planned
-    .filter(({ isSkipped }) => isSkipped)
-    .map(({ manifest }) => `${manifest.kind} ${manifest.metadata.name}, which kdr may not change`)
+  const refused = planned.flatMap(({ manifest, isSkipped }) => (isSkipped ? manifest : []))
+  const skipped = refused.map(({ kind, metadata }) => `${kind} ${metadata.name}, which kdr may not change`)
+  const unapplied = adviseOnSkippedManifests(context.client, files, refused)
   const changes = [
     ...lostClaimChanges,
     ...planned.flatMap(({ change }) => change ?? []),
@@ -401,6 +397,7 @@ export const planKubeRebuild = async (
     ...planHelmAdoptions(context, files, planned),
     changes: changes.length === 0 && begun ? [finishRebuild] : changes,
     ...(skipped.length === 0 ? {} : { skipped }),
+    ...(unapplied.length === 0 ? {} : { unapplied }),
     ...(begun ? { begun: true as const } : {}),
     ...(parts.createsTopics && { createsTopics: true }),
   }

@@ -3,5 +3,5 @@ import { COMPLETE_LOSS, KILLED_BROKER, selectDisasters, testDeployment } from '.
 import { BITNAMI, CONFLUENT } from './docker/rows.ts'
 
 testDeployment(BITNAMI, selectDisasters(KILLED_BROKER, COMPLETE_LOSS))
-// Its only node is the majority and the quorum too. Complete loss: test/long/manual-getting-started-docker.
-testDeployment(CONFLUENT, [KILLED_BROKER])
+// Its only node is the majority and the quorum too.
+testDeployment(CONFLUENT, [KILLED_BROKER, COMPLETE_LOSS])

@@ -19,11 +19,8 @@ export interface LabBucket {
   close(): Promise<void>
 }
 
-/** Also creates the Secret that lets pods of the namespace into the bucket. */
-export const openLabBucket = async ({
-  sandbox,
-  namespace,
-}: Pick<KafkaDeployment, 'sandbox' | 'namespace'>): Promise<LabBucket> => {
+/** Gives a port of this machine an address in the lab. `through` starts a program in the network of that address. */
+export const relayIntoLab = async (server: { readonly port: number }, folder: string) => {
   const through = [
     'nsenter',
     '-t',
@@ -31,8 +28,7 @@ export const openLabBucket = async ({
     '--net',
     '--',
   ]
-  const server = await startS3Server()
-  const socket = path.join(sandbox.home, 's3.sock')
+  const socket = path.join(folder, 's3.sock')
   const relays: readonly ChildProcess[] = [
     spawn('socat', [`UNIX-LISTEN:${socket},fork`, `TCP:127.0.0.1:${server.port}`], { stdio: 'ignore' }),
     spawn(
@@ -57,6 +53,19 @@ export const openLabBucket = async ({
       timeout: 60_000,
     },
   )
+  const close = (): void => {
+    for (const relay of relays) relay.kill()
+  }
+  return { endpoint, through, close }
+}
+
+/** Also creates the Secret that lets pods of the namespace into the bucket. */
+export const openLabBucket = async ({
+  sandbox,
+  namespace,
+}: Pick<KafkaDeployment, 'sandbox' | 'namespace'>): Promise<LabBucket> => {
+  const server = await startS3Server()
+  const { endpoint, through, close: closeRelay } = await relayIntoLab(server, sandbox.home)
   const file = path.join(sandbox.home, 'bucket.yaml')
   const backup = { store: `s3://${await server.bucket('backups')}/prod`, s3: { endpoint, region: 'us-east-1' } }
   const cluster = {
@@ -79,7 +88,7 @@ export const openLabBucket = async ({
     clusterOf: (name) => ['--config', file, '--cluster', name],
     run: { through, env: { ...S3_ENVIRONMENT, AWS_EC2_METADATA_DISABLED: 'true' } },
     close: async () => {
-      for (const relay of relays) relay.kill()
+      closeRelay()
       deleteSecrets()
       await server.stop()
     },

@@ -44,7 +44,7 @@ it('rebuilds a simulated cluster with the recovery kit of Getting started, where
   const second = await createOfflineShell({})
   for (const { remove } of [first, second]) onTestFinished(remove)
   copyFileSync(tarball, path.join(first.home, path.basename(tarball)))
-  await first.run(`mkdir deployment; touch kdr.key prod.env; echo '{}' > kdr.yaml\n${packKit}`)
+  await first.run(`mkdir deployment protect; touch kdr.key prod.env; echo '{}' > kdr.yaml\n${packKit}`)
   copyFileSync(path.join(first.home, 'kdr-kit.tgz'), path.join(second.home, 'kdr-kit.tgz'))
 
   expect(useKit).toContain('kdr recover complete-loss')

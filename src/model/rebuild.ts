@@ -131,6 +131,8 @@ export interface MissingSetsPlan {
   /** Why kdr must not begin; null: it may. */
   readonly problem: KeptVolumes['problem']
   readonly followUps: readonly Pick<FollowUp, 'text' | 'command'>[]
+  /** What a person has to do if kdr may not create one of these `objects`. */
+  readonly ifRefused?: readonly (Pick<FollowUp, 'text' | 'command'> & { readonly objects: readonly string[] })[]
 }
 
 export interface DeploymentChange {

@@ -42,6 +42,7 @@ const buildDiskRecoverySources = (ports: OperationPorts, world: World, began: In
     return {
       ...NO_SCENARIO_SOURCES,
       compareWithStore: compare,
+      useStore: (work) => chosen.use(work),
       findNewestBackup: (clusterId, signal) =>
         chosen.use((store) => findNewestBackedUpLogs(store, clusterId, { began, now: clock.now() }, signal)),
       findPartitionBackups: (...request) => chosen.use((store) => findPartitionBackups(store, ...request)),

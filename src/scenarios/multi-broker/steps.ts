@@ -51,5 +51,6 @@ export const MULTI_BROKER_STEPS = [
     t.electPreferredLeaders,
     t.checkStability,
     t.checkConsumers,
+    t.checkBackups,
   ]),
 ]

@@ -46,6 +46,7 @@ import {
 } from '../../steps/partitions/unclean-election.ts'
 import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
 import { createMissingSets } from '../../steps/rebuild/missing-sets.ts'
+import { checkProtectionAfterLostSets } from '../../steps/rebuild/protection.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 import { watchNodes, wireVerification } from '../shared/tasks.ts'
 
@@ -59,6 +60,7 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
 
   return watchNodes(watchedNodes, {
     inspectDisks: [createCutOffSets(), createMissingSets(options.goneVolumes), inspectBrokerDisks()],
+    checkBackups: checkProtectionAfterLostSets(sources.useStore),
     findBrokers: outage.step,
     recordState: [
       decisions.snapshot.step,

@@ -33,6 +33,7 @@ import { findEarlierRecoveries } from '../../steps/data/earlier-recoveries.ts'
 import type { GroupFindingsReader } from '../../steps/data/repair-records.ts'
 import type { SavedStateFinder } from '../../steps/partitions/saved-replicas.ts'
 import type { ZkSnapshotFiles } from '../../steps/quorum/snapshot.ts'
+import type { StoreUser } from '../../steps/rebuild/protection.ts'
 import type { ScramPasswordLookup } from '../../steps/rebuild/users-and-configs.ts'
 import type { SchemaManifestFile } from '../../steps/registry/assess.ts'
 import type { TopicRestoreNoter } from '../../steps/restore/note-topic-restore.ts'
@@ -163,6 +164,8 @@ export interface ScenarioSources {
   readonly findStatesBeforeOutage?: SavedStateFinder
   /** Omitted if there is no store. */
   readonly compareWithStore?: StoreComparer
+  /** For a recovery of nodes. Omitted if there is no store. */
+  readonly useStore?: StoreUser
   readonly noteLosses?: TopicRestoreNoter
   readonly readGroupFindings?: GroupFindingsReader
 }

@@ -28,5 +28,6 @@ export const SINGLE_BROKER_STEPS = [
     t.electPreferredLeaders,
     t.checkStability,
     t.checkConsumers,
+    t.checkBackups,
   ]),
 ]

@@ -17,6 +17,7 @@ import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operato
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
 import { createMissingSets } from '../../steps/rebuild/missing-sets.ts'
+import { checkProtectionAfterLostSets } from '../../steps/rebuild/protection.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 import { prepareBrokerRecovery, watchNodes } from '../shared/tasks.ts'
 
@@ -48,6 +49,7 @@ export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSour
   return {
     ...inspections,
     findBroker: [createMissingSets(options.goneVolumes), inspections.findBroker],
+    checkBackups: checkProtectionAfterLostSets(sources.useStore),
     classifyFailure: classifyBrokerFailure({ ...brokerInputs, mayStopSilent }),
     ...watchNodes(watchedNodes, {
       checkOperator: ensureOperatorCreatesPods('operator', brokerInputs.disks),

@@ -43,5 +43,11 @@ export const QUORUM_STEPS = [
     t.giveOperatorBack,
     t.relieveFullDisks,
   ]),
-  step('verify', 'Verify the recovery', VERIFY, (t) => [t.sendCanary, t.verify, t.checkStability, t.checkConsumers]),
+  step('verify', 'Verify the recovery', VERIFY, (t) => [
+    t.sendCanary,
+    t.verify,
+    t.checkStability,
+    t.checkConsumers,
+    t.checkBackups,
+  ]),
 ]

@@ -40,6 +40,7 @@ import { repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
 import { createMissingSets } from '../../steps/rebuild/missing-sets.ts'
 import { warnOfOldDisks } from '../../steps/rebuild/old-disks.ts'
+import { checkProtectionAfterLostSets } from '../../steps/rebuild/protection.ts'
 import { skipSchemaIdsAfterLoss } from '../../steps/registry/cut-topic.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 import { checkConsumers, watchNodes } from '../shared/tasks.ts'
@@ -99,6 +100,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
         checkStability({ ...proof, interval: options.stability, roles: ['zookeeper', 'controller'] }),
       ],
       checkConsumers: checkConsumers(proof),
+      checkBackups: checkProtectionAfterLostSets(sources.useStore),
     }),
   }
 }

@@ -1,7 +1,7 @@
 // The first task of a recovery of nodes whose StatefulSet was deleted, or whose volume has outlived its claim. It leaves
 // the cluster as a scale-down to 0 would. The tasks after it read the disks, and choose the order of the starts.
 import { compact, unique } from '../../collections.ts'
-import { nothingUnless, perform, type Step, type StepResolution } from '../../engine/step.ts'
+import { createReceipt, nothingUnless, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { findUndeclaredSets, listNodesToCreate } from '../../judgement/diagnosis/missing-sets.ts'
 import { noToolManagesClusterGuard } from '../../judgement/guards/platform.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
@@ -15,9 +15,11 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 
+export const MISSING_SETS_STEP_ID = 'create-missing-sets'
+
 const PLAN_TIMEOUT_MS = minutes(1)
 
-interface MissingSetsTarget extends Omit<MissingSetsPlan, 'problem'> {
+interface MissingSetsTarget extends Required<Omit<MissingSetsPlan, 'problem'>> {
   readonly sets: readonly string[]
   /** Where kdr creates them, in words. */
   readonly location: string | null
@@ -41,7 +43,7 @@ const resolveMissingSets = async (
   const { problem, ...work } = await callWithin(world.clock, PLAN_TIMEOUT_MS, (signal) => plan({ sets, gone }, signal))
   if (problem !== null) return { blocked: problem.why, hint: problem.hint }
   if (work.creations.length + work.bindings.length + work.givenUp.length === 0) return { nothing: 'nothing is missing' }
-  return { target: { ...work, sets, location: now.target.location ? formatLocation(now.target.location) : null } }
+  return { target: { ifRefused: [], ...work, sets, location: now.target.location ? formatLocation(now.target.location) : null } }
 }
 
 /** Predicts that the StatefulSets exist, and that each kept volume is bound, or else was given up. */
@@ -64,13 +66,15 @@ const projectSetsCreated = (now: Survey, { sets, bindings }: MissingSetsTarget):
 }
 
 /** `gone` names the kept volumes that the operator has given up. */
-export const createMissingSets = (gone: readonly string[] = []): Step =>
-  perform<MissingSetsTarget, readonly string[]>({
-    id: 'create-missing-sets',
+export const createMissingSets = (gone: readonly string[] = []): Step => {
+  const receipt = createReceipt<readonly string[]>()
+  return perform<MissingSetsTarget, readonly string[]>({
+    id: MISSING_SETS_STEP_ID,
     title: 'Create what is missing, and bind the kept volumes',
     why: 'Each StatefulSet is created without pods, so that no node starts before kdr has read its disk.',
     effect: 'change',
     recheckOnResume: true,
+    receipt,
     budget: { expected: seconds(10) },
     guards: [noToolManagesClusterGuard()],
     resolve: (world) => resolveMissingSets(world, gone),
@@ -104,6 +108,16 @@ export const createMissingSets = (gone: readonly string[] = []): Step =>
         creations.length > 0 && `${plural(creations.length - refused.length, 'object')} created`,
         refused.length > 0 && `Kubernetes has refused ${refused.join(', ')}`,
       ]).join('; '),
-    warning: (refused) => refused.length > 0 && { toDo: 'once the cluster serves, apply the deployment with kubectl' },
-    followUps: ({ followUps }) => followUps,
+    warning: (refused, { ifRefused }) => {
+      if (refused.length === 0) return false
+      const hasCommands = refused.every((name) => ifRefused.some(({ objects }) => objects.includes(name)))
+      return hasCommands ? 'followed-up' : { toDo: 'once the cluster serves, apply the deployment with kubectl' }
+    },
+    followUps: ({ followUps, ifRefused }) => [
+      ...followUps,
+      ...ifRefused.flatMap(({ objects, ...toDo }) =>
+        objects.some((name) => receipt.value?.includes(name)) ? toDo : [],
+      ),
+    ],
   })
+}

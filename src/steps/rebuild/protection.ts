@@ -11,6 +11,8 @@ import { nameCommand } from '../../model/kdr-command.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
+import { callWithin } from '../../ports/async.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
@@ -21,12 +23,16 @@ import {
   formatBackupCommand,
   type noteFinishedRestore,
   type StoreOpener,
-  useStoreBriefly,
 } from '../restore/note-restore.ts'
+import { MISSING_SETS_STEP_ID } from './missing-sets.ts'
 
 /** kdr protect makes a backup every 10 s, and saves the state of an idle cluster every minute. */
 const PROTECT_WAIT_MS = seconds(75)
 const PROTECT_POLL_MS = seconds(3)
+const STORE_TIMEOUT_MS = seconds(30)
+
+/** Lends the backup store to `work`. */
+export type StoreUser = <T>(work: (store: BackupStore) => Promise<T>) => Promise<T>
 
 /** What a run has restored. A start on kept volumes has none of it. */
 interface Restored {
@@ -80,16 +86,26 @@ const adviseOnProtect = ({ state, protect }: BackupsAfterRebuild, restored?: Res
     : null
 }
 
-const checkBackupsContinue = (openStore: StoreOpener, restored?: Restored): Step =>
+interface BackupCheck {
+  readonly useStore: StoreUser | undefined
+  readonly restored?: Restored | undefined
+  /** Set in a recovery of nodes, whose ending has no line on backups. It checks them only if it returns true. */
+  readonly isNeeded?: (world: ReadWorld) => boolean
+}
+
+const checkBackupsContinue = ({ useStore, restored, isNeeded }: BackupCheck): Step =>
   decide<BackupsAfterRebuild>({
     id: BACKUPS_STEP_ID,
     title: 'Check whether backups run again',
     why: 'Until the next backup, a second loss takes everything that clients write from now on.',
     budget: { expected: seconds(1) },
-    // The ending of the run shows the result.
-    isRoutine: () => true,
+    // The ending of a rebuild shows the result.
+    isRoutine: ({ protect }) => isNeeded === undefined || protect === 'unused',
+    brief: true,
     migrate: (old) => ({ protect: 'unknown', ...old }),
     resolve: async (world) => {
+      if (isNeeded?.(world) === false) return { nothing: 'nothing of the deployment was lost' }
+      if (useStore === undefined) return { nothing: 'there is no backup store' }
       const now = await world.survey(['partitions'])
       if (isProjected(now)) return { nothing: 'kdr checks this after the recovery' }
       const isPaused = restored !== undefined && restored.note.getResult()?.obstacle !== null
@@ -98,8 +114,8 @@ const checkBackupsContinue = (openStore: StoreOpener, restored?: Restored): Step
       const read = async () => {
         if (!hasFacts(now, 'clusterId')) return unseen
         const ids = { clusterId: now.clusterId.value, formerId: restored ? restored.formerId : now.clusterId.value }
-        return useStoreBriefly(world, openStore, (store, signal) =>
-          readBackupsSince(store, { ...ids, since, now: world.clock.now() }, signal),
+        return callWithin(world.clock, STORE_TIMEOUT_MS, (signal) =>
+          useStore((store) => readBackupsSince(store, { ...ids, since, now: world.clock.now() }, signal)),
         ).catch(() => unseen)
       }
       const { backup, protect } = await poll(world.clock, read, {
@@ -146,8 +162,12 @@ const listUnappliedObjects = (): Step =>
     followUps: ({ unapplied }) => unapplied,
   })
 
-/** Builds the tasks with which every recovery from a lost deployment ends. */
+/** Builds the tasks with which a rebuild ends. */
 export const checkProtection = (openStore: StoreOpener, restored?: Restored): readonly Step[] => [
   listUnappliedObjects(),
-  checkBackupsContinue(openStore, restored),
+  checkBackupsContinue({ useStore: async (work) => work((await openStore()).store), restored }),
 ]
+
+/** Builds the last task of a recovery of nodes. If their StatefulSets were lost, kdr protect may have gone with them. */
+export const checkProtectionAfterLostSets = (useStore: StoreUser | undefined): Step =>
+  checkBackupsContinue({ useStore, isNeeded: ({ incident }) => incident.listChanges(MISSING_SETS_STEP_ID).length > 0 })

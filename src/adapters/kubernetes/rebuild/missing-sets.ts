@@ -37,6 +37,7 @@ import { formatBindCommand, waitForKindServed } from './deploy.ts'
 import { readKubeManifests } from './manifests.ts'
 import { createLostNamespace, listLostNamespaces, readNamespace } from './namespaces.ts'
 import { listRequiredObjects } from './obstacles.ts'
+import { adviseOnSkippedManifests, canSkipManifest, isOptionalManifest } from './optional-objects.ts'
 import { isClusterManifest, type KubeRebuildContext, planHelmAdoptions } from './plan.ts'
 import { isClusterWorkload } from './statefulsets.ts'
 import { askThroughOutages, type RebuildWait } from './waits.ts'
@@ -167,6 +168,7 @@ const findWork = async (
   const chosen = [...owners].filter(([volume]) => !query.gone.includes(nameVolume(volume)))
   return {
     ...found,
+    manifests,
     sets,
     existing,
     volumes: chosen.map(([volume]) => volume),
@@ -228,7 +230,9 @@ export const planMissingSets = async (
 ): Promise<MissingSetsPlan> => {
   const { client } = context
   const work = await findWork(context, files, query, signal)
-  const { namespaces, objects, volumes, leftOut, unread } = work
+  const { namespaces, objects, volumes, leftOut } = work
+  const isOptional = (manifest: KubeManifest) => isOptionalManifest(manifest, work.manifests)
+  const unread = work.unread.filter((each) => !isOptional(each))
   const toFree = volumes.filter(isHeldByOldClaim).map(nameVolume)
   const planned = objects.map((manifest) => ({ manifest, change: null }))
 
@@ -238,7 +242,9 @@ export const planMissingSets = async (
     givenUp: work.givenUp.map(nameVolume),
     bindCommand: toFree.length === 0 ? null : formatBindCommand(client, toFree),
     problem: await findProblem(client, work, query, signal),
+    ifRefused: adviseOnSkippedManifests(client, files, objects.filter(isOptional)),
     followUps: compact([
+      ...adviseOnSkippedManifests(client, files, work.unread.filter(isOptional)).map(({ objects: _, ...toDo }) => toDo),
       leftOut.length > 0 && {
         text: `kdr has not created ${leftOut.map(nameObject).join(', ')}: apply what you still need`,
         command: null,
@@ -355,7 +361,9 @@ export const createMissingSets = async (
     if (work.objects.some(({ kind }) => kind === 'CustomResourceDefinition'))
       await waitForKindServed(client, manifest, request, signal)
     await ask((attempt) => createLikeKubectl(client, { manifest, desired }, attempt)).catch((error: unknown) => {
-      if (work.isNeeded(manifest) || !hasCode(error, 'forbidden', 'bad-deployment')) throw error
+      const isRefused =
+        hasCode(error, 'forbidden', 'bad-deployment') || canSkipManifest(manifest, work.manifests, error)
+      if (work.isNeeded(manifest) || !isRefused) throw error
       refused.push(nameObject(manifest))
     })
   }

@@ -35,7 +35,7 @@ const refersTo = (binding: KubeManifest, { kind, metadata }: KubeManifest): bool
   return roleRef?.kind === kind && roleRef.name === metadata.name
 }
 
-const isOptionalManifest = (manifest: KubeManifest, all: readonly KubeManifest[]): boolean => {
+export const isOptionalManifest = (manifest: KubeManifest, all: readonly KubeManifest[]): boolean => {
   if (isInstalledByKdr(manifest)) return true
   if (!isRbac(manifest)) return false
   const bindings = all.filter((each) => each === manifest || refersTo(each, manifest))
@@ -58,16 +58,17 @@ export const adviseOnSkippedManifests = (
   client: KubeClient,
   paths: readonly string[],
   skipped: readonly KubeManifest[],
-): readonly FollowUp[] => {
+): readonly (FollowUp & { readonly objects: readonly string[] })[] => {
   const groups = [skipped.filter(isInstalledByKdr), skipped.filter((each) => isRbac(each) && !isInstalledByKdr(each))]
   return groups
     .filter(({ length }) => length > 0)
     .map((manifests) => {
       const files = listFilesWith(paths, manifests, client.namespace)
       const fileFlags = files.map((file) => `-f ${shellQuote(file)}`).join(' ')
-      const names = joinTruncated(manifests.map(({ kind, metadata }) => `${kind} ${metadata.name}`))
+      const objects = manifests.map(({ kind, metadata }) => `${kind} ${metadata.name}`)
       const advise = (verb: string, scope: 'cluster' | 'namespace', remark = '') => ({
-        text: `kdr may not apply ${names}.${remark} Run as an administrator`,
+        objects,
+        text: `kdr may not apply ${joinTruncated(objects)}.${remark} Run as an administrator`,
         command: formatClientKubectl(client, `${verb} ${fileFlags}`, scope),
       })
       if (manifests.every(isInstalledByKdr))

@@ -365,7 +365,7 @@ export const planKubeRebuild = async (
   const planned = await planManifests(context, parts.manifests, lostNamespaces, signal)
   const refused = planned.flatMap(({ manifest, isSkipped }) => (isSkipped ? manifest : []))
   const skipped = refused.map(({ kind, metadata }) => `${kind} ${metadata.name}, which kdr may not change`)
-  const unapplied = adviseOnSkippedManifests(context.client, files, refused)
+  const unapplied = adviseOnSkippedManifests(context.client, files, refused).map(({ objects: _, ...toDo }) => toDo)
   const changes = [
     ...lostClaimChanges,
     ...planned.flatMap(({ change }) => change ?? []),

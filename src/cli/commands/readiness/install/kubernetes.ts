@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto'
 import { compact } from '../../../../collections.ts'
 import { DEFAULT_PROTECT_ADDRESS } from '../../../../config/backup.ts'
 import type { ClusterSettings } from '../../../../config/load.ts'
-import { errorMessage, KdrError, usageError } from '../../../../errors.ts'
+import { errorMessage, hasCode, KdrError, usageError } from '../../../../errors.ts'
 import { advise, kdrNext } from '../../../../model/advice.ts'
 import type { ChosenCluster } from '../../../../operations/world.ts'
 import type { NamespacePolicy } from '../../../../ports/workers.ts'
@@ -310,7 +310,7 @@ const POLICY_TIMEOUT_MS = seconds(10)
  * if Kubernetes does not answer. The latter is only a note, because manifests can be printed without access to the
  * cluster.
  */
-const tryReadPolicy = async (invocation: PodInvocation, settings: ClusterSettings): Promise<NamespacePolicy | null> => {
+const tryReadPolicy = async (invocation: PodInvocation, settings: ClusterSettings, mayBeMissing = false): Promise<NamespacePolicy | null> => {
   const { env, interruption, terminal, options } = invocation
   if ([options.runAs, options.cpuLimit, options.mesh].every((flag) => flag !== undefined)) return null
   try {
@@ -319,6 +319,7 @@ const tryReadPolicy = async (invocation: PodInvocation, settings: ClusterSetting
     return (await runner?.policy(signal).finally(() => runner.close())) ?? null
   } catch (error) {
     interruption.signal.throwIfAborted()
+    if (mayBeMissing && hasCode(error, 'not-found')) return null
     const advice =
       'on OpenShift, under a CPU quota or in a service mesh, add --run-as auto, --cpu-limit 1 or --mesh join'
     printWrapped(terminal, `note: kdr cannot see the policies of ${settings.name} (${errorMessage(error)}); ${advice}`)
@@ -332,7 +333,7 @@ const tryReadPolicies = async (invocation: PodInvocation, settings: ClusterSetti
   if (ofCluster === null || ownNamespace === undefined || settings.platform.kind !== 'kubernetes') return ofCluster
   // The namespace may not exist yet. The cluster's policy is then the best guess.
   const platform = { ...settings.platform, namespace: ownNamespace }
-  const own = await tryReadPolicy(invocation, { ...settings, name: `namespace ${ownNamespace}`, platform })
+  const own = await tryReadPolicy(invocation, { ...settings, name: `namespace ${ownNamespace}`, platform }, true)
   return { ...(own ?? ofCluster), hasMesh: ofCluster.hasMesh }
 }
 

@@ -41,6 +41,7 @@ import {
   type GuardRefusal,
   isDestructiveEffect,
   isHarmlessEffect,
+  isWriteStep,
   type PossibleLosses,
   type Step,
   type StepPreview,
@@ -237,6 +238,10 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
     ...omitUndefined({ loss, routine }),
   }
 
+  if (step.needsOperator) {
+    const challenge = step.challenge?.(target) ?? cluster
+    return { effect, ask: 'type', challenge, ...details, ...toGateFields({}), optional: true }
+  }
   // A restart or a change needs only a yes. For anything riskier, the operator must type a challenge.
   if (effect === 'restart' || effect === 'change' || (effect === 'stop' && step.stopsNothing?.(target)))
     return { effect, ask: 'yes', challenge: 'y', ...details }
@@ -519,6 +524,12 @@ const enforceGuards = (
 
 /** Records that the operator declined an optional step. The end of the run names it, and says how to do it later. */
 const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview: StepPreview): undefined => {
+  // Such a step is of no use later.
+  if (isWriteStep(step) && step.needsOperator) {
+    const why = 'left out: only an answer with its name at a terminal approves it'
+    context.journal.record({ type: 'step.nothing', step: step.id, key, why, warning: true })
+    return
+  }
   context.journal.record({
     type: 'step.nothing',
     step: step.id,
@@ -562,7 +573,9 @@ export const askAtGate = async (
   const plan = await context.planFrom(change)
   context.gates.push({ ...gate, ...omitUndefined({ number: context.journal.stepNumber ?? undefined }) })
   journal.record({ type: 'gate.asked', step: step.id, key, gate })
-  const { approved, by, answer } = await deps.approver.ask(gate, signal, plan)
+  const given = await deps.approver.ask(gate, signal, plan)
+  const isVoid = step.needsOperator === true && given.by !== 'operator'
+  const { approved, by, answer } = isVoid ? { ...given, approved: false, answer: 'no operator to ask' } : given
   journal.record({ type: 'gate.answered', step: step.id, key, approved, by, answer })
 
   signal.throwIfAborted()
@@ -573,7 +586,7 @@ export const askAtGate = async (
 
   // The declined step may be one that undoes an earlier change. Keep the end of the run from running it unasked.
   context.undoSteps.delete(step.id)
-  if (step.optional === true) return false
+  if (step.optional === true || step.needsOperator) return false
   context.hasDeclinedStart = step.effect === 'restart'
   const earlier = context.hasChangedCluster
     ? 'earlier steps have changed the cluster'

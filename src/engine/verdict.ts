@@ -35,7 +35,7 @@ const collectFindings = ({ findings, undoneWork }: RunContext) => {
   const latestClientList = all.findLast((each) => each.followUps?.some(({ kind }) => kind !== undefined))
   const reported = all.flatMap((each) => each.followUps?.filter(({ kind }) => !kind || each === latestClientList) ?? [])
   const undone = new Map([...undoneWork.values()].flat().map((each) => [each.text, each]))
-  const followUps = [...undone.values(), ...reported]
+  const followUps = [...undone.values(), ...reported.filter(({ until }) => until === undefined || !findings.has(until))]
   // A step that repeats reports the same coverage each time.
   const coverage = new Map(
     all.flatMap((each) => each.coverage ?? []).map((each) => [`${each.extent} ${each.what}`, each]),

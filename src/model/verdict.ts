@@ -95,6 +95,8 @@ export interface FollowUp<Command = string> extends Partial<OpenedNames> {
   /** Set for `reset-offsets`. */
   readonly offsets?: readonly (OffsetPastLoss & Partial<OffsetEvidence>)[]
   readonly when?: 'before-opening' | 'after-opening'
+  /** The task whose result replaces this follow-up. */
+  readonly until?: string
   /** When clients were refused, in RFC 3339. `until` is null if they still are. */
   readonly period?: { readonly from: string; readonly until: string | null }
 }

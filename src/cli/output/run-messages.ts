@@ -419,4 +419,4 @@ export const formatRunEnding = (
  */
 export const formatGateSummary = (gate: Gate): string =>
   `${gate.ask === 'yes' ? 'asks y/N' : `asks to type "${gate.challenge}"`}; ` +
-  `unattended: ${joinGrantFlags(gate.flags)}`
+  `unattended: ${joinGrantFlags(gate.flags) || 'left out'}`

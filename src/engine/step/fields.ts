@@ -216,6 +216,11 @@ export interface StepEffect<T> {
   /** The recovery works without this step: if the operator declines it, the run continues. */
   readonly optional?: true
   /**
+   * Only the operator can approve the step, by typing its `challenge`. No grant does, nor does a drill. Without that
+   * answer, the run goes on without the step.
+   */
+  readonly needsOperator?: true
+  /**
    * Possible losses: the gate states them, `--accept-loss` names each partition, and the operator types their number.
    * Such a step is `lose-data`.
    */

@@ -10,6 +10,10 @@ rules:
   # See that the pods have stopped, and whether KEDA would start them again.
   - { apiGroups: [""], resources: [pods], verbs: [list] }
   - { apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [list] }
+  # Optional: find the other workloads of this namespace that use Kafka.
+  - { apiGroups: [""], resources: [services, configmaps], verbs: [list] }
+  - { apiGroups: [apps], resources: [statefulsets, daemonsets], verbs: [list] }
+  - { apiGroups: [batch], resources: [jobs, cronjobs], verbs: [list] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

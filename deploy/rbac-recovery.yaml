@@ -37,8 +37,9 @@ rules:
   - { apiGroups: [apps], resources: [statefulsets], verbs: [get, create, patch, delete] }
   # After a complete loss: find the applications that use Kafka and scale them to 0 and back, apply the manifests of the cluster
   # again, and delete claims whose volume is gone. Kinds besides these in your manifests, as NetworkPolicies, need the same verbs;
-  # applications in other namespaces need rbac-applications.yaml there.
+  # applications in other namespaces need rbac-applications.yaml there, and rbac-find-applications.yaml finds them.
   - { apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [list] }
+  - { apiGroups: [batch], resources: [cronjobs], verbs: [list] }
   - { apiGroups: [""], resources: [configmaps], verbs: [get, create, patch] }
   - { apiGroups: [""], resources: [services], verbs: [create, patch] }
   - { apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [get, create, patch] }

@@ -60,6 +60,29 @@ export interface KafkaApplication {
   readonly startsClients?: readonly string[]
 }
 
+/** A workload that uses the cluster, but that a rebuild does not stop by itself. */
+export interface OtherApplication {
+  /** For example `shop/deployment/billing` or `shop/cronjob/report`. */
+  readonly name: string
+  /** The address of the cluster that its settings have. */
+  readonly address: string
+  /** Whether the configuration's `applications` can name it. */
+  readonly isScalable: boolean
+  /** The commands that stop it and start it again; null: there is none. */
+  readonly stop: string | null
+  readonly start: string | null
+  /** What a person must know or do before stopping it. */
+  readonly cautions: readonly string[]
+}
+
+export interface ApplicationSearch {
+  readonly applications: readonly OtherApplication[]
+  /** The names of further workloads that kdr has stopped for this cluster, and not started again. */
+  readonly stopped: readonly string[]
+  /** Where kdr could not look, each with the reason, as `namespace shop (not allowed)`. */
+  readonly unsearched: readonly string[]
+}
+
 /** Whether this entry of the configuration's `applications` means the application, by name or as a pattern. */
 export const isNamedBy = (
   entry: string,

@@ -24,6 +24,7 @@ import type {
 } from '../model/node.ts'
 import type {
   ApplicationForecast,
+  ApplicationSearch,
   DeploymentPlan,
   KafkaApplication,
   LackingObject,
@@ -558,6 +559,8 @@ interface ServiceSelection {
 }
 
 export interface RebuildReader {
+  /** Finds the workloads that `applications` does not list. Omitted if the platform has no namespaces. */
+  readonly others?: OtherApplicationAccess
   /**
    * Programs that use Kafka: the named ones, or, if none is named, those whose settings have a bootstrap address of
    * this cluster. Schema Registry and Connect are always included, because they would create their own topics if they
@@ -596,6 +599,19 @@ export interface RebuildReader {
   readonly services?: ServiceSelection
   /** Reads and uses an operator's objects. Omitted if the platform has no operators that build clusters. */
   readonly saved?: SavedDeploymentAccess
+}
+
+/** Looks for the cluster's clients in every namespace that kdr may read. That is too slow for a survey. */
+export interface OtherApplicationAccess {
+  /** Searches for workloads that use the cluster, apart from the `known` ones. A failed read is part of the result. */
+  search(known: readonly string[], signal: AbortSignal): Promise<ApplicationSearch>
+  /**
+   * Reads a workload that the search has found. `forbidden`: kdr may not stop and start it. If kdr has stopped the
+   * workload, or stops it later, `RebuildReader.applications` lists it from then on.
+   */
+  read(name: string, signal: AbortSignal): Promise<KafkaApplication | 'missing' | 'forbidden'>
+  /** Returns the workload behind each IP address that exactly one pod has, as far as kdr finds it by the deadline. */
+  findByAddress(addresses: readonly string[], deadline: AbortSignal): Promise<ReadonlyMap<string, string>>
 }
 
 /** The objects from which an operator builds a cluster: a backup holds them, and a rebuild needs no files. */

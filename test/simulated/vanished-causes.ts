@@ -280,8 +280,10 @@ const openSplitSchemasTopic = async (): Promise<CurableIncident> => {
 }
 
 /** No node has its disk, and the operator has given all of them up. */
-const openUnreachableDisks = async (): Promise<CurableIncident> => {
-  const loss = await openBackedUpCluster()
+const openUnreachableDisks = async (
+  options: Parameters<typeof openBackedUpCluster>[0] = {},
+): Promise<CurableIncident> => {
+  const loss = await openBackedUpCluster(options)
   const { simulation } = loss
   const disasters = getDisasters(simulation)
   const goneNodes = simulation.state.nodes.map(({ name }) => name)
@@ -501,5 +503,12 @@ export const VANISHING_CAUSES: readonly VanishingCause[] = [
     steps: ['accept-loss', 'hold-applications'],
     unverified: 'there is no cluster to rebuild',
     open: openUnreachableDisks,
+  },
+  {
+    name: 'the disks of a lost cluster come back, whose only application is in another namespace',
+    steps: ['hold-other-application'],
+    unverified: 'there is no cluster to rebuild',
+    open: () =>
+      openUnreachableDisks({ applications: [{ name: 'shop/deployment/cart', topic: 'orders', isElsewhere: true }] }),
   },
 ]

@@ -420,7 +420,12 @@ export const openKubernetes = (given: KubernetesSettings): PlatformReader & Plat
   const readManifests = openManifestReader(settings.deployment ?? [], client.namespace)
   const roleSelectors = parseRoleSelectors(settings.selectors, settings.readSavedNodes, readManifests)
   const opened = { ...settings, roleSelectors }
-  const rebuild = openKubeRebuild({ client, selectors: opened.roleSelectors }, inspector, settings.deployment)
+  const rebuild = openKubeRebuild(
+    { client, selectors: opened.roleSelectors },
+    inspector,
+    settings.deployment,
+    settings.applications,
+  )
   const declared = openStrimziDeclarations(client, settings, (signal): Promise<unknown> => reader.members(signal))
   const reader = createKubeReader(client, opened, inspector, listener, rebuild, declared.onRoster)
 

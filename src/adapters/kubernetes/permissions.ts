@@ -194,6 +194,10 @@ const reviewAccess = async (
   }
 }
 
+/** Checks the permissions to stop and start these applications, as far as they are in other namespaces. */
+export const checkApplicationPermissions = (client: KubeClient, names: readonly string[], signal: AbortSignal) =>
+  Promise.all(listApplicationPermissions(names, client.namespace).map((each) => reviewAccess(client, each, signal)))
+
 /**
  * Checks in parallel all permissions that `need` stands for. A permission whose check fails is unknown. Rejects only
  * with the signal's reason.

@@ -5,7 +5,7 @@ import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { known } from '../../model/known.ts'
 import type { DeploymentChange, DeploymentPlan, KafkaApplication, UnusedVolume } from '../../model/rebuild.ts'
-import type { RebuildReader, RebuildWriter } from '../../ports/platform.ts'
+import type { OtherApplicationAccess, RebuildReader, RebuildWriter } from '../../ports/platform.ts'
 import type { ServiceProbe } from '../../ports/services.ts'
 import type { SimCluster } from './cluster.ts'
 import { appendToLeader, autoCreateTopic } from './controller.ts'
@@ -78,6 +78,7 @@ const listApplicationNodes = (cluster: SimCluster, { role }: SimApplication) =>
 /** Scales an application to 0, and saves its number of instances. A second stop keeps the number of the first. */
 const stopApplication = (cluster: SimCluster, app: SimApplication): void => {
   app.savedReplicas = app.savedReplicas ?? app.replicas
+  if (app.isElsewhere) app.isFollowed = true
   app.replicas = 0
   app.version += 1
   app.ready = false
@@ -182,6 +183,33 @@ const listUnusedVolumes = (cluster: SimCluster): readonly UnusedVolume[] =>
       giveBack: `(simulated) give pv-${name} back to data-${name}`,
     }))
 
+/** Returns the search for applications in other namespaces. Only a cluster that has one offers it. */
+const createSimSearch = ({ cluster, call }: Pick<SimPortContext, 'cluster' | 'call'>): OtherApplicationAccess => ({
+  search: (knownNames, signal) =>
+    call('rebuild.search', signal, () => {
+      const others = cluster.applications.filter(({ name }) => !knownNames.includes(name))
+      const running = others.filter(({ replicas }) => replicas > 0)
+      return {
+        applications: running.map(({ name, replicas }) => ({
+          name,
+          address: cluster.brokers[0]?.address ?? '',
+          isScalable: true,
+          stop: `(simulated) scale ${name} to 0`,
+          start: `(simulated) scale ${name} to ${replicas}`,
+          cautions: [],
+        })),
+        stopped: others.filter(({ savedReplicas }) => savedReplicas !== null).map(({ name }) => name),
+        unsearched: [],
+      }
+    }),
+  read: (name, signal) =>
+    call('rebuild.application', signal, () => {
+      const app = cluster.applications.find((each) => each.name === name)
+      return app === undefined ? 'missing' : toSimApplication(cluster, app)
+    }),
+  findByAddress: async () => new Map(),
+})
+
 /**
  * Returns the functions that list applications and unused volumes, and plan a new deployment. The first argument of
  * `call` is only a label, by which a test can make that call hang.
@@ -191,10 +219,14 @@ export const createSimRebuildReader = ({ cluster, call }: SimPortContext): Rebui
     call('rebuild.applications', signal, () =>
       cluster.applications
         .filter(
-          ({ name, role }) => requestedNames.length === 0 || role !== 'application' || requestedNames.includes(name),
+          ({ name, role, isElsewhere, isFollowed }) =>
+            role !== 'application' ||
+            requestedNames.includes(name) ||
+            (isElsewhere ? isFollowed : requestedNames.length === 0),
         )
         .map((app) => toSimApplication(cluster, app)),
     ),
+  ...(cluster.applications.some(({ isElsewhere }) => isElsewhere) && { others: createSimSearch({ cluster, call }) }),
   unusedVolumes: (signal) => call('rebuild.looseVolumes', signal, () => listUnusedVolumes(cluster)),
   plan: (_files, signal) => call('rebuild.plan', signal, () => planDeployment(cluster)),
 })

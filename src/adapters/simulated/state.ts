@@ -251,7 +251,7 @@ export const isSilentToKdr = ({ state, serving, isDiskStalled, isHiddenFromKdr }
   state === 'paused' || isHiddenFromKdr === true || (serving && isDiskStalled === true)
 
 export type SimApplicationOptions = Pick<SimApplication, 'name'> & { readonly topic: string } & Partial<
-    Pick<SimApplication, 'replicas' | 'neverReady'>
+    Pick<SimApplication, 'replicas' | 'neverReady' | 'isElsewhere'>
   >
 
 /** A client program of the cluster, which kdr can stop and start. */
@@ -260,6 +260,10 @@ export interface SimApplication {
   readonly role: KafkaApplication['role']
   /** The topic that it writes to. */
   readonly topic: string | null
+  /** Set if it runs in another namespace, where only a search finds it. */
+  readonly isElsewhere?: true
+  /** Set once kdr has stopped such an application. The list of applications has it from then on. */
+  isFollowed?: true
   /** Whether the application starts, but never becomes ready. */
   neverReady: boolean
   replicas: number

@@ -56,7 +56,8 @@ export const measureColumns = (text: string): number => stringWidth(stripColours
  * Matches a text that ends with a colon and a kubectl command that repairs something, so that the command is not
  * wrapped.
  */
-const KUBECTL_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )((?:[^:]* && )?kubectl (?:\S+ )*?(?:patch|taint|delete node) .*)$/
+const KUBECTL_REPAIR_PATTERN =
+  /^(.*:) (?!.*[,;.] )((?:[^:]* && )?kubectl (?:\S+ )*?(?:(?:patch|taint|delete node) |scale \w+\/|delete pod\/).*)$/
 
 /** Matches the same for a `kafka-storage format` command. */
 const FORMAT_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )([^:]*kafka-storage\S* format -.*)$/

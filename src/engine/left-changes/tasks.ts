@@ -225,6 +225,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
     },
   },
   'hold-applications': { begun: stopApplicationsRule },
+  'hold-other-application': { begun: stopApplicationsRule },
   'apply-deployment': { begun: keepApplicationsStopped },
   ...forTasks(['first-start-registry', 'start-connect', 'start-applications'], { done: startApplicationsRule }),
 

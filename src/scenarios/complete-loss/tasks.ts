@@ -40,6 +40,7 @@ import {
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
 import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
+import { planOtherApplications } from '../../steps/rebuild/other-applications.ts'
 import { startOtherServices } from '../../steps/rebuild/other-services.ts'
 import { checkProtection } from '../../steps/rebuild/protection.ts'
 import { planRegistryRebuild } from '../../steps/rebuild/registry.ts'
@@ -233,6 +234,8 @@ const wireRebuildAndRestore = (
   const coverage = checkBackupCoverage(options, open)
   const newerFolders = findNewerFolders(options.name, openStore)
   const applications = discoverApplications(applicationOrder.map(({ name }) => name))
+  const progress = { isRestored: () => coverage.value().whole, checkStillLost }
+  const others = planOtherApplications(applications, progress)
   const newBrokers = recordNewBrokers()
 
   // The inputs that the following tasks share.
@@ -298,14 +301,11 @@ const wireRebuildAndRestore = (
       checkStillLost,
     }),
 
-    findApplications: applications.step,
+    findApplications: [applications.step, others.find],
     stopApplications: [
       registry.memory.step,
-      stopApplications(applications, {
-        isRestored: () => coverage.value().whole,
-        checkStillLost,
-        memory: registry.memory,
-      }),
+      stopApplications(applications, { ...progress, memory: registry.memory }),
+      others.stop,
     ],
     setOldDisksAside: oldDisks === null ? [] : [setOldDisksAside(oldDisks, () => lossCheck.value().how === 'old')],
     deploy: applyDeployment(rebuild?.deployment ?? [], declaredLosses, rebuild?.movedFrom),
@@ -369,6 +369,7 @@ const wireRebuildAndRestore = (
       ...confirmEmptyStreamsState(result, applications),
       startApplications('application', applications, health),
       startOtherServices(),
+      others.report,
     ],
     sendTestEvent: sendTestEvent(rebuild?.event ?? null, problems, (url, now) =>
       findSwitchedOffAt(url, applications, health, now),

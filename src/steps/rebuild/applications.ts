@@ -81,13 +81,14 @@ const isApplicationScaledUp = (now: ApplicationSurvey, name: string): boolean =>
 const getOriginalReplicas = ({ savedReplicas, replicas }: KafkaApplication): number | null =>
   savedReplicas ?? (replicas > 0 ? replicas : null)
 
-const formatInstances = (name: string, count: number): string => (count === 1 ? name : `${name} (${count} instances)`)
+export const formatInstances = (name: string, count: number): string =>
+  count === 1 ? name : `${name} (${count} instances)`
 
 const describeApplications = ({ applications, missing }: FoundApplications): string => {
   const descriptions = applications.map(({ name, count }) =>
     count === null ? `${name} (already stopped, and stays so)` : formatInstances(name, count),
   )
-  const found = descriptions.length === 0 ? 'no application was found' : joinTruncated(descriptions, 10)
+  const found = descriptions.length === 0 ? 'none that kdr stops by itself' : joinTruncated(descriptions, 10)
   return missing.length === 0 ? found : `${found}; missing: ${joinTruncated(missing)}`
 }
 
@@ -256,7 +257,10 @@ const warnOfSchemasInMemory = (
     : []
 }
 
-const checkApplicationsStopped = (now: ApplicationSurvey, { applications }: StopApplicationsTarget): StepProgress => {
+export const checkApplicationsStopped = (
+  now: ApplicationSurvey,
+  { applications }: Pick<StopApplicationsTarget, 'applications'>,
+): StepProgress => {
   const notScaled = applications.filter(({ name }) => isApplicationScaledUp(now, name)).map(({ name }) => name)
   if (notScaled.length > 0)
     return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }

@@ -2,7 +2,6 @@
 // so a new one fails here until it has a case in vanished-causes.ts, or an exemption.
 import { describe, expect, it } from 'vitest'
 import { listPlaces, listRunbookOutlines } from '../../../src/cli/run/own-steps.ts'
-import { createDrillApprover } from '../../../src/engine/approval.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import type { Approver, RunResult } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
@@ -61,7 +60,8 @@ it('these tests have a case or an exemption for every recovery step that can do 
 type Timing = (incident: CurableIncident, step: string) => Promise<{ result: RunResult; after: RunEvent[] | null }>
 
 const PACE = { poll: seconds(2), heartbeat: seconds(60) }
-const APPROVE_ALL = createDrillApprover(true)
+/** An operator, because some steps accept no other approval. */
+const APPROVE_ALL: Approver = { ask: async ({ challenge }) => ({ approved: true, by: 'operator', answer: challenge }) }
 
 const removeCause = async (incident: CurableIncident, { clock }: Simulation): Promise<void> => {
   await incident.removeCause(clock)

@@ -2,7 +2,7 @@
 // `shop/deployment/billing`, or the Deployments of a namespace, as `shop/*`. This file also decides which Deployments
 // such a pattern leaves out.
 import { hostname } from 'node:os'
-import type { V1Container, V1Deployment, V1Pod } from '@kubernetes/client-node'
+import type { V1Container, V1Deployment, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
 import { getControllerRef } from '../resources.ts'
 import { isClusterWorkload } from './statefulsets.ts'
@@ -57,21 +57,27 @@ export const listOtherNamespaces = (names: readonly string[], ownNamespace: stri
 /** Returns an image's bare name, such as `kdr` for `registry.example:5000/tools/kdr:0.4.0`. */
 const getImageName = ({ image = '' }: V1Container): string => image.replace(/^.*\//, '').replace(/[:@].*$/, '')
 
-const getLabels = ({ metadata, spec }: V1Deployment): Readonly<Record<string, string>> => ({
+const getLabels = ({ metadata, spec }: V1Deployment | V1StatefulSet): Readonly<Record<string, string>> => ({
   ...spec?.template.metadata?.labels,
   ...metadata?.labels,
 })
 
-const listContainers = ({ spec }: V1Deployment): readonly V1Container[] => spec?.template.spec?.containers ?? []
+const listContainers = ({ spec }: V1Deployment | V1StatefulSet): readonly V1Container[] =>
+  spec?.template.spec?.containers ?? []
 
 /**
- * Returns whether a Deployment runs kdr. That includes the one of `ownPod`, in which this process runs, whatever its
- * image.
+ * Returns whether a workload runs kdr, or is one that kdr has created for itself. That includes the workload in which
+ * this process runs, whatever its image. `pods` are those of its namespace.
  */
-const isKdr = (deployment: V1Deployment, ownPod: V1Pod | undefined): boolean =>
-  getLabels(deployment)['app.kubernetes.io/name'] === 'kdr' ||
-  listContainers(deployment).some((each) => getImageName(each) === 'kdr' || each.command?.[0] === 'kdr') ||
-  (ownPod !== undefined && matchesObjectSelector(deployment.spec?.selector, ownPod.metadata?.labels ?? {}))
+export const isKdrWorkload = (workload: V1Deployment | V1StatefulSet, pods: readonly V1Pod[]): boolean => {
+  const labels = getLabels(workload)
+  const ownPod = pods.find(({ metadata }) => metadata?.name === hostname())
+  return (
+    [labels['app.kubernetes.io/name'], labels['app.kubernetes.io/managed-by']].includes('kdr') ||
+    listContainers(workload).some((each) => getImageName(each) === 'kdr' || each.command?.[0] === 'kdr') ||
+    (ownPod !== undefined && matchesObjectSelector(workload.spec?.selector, ownPod.metadata?.labels ?? {}))
+  )
+}
 
 const OPERATOR_NAME_PATTERN = /(?:^|-)(?:operator|controller-manager)$/
 const OPERATOR_LABELS = ['app.kubernetes.io/name', 'app.kubernetes.io/component', 'control-plane', 'strimzi.io/kind']
@@ -101,8 +107,7 @@ export const explainUnselected = (
   pods: readonly V1Pod[],
   selectors: RoleSelectors,
 ): string | null => {
-  const ownPod = pods.find(({ metadata }) => metadata?.name === hostname())
-  if (isKdr(deployment, ownPod)) return 'kdr itself'
+  if (isKdrWorkload(deployment, pods)) return 'kdr itself'
   if (isOperator(deployment)) return 'an operator'
   if (isClusterWorkload(deployment, selectors)) return 'a node of Kafka or ZooKeeper'
 

@@ -7,7 +7,7 @@ import {
   type V1Deployment,
   type V1Pod,
   type V1PodSpec,
-  type V1Service,
+  type V1StatefulSet,
   type V2HorizontalPodAutoscaler,
 } from '@kubernetes/client-node'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
@@ -17,17 +17,10 @@ import type { KafkaApplication } from '../../../model/rebuild.ts'
 import { deletesClaimsWhenScaled, formatRetainCommand } from '../claim-retention.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { getKubectlScope, type KubectlScope, SAVED_REPLICAS_ANNOTATION } from '../kubectl-commands.ts'
-import { listDnsTargets } from '../network/dial.ts'
 import { getDeclaredReplicas, getSpecVersion, nullIfNotFound } from '../objects.ts'
 import { combineManagingTools, detectDeployingTool, detectKnownOperator, toOwnerChainLink } from '../read/owners.ts'
 import { hasPodEnded } from '../read/pods.ts'
-import {
-  getPodRoles,
-  getTemplateRoles,
-  type KubeLabels,
-  matchesObjectSelector,
-  type RoleSelectors,
-} from '../read/roster.ts'
+import { getTemplateRoles, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
 import { getControllerRef, getResource, listResources } from '../resources.ts'
 import { listStrimziApplications } from '../strimzi/applications.ts'
 import {
@@ -36,7 +29,20 @@ import {
   type KubeWorkloadRef,
   updateKubeWorkload,
 } from '../workload-writes.ts'
-import { ALL_DEPLOYMENTS, explainUnselected, listOtherNamespaces, parseWorkloadName } from './application-names.ts'
+import {
+  ALL_DEPLOYMENTS,
+  explainUnselected,
+  isKdrWorkload,
+  listOtherNamespaces,
+  parseWorkloadName,
+} from './application-names.ts'
+import {
+  type ApplicationContext,
+  createAddressFinder,
+  listConfigMapNames,
+  listHostPorts,
+  listPodSettings,
+} from './cluster-addresses.ts'
 import { isClusterWorkload, type ScalableKubeWorkload } from './statefulsets.ts'
 
 // The next functions find the tools that would scale an application up again. A HorizontalPodAutoscaler alone would
@@ -77,7 +83,7 @@ const detectOperator = ({ object }: ScalableKubeWorkload): ManagingTool | null =
   }
 }
 
-const findScalingManager = (
+export const findScalingManager = (
   workload: ScalableKubeWorkload,
   scalers: readonly PodAutoscaler[],
   scope: KubectlScope,
@@ -94,100 +100,8 @@ const findScalingManager = (
   ])
 }
 
-const ADDRESS_PATTERN = /([A-Za-z0-9][\w.-]*):(\d{2,5})\b/g
-/** Ports of a service in front of brokers that no client of Kafka uses. */
-const NON_CLIENT_PORT_PATTERN = /jmx|metric|prom|jolokia|agent|health|http|admin|controller/i
-
-/** Lists the values of the variables, the command and the arguments of a pod's containers. */
-const listPodSettings = ({ initContainers = [], containers }: V1PodSpec): readonly string[] =>
-  [...initContainers, ...containers].flatMap(({ env = [], command = [], args = [] }) => [
-    ...env.flatMap(({ value }) => value ?? []),
-    ...command,
-    ...args,
-  ])
-
-const listConfigMapNames = ({ initContainers = [], containers, volumes = [] }: V1PodSpec): readonly string[] => {
-  const referenced = [...initContainers, ...containers].flatMap(({ env = [], envFrom = [] }) => [
-    ...env.map(({ valueFrom }) => valueFrom?.configMapKeyRef?.name),
-    ...envFrom.map(({ configMapRef }) => configMapRef?.name),
-  ])
-  const mounted = volumes.flatMap(({ configMap, projected }) => [
-    configMap?.name,
-    ...(projected?.sources ?? []).map((source) => source.configMap?.name),
-  ])
-  return [...new Set([...referenced, ...mounted].flatMap((name) => name ?? []))]
-}
-
-const isLabelSubset = (part: KubeLabels, whole: KubeLabels): boolean => {
-  const pairs = Object.entries(part)
-  return pairs.length > 0 && pairs.every(([key, value]) => whole[key] === value)
-}
-
-const hasClientPort = ({ spec }: V1Service, port: number): boolean => {
-  const ports = spec?.ports ?? []
-  return (
-    ports.length === 0 || ports.some((each) => each.port === port && !NON_CLIENT_PORT_PATTERN.test(each.name ?? ''))
-  )
-}
-
-interface BrokerPodLabels {
-  /** Labels of the brokers' pods, from the templates of their workloads. */
-  readonly labels: readonly KubeLabels[]
-  readonly selectors: RoleSelectors
-}
-
-/**
- * Returns a function that finds the first address of this cluster in a pod's settings, or null. It reads the pod's
- * ConfigMaps only if the pod itself has no such address.
- */
-const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPodLabels, signal: AbortSignal) => {
-  const { namespace } = client
-  const isBrokerByService = new Map<string, Promise<boolean>>()
-
-  const isBrokerService = async (name: string, port: number): Promise<boolean> => {
-    const service = await nullIfNotFound(getResource(client, 'services', name, signal))
-    const selector = service?.spec?.selector ?? {}
-    const selectsBrokers =
-      labels.some((each) => isLabelSubset(selector, each)) ||
-      getPodRoles(selector, undefined, selectors).includes('broker')
-    return service !== null && selectsBrokers && hasClientPort(service, port)
-  }
-
-  const isClusterAddress = async (host: string, port: number): Promise<boolean> => {
-    for (const target of listDnsTargets(host, namespace)) {
-      if (target.kind === 'address') continue
-      const name = target.kind === 'pod' ? target.subdomain : target.service
-      if (name === null || target.namespace !== namespace) continue
-      const key = `${name}:${port}`
-      const isBroker = isBrokerByService.get(key) ?? isBrokerService(name, port)
-      isBrokerByService.set(key, isBroker)
-      if (await isBroker) return true
-    }
-    return false
-  }
-
-  const findAddress = async (texts: readonly string[]): Promise<string | null> => {
-    const addresses = new Set(
-      texts.flatMap((text) => Array.from(text.matchAll(ADDRESS_PATTERN), ([address]) => address)),
-    )
-    for (const address of addresses) {
-      const colon = address.lastIndexOf(':')
-      if (await isClusterAddress(address.slice(0, colon), Number(address.slice(colon + 1)))) return address
-    }
-    return null
-  }
-
-  return async (spec: V1PodSpec): Promise<string | null> => {
-    const direct = await findAddress(listPodSettings(spec))
-    if (direct !== null) return direct
-    for (const name of listConfigMapNames(spec)) {
-      const configMap = await nullIfNotFound(getResource(client, 'configmaps', name, signal))
-      const address = await findAddress(Object.values(configMap?.data ?? {}))
-      if (address !== null) return address
-    }
-    return null
-  }
-}
+/** Names the cluster's namespace on a workload of another one, while kdr keeps that workload stopped. */
+export const STOPPED_FOR_ANNOTATION = 'kdr.dev/stopped-for'
 
 export const getSavedReplicas = ({ metadata }: KubeWorkloadObject): number | null => {
   const count = Number(metadata?.annotations?.[SAVED_REPLICAS_ANNOTATION])
@@ -202,8 +116,8 @@ const isWorkloadSwitchedOff = ({ object }: ScalableKubeWorkload): boolean =>
  * Returns whether a workload belongs to a Strimzi Kafka resource, as its entity operator, exporter and Cruise Control
  * do.
  */
-const isPartOfKafka = ({ object }: ScalableKubeWorkload): boolean =>
-  object.metadata?.labels?.['strimzi.io/kind'] === 'Kafka'
+export const isPartOfKafka = ({ metadata }: KubeWorkloadObject): boolean =>
+  metadata?.labels?.['strimzi.io/kind'] === 'Kafka'
 
 /** The Deployments and StatefulSets (`all`) of one namespace, with its pods and autoscalers. */
 interface NamespaceWorkloads {
@@ -265,6 +179,8 @@ const toKubeApplication = (
     findScalingManager(workload, scalers, getKubectlScope(client)),
     'labels, annotations, owner references and autoscalers',
   ),
+  // kdr never stops its own pods, even if the configuration names them.
+  ...(isKdrWorkload(workload.object, pods) && { isUnscalable: true as const }),
   ...(workload.kind === 'StatefulSet' &&
     deletesClaimsWhenScaled(workload.object) && {
       retainCommand: formatRetainCommand(client, workload.object.metadata?.name ?? ''),
@@ -272,6 +188,9 @@ const toKubeApplication = (
 })
 
 const SERVICE_ROLES = ['schema-registry', 'connect'] as const
+
+const findServiceRole = ({ object }: ScalableKubeWorkload, selectors: RoleSelectors) =>
+  SERVICE_ROLES.find((role) => getTemplateRoles(object, selectors).includes(role))
 
 /** Returns a workload's name in the form that `kubectl get` takes. */
 const formatWorkloadName = ({ kind, object }: ScalableKubeWorkload): string =>
@@ -337,43 +256,66 @@ const findNamedWorkloads = async (
   return found
 }
 
+/** Reads single workloads by their names, in any namespace. Unknown names are omitted. Throws `forbidden`. */
+export const readNamedApplications = async (
+  { client, selectors }: ApplicationContext,
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly KafkaApplication[]> => {
+  const isOwn = (name: string) => parseWorkloadName(name, client.namespace)?.namespace === client.namespace
+  const ownSpace = names.some(isOwn)
+    ? await readNamespaceWorkloads(client, true, signal)
+    : { client, all: [], pods: [], scalers: [] }
+  return Array.from(await findNamedWorkloads(ownSpace, names, selectors, signal), ([workload, { space, name }]) => {
+    const role = findServiceRole(workload, selectors) ?? 'application'
+    return toKubeApplication(space, workload, { name, role, because: 'the operator has named it' })
+  })
+}
+
 /**
- * Returns the applications that use the cluster. Throws `forbidden` if kdr may not list workloads, or may not read a
- * Service or ConfigMap.
+ * Returns the applications that a rebuild stops by itself. Throws `forbidden` if kdr may not list workloads, or may not
+ * read a Service or ConfigMap.
  */
 export const listKubeApplications = async (
-  client: KubeClient,
-  selectors: RoleSelectors,
+  context: ApplicationContext,
   configuredNames: readonly string[],
   signal: AbortSignal,
 ): Promise<readonly KafkaApplication[]> => {
+  const { client, selectors } = context
   const ownSpace = await readNamespaceWorkloads(client, true, signal)
   const configured = await findNamedWorkloads(ownSpace, configuredNames, selectors, signal)
 
-  const brokers = ownSpace.all.filter(({ object }) => getTemplateRoles(object, selectors).includes('broker'))
-  const labels = brokers.map(({ object }) => object.spec?.template.metadata?.labels ?? {})
-  const findAddress = createAddressFinder(client, { labels, selectors }, signal)
+  const objects = ownSpace.all.map(({ object }) => object as V1StatefulSet)
+  const findFirst = createAddressFinder(context, objects, [], signal)
+  /** Reads the pod's ConfigMaps only if the pod itself has no address of the cluster. */
+  const findAddress = async (spec: V1PodSpec | undefined): Promise<string | null> => {
+    let address = await findFirst(listHostPorts(listPodSettings(spec)), client.namespace)
+    for (const name of listConfigMapNames(spec)) {
+      if (address !== null) break
+      const configMap = await nullIfNotFound(getResource(client, 'configmaps', name, signal))
+      address = await findFirst(listHostPorts(Object.values(configMap?.data ?? {})), client.namespace)
+    }
+    return address
+  }
 
   const candidates = ownSpace.all.filter(
     (each) =>
       !configured.has(each) &&
       !isClusterWorkload(each.object, selectors) &&
       !isWorkloadSwitchedOff(each) &&
-      !isPartOfKafka(each),
+      !isPartOfKafka(each.object),
   )
-  const findServiceRole = ({ object }: ScalableKubeWorkload) =>
-    SERVICE_ROLES.find((role) => getTemplateRoles(object, selectors).includes(role))
 
   const detected = candidates.map(async (workload): Promise<readonly KafkaApplication[]> => {
     const name = formatWorkloadName(workload)
-    const role = findServiceRole(workload)
+    const role = findServiceRole(workload, selectors)
     if (role !== undefined)
       return [toKubeApplication(ownSpace, workload, { name, role, because: 'it keeps its data in Kafka' })]
     if (getSavedReplicas(workload.object) !== null)
       return [toKubeApplication(ownSpace, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
-    const spec = workload.object.spec?.template.spec
-    // If the configuration names applications, kdr does not look for further ones by their settings.
-    const address = configuredNames.length > 0 || spec === undefined ? null : await findAddress(spec)
+    // If the configuration names applications, kdr stops no others by itself. other-applications.ts lists them.
+    if (configuredNames.length > 0 || isKdrWorkload(workload.object, ownSpace.pods)) return []
+    const address = await findAddress(workload.object.spec?.template.spec)
     return address === null
       ? []
       : [toKubeApplication(ownSpace, workload, { name, role: 'application', because: `its settings name ${address}` })]
@@ -382,7 +324,7 @@ export const listKubeApplications = async (
   const configuredApplications = [...configured].map(([workload, { space, name, selectedBy }]) => ({
     ...toKubeApplication(space, workload, {
       name,
-      role: findServiceRole(workload) ?? 'application',
+      role: findServiceRole(workload, selectors) ?? 'application',
       because: `the configuration names ${selectedBy?.pattern ?? 'it'}`,
     }),
     ...(selectedBy && { selectedBy }),
@@ -468,24 +410,30 @@ const scaleApplication = async (
 }
 
 /** Scales to 0 and records the former replicas. A workload that was already at 0 is left unchanged. */
-const HOLD_AT_ZERO: KubeScaleChange = {
+const holdAtZero = (ownNamespace: string): KubeScaleChange => ({
   replicas: 0,
   annotate: (current) => {
     const count = getSavedReplicas(current) ?? current.spec?.replicas ?? 1
-    return count === 0 ? null : { [SAVED_REPLICAS_ANNOTATION]: String(count) }
+    if (count === 0) return null
+    const isElsewhere = (current.metadata?.namespace ?? ownNamespace) !== ownNamespace
+    return {
+      [SAVED_REPLICAS_ANNOTATION]: String(count),
+      ...(isElsewhere && { [STOPPED_FOR_ANNOTATION]: ownNamespace }),
+    }
   },
-}
+})
+
+const WITHOUT_MARKS = { [SAVED_REPLICAS_ANNOTATION]: null, [STOPPED_FOR_ANNOTATION]: null }
 
 export const holdKubeApplication = (
   client: KubeClient,
   application: KubeApplicationRef,
   signal: AbortSignal,
-): Promise<void> => scaleApplication(client, application, HOLD_AT_ZERO, signal)
+): Promise<void> => scaleApplication(client, application, holdAtZero(client.namespace), signal)
 
 export const releaseKubeApplication = (
   client: KubeClient,
   application: KubeApplicationRef,
   replicas: number,
   signal: AbortSignal,
-): Promise<void> =>
-  scaleApplication(client, application, { replicas, annotate: () => ({ [SAVED_REPLICAS_ANNOTATION]: null }) }, signal)
+): Promise<void> => scaleApplication(client, application, { replicas, annotate: () => WITHOUT_MARKS }, signal)

@@ -16,13 +16,13 @@ import { STRIMZI_CLUSTER_LABEL } from '../strimzi/resources.ts'
 import { isBackupOfNamespace, listBackupReads, listSavedObjects, saveStrimziDeployment } from '../strimzi/save.ts'
 import { readStrimziSupport } from '../strimzi/version.ts'
 import { listStrimziVolumes } from '../strimzi/volumes.ts'
-import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
 import { badDeploymentError, readKubeManifests } from './manifests.ts'
 import { createMissingObjects, findManifest } from './missing-objects.ts'
 import { createMissingSets, planMissingSets } from './missing-sets.ts'
 import { isNamespaceLost, readNamespace } from './namespaces.ts'
 import { findKubeObstacles } from './obstacles.ts'
+import { openKubeApplications } from './open-applications.ts'
 import { type KubeRebuildContext, planKubeRebuild } from './plan.ts'
 
 export interface KubeRebuild {
@@ -70,6 +70,7 @@ export const openKubeRebuild = (
   context: KubeRebuildContext,
   inspector: PodInspector,
   deployment: readonly string[] = [],
+  configuredApplications: readonly string[] = [],
 ): KubeRebuild => {
   const { client, selectors } = context
   const { namespace: name } = client
@@ -77,6 +78,7 @@ export const openKubeRebuild = (
   // `mayBeLost`.
   let source: SavedDeploymentSource | null = null
   let mayBeLost = false
+  const applications = openKubeApplications(context, configuredApplications, () => source)
 
   /** Whether volumes have outlived the namespace, so that any recovery of nodes creates it. */
   const hasKeptNodes = async (signal: AbortSignal): Promise<boolean> =>
@@ -96,7 +98,7 @@ export const openKubeRebuild = (
       return namespace.metadata?.annotations?.[IDENTITY_ANNOTATION] ?? namespace.metadata?.uid
     },
     reader: {
-      applications: (named, signal) => listKubeApplications(client, selectors, named, signal),
+      ...applications.reader,
       unusedVolumes: async (signal) =>
         listStrimziVolumes(client, await listUnboundVolumes(client, selectors, signal), source, signal),
       plan: async (files, signal) => {
@@ -125,8 +127,7 @@ export const openKubeRebuild = (
       },
     },
     writer: {
-      hold: (application, signal) => holdKubeApplication(client, application, signal),
-      release: (application, replicas, signal) => releaseKubeApplication(client, application, replicas, signal),
+      ...applications.writer,
       createMissing: (objects, signal) => createMissingObjects(client, deployment, objects, signal),
       createMissingSets: (request, signal) => createMissingSets(context, deployment, request, signal),
       deploy: (files, request, signal) =>

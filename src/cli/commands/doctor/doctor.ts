@@ -11,6 +11,7 @@ import { loadTextStyle, printLines, type TextStyle, wrapText } from '../../outpu
 import { checkRebuildLogin } from '../../run/rebuild-login.ts'
 import type { Terminal } from '../../terminal.ts'
 import { surveyAllAspects, withWorld } from '../../wiring/world.ts'
+import { checkOtherApplications } from './applications.ts'
 import { checkRebuildInputs } from './backups.ts'
 import { checkClusterAccess } from './cluster.ts'
 import { checkRebuildPlan } from './deployment.ts'
@@ -51,6 +52,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
         ...(await checkJobPermissions(invocation, world)),
         ...(await checkRebuildInputs(invocation, world, survey.clusterId)),
         ...(await checkRebuildPlan(world, survey, signal)),
+        ...(await checkOtherApplications(world, survey, signal)),
         ...toRebuildLoginFindings(await checkRebuildLogin(invocation, world, survey), world.settings),
       ]
       return { cluster: world.name, findings: [...findings, ...blameUnreachableBrokers(clusterFindings, survey)] }

@@ -45,8 +45,8 @@ const asked = (need: Parameters<typeof listRequiredRbacVerbs>[0]): readonly stri
 describe('the RBAC roles in deploy/', () => {
   it('grants exactly the permissions for diagnosing in rbac-read-only.yaml', () =>
     expect(granted('rbac-read-only.yaml')).toEqual(asked('look')))
-  it('grants exactly the permissions for recovery in rbac-recovery.yaml, plus optional ones for the disk pod', () => {
-    const optional = ['limitranges', 'services', 'daemonsets.apps', 'replicasets.apps'].map(
+  it('grants exactly the permissions for recovery in rbac-recovery.yaml, plus optional ones for the disk pod and the search', () => {
+    const optional = ['limitranges', 'services', 'daemonsets.apps', 'replicasets.apps', 'cronjobs.batch'].map(
       (each) => `Role: list ${each}`,
     )
     expect(granted('rbac-recovery.yaml')).toEqual(

@@ -196,6 +196,10 @@ export interface RunningGroup {
   readonly group: string
   /** The members of the group, each described like `billing-1 on 10.0.0.7`. */
   readonly clients: readonly string[]
+  /** The IP addresses of the members, as the broker sees them. */
+  readonly addresses?: readonly string[]
+  /** The workloads behind those addresses, such as `shop/deployment/billing`, as far as a survey has found them. */
+  readonly workloads?: readonly string[]
   /** The topics that the group subscribes to, even missing ones. null if it is rebalancing or may not be described. */
   readonly topics: readonly string[] | null
   /** Subscriptions by a regular expression that the broker resolves (KIP-848). */

@@ -2,7 +2,13 @@
 // watches whether the log end offsets move, and looks for open transactions.
 import { inChunks, unique } from '../collections.ts'
 import { unlessAborted } from '../errors.ts'
-import { type ClusterContents, hasLoadModeConfigs, type RunningClients, type WrittenTopic } from '../model/contents.ts'
+import {
+  type ClusterContents,
+  hasLoadModeConfigs,
+  type RunningClients,
+  type RunningGroup,
+  type WrittenTopic,
+} from '../model/contents.ts'
 import { formatPartition } from '../model/partitions.ts'
 import type { TopicPartition } from '../ports/kafka.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -12,7 +18,7 @@ import { LIST_OFFSETS_CHUNK_SIZE } from './replica-details.ts'
 /** How long kdr watches the end offsets. This is long enough for a producer that writes once a second. */
 const WATCH_PRODUCERS_MS: Millis = 1500
 
-type ClientPorts = Pick<ReadPorts, 'kafka' | 'backup' | 'clock'>
+type ClientPorts = Pick<ReadPorts, 'kafka' | 'backup' | 'clock' | 'platform'>
 type WatchedPartition = TopicPartition & { readonly end: bigint }
 
 /**
@@ -111,15 +117,45 @@ const findWrittenTopics = async (
   return { written, unwatched: await listUnwatchedTopics(ports, unread, signal) }
 }
 
-/** Reads the running groups and producers. `contents` must have been read just now, and only its topics are watched. */
+const WORKLOAD_LOOKUP_TIMEOUT_MS: Millis = 5000
+/** Each address takes a request. The members of a group usually belong to one workload. */
+const MAX_ADDRESSES_PER_GROUP = 10
+
+/** Adds its workloads to each group that may read one of the topics. Kafka shows no address of a producer. */
+const addWorkloads = async (
+  { platform, clock }: ClientPorts,
+  groups: readonly RunningGroup[],
+  wanted: readonly string[],
+  timeout: Millis,
+  signal: AbortSignal,
+): Promise<readonly RunningGroup[]> => {
+  const access = platform.rebuild?.others
+  const mayRead = ({ topics, patterns }: RunningGroup) =>
+    topics === null || patterns.length > 0 || topics.some((topic) => wanted.includes(topic))
+  const asked = groups.filter(mayRead).flatMap(({ addresses = [] }) => addresses.slice(0, MAX_ADDRESSES_PER_GROUP))
+  if (access === undefined || wanted.length === 0 || asked.length === 0) return groups
+
+  const names = await access.findByAddress(unique(asked), clock.deadline(timeout, signal))
+  return groups.map((each) => ({
+    ...each,
+    workloads: unique((each.addresses ?? []).flatMap((address) => names.get(address) ?? [])).toSorted(),
+  }))
+}
+
+/**
+ * Reads the running groups and producers. `contents` must have been read just now, and only its topics are watched.
+ * The consumers of the `named` topics get their workloads.
+ */
 export const readRunningClients = async (
   ports: ClientPorts,
   contents: ClusterContents,
   timeLeft: Millis,
   signal: AbortSignal,
+  named: readonly string[] = [],
 ): Promise<RunningClients> => {
+  const lookupTimeout = Math.min(WORKLOAD_LOOKUP_TIMEOUT_MS, Math.max(0, Math.floor(timeLeft / 2)))
   const [groups, producers] = await Promise.all([
-    ports.backup.runningGroups(signal),
+    ports.backup.runningGroups(signal).then((all) => addWorkloads(ports, all, named, lookupTimeout, signal)),
     findWrittenTopics(ports, contents, timeLeft, signal),
   ])
   return { groups, ...producers }

@@ -161,7 +161,7 @@ const readContentAspects = async (
       const contentsRead = await pendingContents
       return contentsRead.known
         ? ask('ListGroups, ListOffsets', (signal) =>
-            readRunningClients(ports, contentsRead.value, context.timeLeft('last'), signal),
+            readRunningClients(ports, contentsRead.value, context.timeLeft('last'), signal, topics ?? []),
           )
         : contentsRead
     }),

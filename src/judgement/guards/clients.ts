@@ -41,8 +41,9 @@ const listMatches = (pattern: string, topics: readonly string[]): readonly strin
   }
 }
 
-const describeGroup = ({ group, clients }: RunningGroup, topics: readonly string[]): string => {
-  const members = clients.length === 0 ? '' : ` (${joinTruncated(clients, 2)})`
+const describeGroup = ({ group, clients, workloads = [] }: RunningGroup, topics: readonly string[]): string => {
+  const behind = workloads.length === 0 ? '' : `; in ${workloads.join(', ')}`
+  const members = clients.length === 0 ? '' : ` (${joinTruncated(clients, 2)}${behind})`
   return `group ${group}${members} ${topics.length === 0 ? 'is running' : `reads ${joinTruncated(topics, 3)}`}`
 }
 

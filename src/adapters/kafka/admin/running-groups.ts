@@ -38,6 +38,7 @@ const toRunningGroup = ({ id, protocolType }: ListedGroup, described: GroupMembe
   return {
     group: id,
     clients: unique(members.map(({ clientId, host }) => `${clientId} on ${host.replace(/^\//, '')}`)),
+    addresses: unique(members.map(({ host }) => host.replace(/^\//, ''))),
     topics: isHidden ? null : unique(members.flatMap(({ topics }) => topics ?? [])),
     patterns: unique(members.flatMap(({ pattern }) => pattern || [])),
   }

@@ -43,6 +43,11 @@ describe('running-clients for a topic', () => {
       withGroup({ topics: ['orders'], clients: ['app-1'] }),
       'CLIENTS change(): group billing (app-1) reads orders*-> stop the consumers of billing, then*session timeout',
     ],
+    [
+      'a subscriber in a known workload',
+      withGroup({ topics: ['orders'], clients: ['app-1'], workloads: ['shop/deployment/billing'] }),
+      'CLIENTS change(): group billing (app-1; in shop/deployment/billing) reads orders',
+    ],
     ['a matching pattern', withGroup({ patterns: ['ord.*'] }), 'CLIENTS change(): group billing reads orders'],
     [
       'a rebalancing group with offsets in the topic',

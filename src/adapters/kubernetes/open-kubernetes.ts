@@ -161,7 +161,7 @@ const createKubeReader = (
 ): Omit<PlatformReader, 'dial' | 'close'> => {
   const { namespace } = client
   const selectors = settings.roleSelectors
-  const finder = openObjectFinder(client, settings.deployment)
+  const finder = openObjectFinder(client, selectors.readManifests)
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
 
   const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {

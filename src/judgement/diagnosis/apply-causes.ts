@@ -8,9 +8,17 @@
 
 import { compact } from '../../collections.ts'
 import { advise, joinAdvice, type Message, spellCommands } from '../../model/advice.ts'
-import { isNodeDown } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, isQuorumOnly } from '../../model/node.ts'
 import { NO_RECOVERY, nameRecovery, type Recovery } from '../../model/recovery.ts'
-import { type Diagnosis, findNodeByName, type Incident, type Survey, withDiagnosisReason } from '../../model/survey.ts'
+import {
+  type Diagnosis,
+  findBrokerNode,
+  findNodeByName,
+  type Incident,
+  needsServerRepair,
+  type Survey,
+  withDiagnosisReason,
+} from '../../model/survey.ts'
 import { adviseLateRollback, describeFailingStarts, findBadRollout, listOldRevisionNodes } from '../brokers/rollouts.ts'
 import { hasQuorum } from '../brokers/status.ts'
 import { describeMixedVersions } from '../brokers/versions.ts'
@@ -62,21 +70,29 @@ const findKraftOnZooKeeperCause: CauseFinder = ({ survey }, { verdict }) => {
   return { subject: 'the version of Kafka', because: obstacle.because, cure: obstacle.cure, blocksRecovery: true }
 }
 
-/**
- * A missing object comes before the recovery of a node that it keeps down, and after any other. If an empty disk could
- * take the place of a lost quorum, its pod is better off waiting.
- */
-const findMissingObjectCause: CauseFinder = ({ survey }, { verdict, recovery, instead }) => {
+/** Whether objects that keep these nodes down come before the advice of the diagnosis. */
+const comesFirst = (survey: Survey, diagnosis: Diagnosis, keptDown: readonly ClusterNode[], canCreate: boolean) => {
+  const { recovery, instead, brokers } = diagnosis
+  if (keptDown.length === 0) return recovery === null && (canCreate || instead === null)
+  const servers = keptDown.filter((node) => node.roles.includes('broker') || isQuorumOnly(node))
+  if (servers.length === 0) return !needsServerRepair(diagnosis)
+  // An empty disk could take the place of a lost quorum, so its pod is better off waiting.
+  if (!hasQuorum(survey) && servers.some(hasEmptyDisk)) return false
+  if (canCreate || recovery === null) return true
+  // A repair by hand must not hold up the recovery of other nodes.
+  if (recovery.scenario === 'zookeeper') return servers.some(({ roles }) => roles.join() !== 'broker')
+  return brokers.every((id) => servers.some((node) => node === findBrokerNode(survey, id)))
+}
+
+const findMissingObjectCause: CauseFinder = ({ survey }, diagnosis) => {
+  const { verdict } = diagnosis
   const missing = verdict === 'complete-loss' ? [] : listMissingObjects(survey)
   const [first] = missing
   if (first === undefined) return null
   const keptDown = missing.flatMap((each) => each.keptDown)
   const inTurn = keptDown.length === 0 ? missing : missing.filter((each) => each.keptDown.length > 0)
   const canCreate = inTurn.some(({ isInDeployment }) => isInDeployment)
-  const isFirst =
-    keptDown.length > 0
-      ? hasQuorum(survey) || !keptDown.some(hasEmptyDisk)
-      : recovery === null && (canCreate || instead === null)
+  const isFirst = comesFirst(survey, diagnosis, keptDown, canCreate)
   const creation = { scenario: MISSING_OBJECTS_SCENARIO, broker: null, ifNeeded: true, cluster: survey.target.cluster }
   return {
     subject: nameObject(first),

@@ -107,6 +107,12 @@ const findCrashLoop = (node: ClusterNode, hasLoggedCause: boolean): DowntimeReas
   }
 }
 
+/** An autoscaler may still place the pod, so this has no cure yet. */
+const findSchedulingDelay = ({ waiting }: ClusterNode): DowntimeReason | null =>
+  waiting.known && waiting.value?.reason === 'Scheduling'
+    ? { kind: 'scheduling', because: `it is not scheduled yet: ${waiting.value.message}`, advice: null }
+    : null
+
 const isVoter = ({ roles }: ClusterNode): boolean => roles.includes('controller') || roles.includes('zookeeper')
 
 /** Whether voters are down and the quorum is lost. Every broker then logs that it cannot reach the quorum. */
@@ -131,7 +137,7 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
     findCutOff(now, broker),
     findCrashLoop(node, findExitCause(node) !== undefined),
     logged?.because !== classified?.because && logged,
-    classified ?? findQuorumDifference(now, node, broker),
+    classified ?? findSchedulingDelay(node) ?? findQuorumDifference(now, node, broker),
     lockOut && { kind: 'tight-limit', ...lockOut },
     repeated !== null && {
       kind: 'repeated-error',

@@ -140,6 +140,18 @@ it.each([{ object: SERVICE }, BROKER_WAITS])(
   },
 )
 
+it('does not hold up the recovery of another broker for an object that it cannot create', async () => {
+  const object = { ...CONFIG_MAP, isInDeployment: false }
+  const faults = [
+    ['stop-broker', 2],
+    ['kill-broker', 3],
+  ] as const
+  expect(await diagnose({ object, faults, waits: ({ id }) => id.known && id.value === 2 })).toMatchObject({
+    because: expect.stringContaining('ConfigMap env does not exist'),
+    recovery: { scenario: 'multi-broker' },
+  })
+})
+
 it('creates nothing under Argo CD', async () => {
   const owner = asKnown({ name: 'Argo CD', reconciles: 'spec' as const, instead: 'sync it', pause: 'pause it' })
   expect(await recover({ object: SERVICE, facts: { owner } })).toMatchObject({

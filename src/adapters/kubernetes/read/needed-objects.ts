@@ -2,13 +2,12 @@
 // ServiceAccount of its pod. Only "not found" proves that, from the API server or from the pod's own events.
 import type { CoreV1Event, V1PodSpec, V1Service } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
-import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
+import { errorMessage, KdrError } from '../../../errors.ts'
 import { isKnownAs, type Known, known, unknown, valueOrSafeChoice } from '../../../model/known.ts'
 import type { MissingObject, WaitingReason } from '../../../model/node.ts'
 import type { PlatformObject } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
 import { type KubeManifest, nullIfNotFound } from '../objects.ts'
-import { readKubeManifests } from '../rebuild/manifests.ts'
 import { findManifest } from '../rebuild/missing-objects.ts'
 import { getResource } from '../resources.ts'
 import { type ExpectedPod, getPodTemplate } from './roster.ts'
@@ -176,23 +175,12 @@ export const isMistakeOfRollout = ({ missing }: PodNeeds, earlier: V1PodSpec | u
   return earlier !== undefined && missing.length > 0 && missing.every((each) => !each.isInDeployment && isNew(each))
 }
 
-/** Opens the search for missing objects. Files that kdr cannot read count as no deployment; `kdr doctor` names them. */
-export const openObjectFinder = (client: KubeClient, deployment: readonly string[] = []) => {
-  let manifests: readonly KubeManifest[] | undefined
+export const openObjectFinder = (client: KubeClient, readManifests: () => readonly KubeManifest[]) => {
   let search: ObjectSearch | undefined
-  const readManifests = (): readonly KubeManifest[] => {
-    try {
-      return readKubeManifests(deployment, client.namespace)
-    } catch (error) {
-      if (hasCode(error, 'bad-deployment')) return []
-      throw error
-    }
-  }
   return {
     /** Begins the search of a new reading of the nodes. */
     begin: (roster: readonly ExpectedPod[]): ObjectSearch => {
-      manifests ??= readManifests()
-      search = createSearch(client, manifests, roster)
+      search = createSearch(client, readManifests(), roster)
       return search
     },
     /** Checks advertised names, against the last reading of the nodes. */

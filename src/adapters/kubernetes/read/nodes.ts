@@ -445,7 +445,7 @@ export const readPodNodes = async (
   signal: AbortSignal,
   target: Pick<KubeconfigChoice, 'context' | 'kubeconfig'> = { context: null, kubeconfig: null },
   onRoster?: (roster: readonly ExpectedPod[]) => void,
-  finder = openObjectFinder(client),
+  finder = openObjectFinder(client, selectors.readManifests),
 ) => {
   const snapshot = await takeKubeSnapshot(client, signal)
   const kubectl: NamespacedKubectl = (command, namespace = client.namespace) =>

@@ -289,7 +289,13 @@ export const explainPodWaiting = (
         !['Bound', 'Pending', 'Unknown'].includes(phase) ||
         valueForDisplay(findKubeNodeProblem(known(node, source), snapshot.nodes), null) !== null,
     )
-    return known(!isStuck && mayGetScheduled(pod, events, now) ? { ...waiting, reason: 'Scheduling' } : waiting, source)
+    if (isStuck || !mayGetScheduled(pod, events, now)) return known(waiting, source)
+    // The screen may cut the scheduler's long message, so the Kubernetes nodes come first.
+    const message =
+      waiting.reason === 'Unschedulable'
+        ? [...listKubeNodeProblems(snapshot.nodes), unschedulable].join('; ')
+        : waiting.message
+    return known({ reason: 'Scheduling', message }, source)
   }
 
   const statusReason = getPodWaitReason(pod)

@@ -85,10 +85,11 @@ const findCordonRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): Ma
   if (kubeNode === undefined) return null
 
   const name = kubeNode.metadata?.name ?? ''
-  const where = pinnedTo ? `the volume of ${entry.name} is on` : `${entry.name} fits on no Kubernetes node but perhaps`
   return {
     cause: 'cordon',
-    because: `${where} ${name}, which is ${describeCordon(kubeNode)}`,
+    because: pinnedTo
+      ? `the volume of ${entry.name} is on ${name}, which is ${describeCordon(kubeNode)}`
+      : `${entry.name} cannot be scheduled while ${name} is ${describeCordon(kubeNode)}`,
     advice: `find out why ${name} was cordoned. If its maintenance is over, uncordon it`,
     command: kubectl(`uncordon ${shellQuote(name)}`, 'cluster'),
   }

@@ -4,6 +4,7 @@ import { findLastingObstacle } from '../../../../src/judgement/starts/pod-obstac
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { asWaitingCode, type ClusterNode } from '../../../../src/model/node.ts'
 import { findNodeByName } from '../../../../src/model/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import { asKnown, changeNode, makeHealthySurvey } from '../../../helpers/survey.ts'
 
 const makeWaitingController = (reason: string, message: string, isRefused = false) => {
@@ -32,4 +33,9 @@ it.each([
 ])('sees no obstacle in %s, which passes by itself', (reason, message) => {
   const { now, node } = makeWaitingController(reason, message)
   expect(findLastingObstacle(now, node)).toBeNull()
+})
+
+it('names a cordon while an autoscaler may still place the pod', () => {
+  const { now } = makeWaitingController('Scheduling', 'node3: cordoned')
+  expect(spellCommands(diagnoseCluster(now).because)).toContain('it is not scheduled yet: node3: cordoned')
 })

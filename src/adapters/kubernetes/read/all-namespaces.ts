@@ -21,7 +21,7 @@ const API_VERSIONS = {
   cronjobs: 'batch/v1',
   horizontalpodautoscalers: 'autoscaling/v2',
 } as const
-export type SearchedResource = keyof typeof API_VERSIONS
+type SearchedResource = keyof typeof API_VERSIONS
 
 export const PARALLEL_SEARCH_REQUESTS = 8
 const MAX_NAMED_NAMESPACES = 20

@@ -580,7 +580,7 @@ const actOnce = async (
     // After a timeout the request may still take effect, so the result is unknown even if nothing shows yet.
     const kind = state === 'not-started' && !limit.aborted ? 'failed' : 'unknown'
     if (!worked) throw wrapStepError(kind, `${message}; ${fatalReason ?? detail}`, error)
-    journal.note(`${message}; but the live system shows the state ${state}: ${detail}`)
+    journal.note(`${message}; but the change is ${state === 'done' ? 'done' : 'under way'}: ${detail}`)
   }
 
   const receipt =

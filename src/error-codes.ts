@@ -27,6 +27,7 @@ type OwnErrorCode =
   | 'library-missing' | 'lock-renewed-late' | 'partly-done' | 'quota-waited'
   | 'log-unreadable' | 'login-failed' | 'malformed-answer' | 'maven-missing' | 'member-changed' | 'member-not-running'
   | 'member-unknown' | 'metadata-record-unknown' | 'needs-tls' | 'no-bookmarks' | 'no-bootstrap' | 'no-broker-answered'
+  | 'namespace-deleted'
   | 'no-cluster' | 'no-contacts' | 'no-controller' | 'no-coordinator' | 'no-deployment' | 'no-free-ports'
   | 'no-kafka-login' | 'no-kafka-user' | 'no-kerberos' | 'no-key' | 'no-kubeconfig' | 'no-leader' | 'no-pair'
   | 'no-plan' | 'no-platform' | 'no-quorum-leader' | 'no-registry' | 'no-result' | 'no-room' | 'no-start-ordinals'

@@ -121,7 +121,7 @@ export const SCHEDULE = [
   {
     when: 'ci',
     tier: 'kubernetes',
-    files: ['kubernetes/(recovery|permissions|routes|kubeconfig|manifests|image|readiness)'],
+    files: ['kubernetes/(recovery|keep-volumes|permissions|routes|kubeconfig|manifests|image|readiness)'],
   },
   { when: 'ci', tier: 'pages', files: ['pages/*'] },
 

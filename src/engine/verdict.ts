@@ -224,6 +224,14 @@ export const judgeCompletedRun = (context: RunContext): JudgedRun => {
     const detail = `skipped ${listSkippedTasks(context).join('; ')}`
     return unverified(detail, `the recovery is not verified: ${detail}`)
   }
+  const prepared = deps.scenario.preparesRecovery?.(deps.options)
+  if (prepared !== undefined) {
+    const verdict = { cause: 'prepared', detail: prepared.result } as const
+    return judgeHaltedRun(
+      context,
+      new RunHalt(prepared.result, 'unverified', 'backupIncomplete', prepared.next, verdict),
+    )
+  }
   // A resume could move nothing more, so this run is final.
   if (collectFindings(context).followUps?.some(({ kind }) => kind === 'repair-slow-broker')) {
     const verdict = { cause: 'slow-writes', detail: null } as const

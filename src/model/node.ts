@@ -316,7 +316,7 @@ export type WaitingCode =
   | 'Attaching' | 'ContainerCreating' | 'CrashLoopBackOff' | 'DirectoryInUse' | 'Masked' | 'NoContainer' | 'NodeLost'
   | 'NoNetwork' | 'NoPermission' | 'NotCreated' | 'PersistentVolumeClaim' | 'PortInUse' | 'ReadOnly' | 'Removing'
   | 'Restarting' | 'ScaledDown' | 'Scheduling' | 'StartError' | 'Terminating' | 'Unschedulable' | 'VolumeLost'
-  | 'DiskStalled'
+  | 'DiskStalled' | 'NamespaceDeleted'
 
 /** Kubernetes has more reasons than those, as ImagePullBackOff. kdr passes them on as they are. */
 export const asWaitingCode = (reason: string): WaitingCode => reason as WaitingCode
@@ -583,7 +583,7 @@ export interface PlatformRemedy {
  * The kinds of protection, most of which are fields of `NodePrecautions`. `restart` means that the platform starts the
  * node again after a crash or a reboot.
  */
-type PrecautionKind = 'grace' | 'start' | 'apart' | 'evictions' | 'reclaim' | 'claims' | 'memory' | 'restart'
+type PrecautionKind = 'grace' | 'start' | 'apart' | 'evictions' | 'claims' | 'memory' | 'restart'
 
 export interface NodePrecautions {
   readonly member: string

@@ -28,6 +28,9 @@ export const nameRecovery = (recovery: Recovery | null) => ({
 
 export const NO_RECOVERY = nameRecovery(null)
 
+/** The words of `kdr recover` without a scenario, which chooses its recoveries itself. */
+export const PLAIN_RECOVER_WORDS: readonly string[] = ['recover']
+
 /**
  * Decodes the advice of a run, which journals store as words. Its `scenario` may be an alias. `isPlain` is false if a
  * person must decide on a further flag, such as --gone, or fill in the broker.

@@ -8,6 +8,9 @@ export const VERIFY_RUNBOOK_ID = 'verify'
 /** The scenario of `kdr runs abandon`. */
 export const ABANDON_RUNBOOK_ID = 'abandon'
 
+/** The scenario of the run in which `kdr recover` keeps volumes that are about to be deleted. */
+export const KEEP_VOLUMES_RUNBOOK_ID = 'keep-volumes'
+
 /** The scenario of `kdr backup prune`, and of the deletions of `kdr protect`. */
 export const PRUNE_RUNBOOK_ID = 'prune-backups'
 

@@ -21,6 +21,7 @@ import type { KraftView, ZooKeeperView } from './quorum.ts'
 import type { DeploymentPlan, KafkaApplication, UnusedVolume } from './rebuild.ts'
 import type { Recovery } from './recovery.ts'
 import type { RegistryProbeResult, RegistryView } from './schema-registry.ts'
+import type { VolumeDeletion } from './volume-deletion.ts'
 import type { WriteTest } from './write-test.ts'
 
 export interface LogDir {
@@ -297,6 +298,8 @@ export interface Survey {
   readonly applications: Known<readonly KafkaApplication[]>
   /** Volumes that no node uses and that may have data of this cluster. */
   readonly volumes: Known<readonly UnusedVolume[]>
+  /** Set if the namespace or volume claims of the cluster are being deleted. It is read together with `members`. */
+  readonly volumeDeletion?: VolumeDeletion
   /** What the deployment files would create or change. */
   readonly deployment: Known<DeploymentPlan>
   /** The topics that an operator manages, or null if none does. Omitted on a platform without operators. */
@@ -422,6 +425,8 @@ export type SurveyAspect =
   | 'clients'
   | 'applications'
   | 'volumes'
+  /** Reads only the part of `members` that says whether volumes are being deleted. */
+  | 'volume-deletion'
   | 'deployment'
   | 'declarations'
   /** These three are for a run on a pair. `lag` and `drained` need `pair`, which needs `contents`. */
@@ -581,6 +586,8 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly isStoreVerdict?: true
   /** Set if the verdict is `at-risk` because `brokers` keep answering slowly. */
   readonly isSlowVerdict?: true
+  /** Set if the namespace or volume claims are being deleted. `because` then begins with that. */
+  readonly volumeDeletion?: VolumeDeletion
   /** Set if the disk of a broker is full. */
   readonly fullDisks?: {
     readonly brokers: readonly number[]

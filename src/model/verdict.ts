@@ -146,12 +146,13 @@ export interface RunVerdict {
    * Says more exactly than the outcome why the run ended as it did. With `incomplete` and `loss-unknown`, the run has
    * reached its end, and the cluster was seen to work. With `other-recovery`, the diagnosis of an assumed failure has
    * advised another recovery than the rehearsed one. With `slow-writes`, the run has reached its end, but writes still
-   * wait for a slow broker.
+   * wait for a slow broker. With `prepared`, the run has done its work, and another one has to recover the cluster.
    */
   readonly cause:
     | 'incomplete'
     | 'loss-unknown'
     | 'slow-writes'
+    | 'prepared'
     | 'nothing-to-recover'
     | 'other-recovery'
     | SignalName

@@ -14,6 +14,7 @@ const PREPARATIONS: { [Kind in ResumablePlan['kind']]: () => Promise<Preparation
   restore: async () => (await import('./restore/prepare.ts')).prepareRestore,
   retention: async () => (await import('./restore/prepare.ts')).prepareRetention,
   move: async () => (await import('./move/prepare.ts')).prepareMove,
+  'keep-volumes': async () => (await import('./keep-volumes.ts')).prepareKeepVolumes,
   abandon: async () => (await import('./abandon/prepare.ts')).prepareAbandon,
 }
 

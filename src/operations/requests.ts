@@ -7,6 +7,7 @@ import type { EventSink } from '../engine/events.ts'
 import type { TargetIdentity } from '../model/node.ts'
 import type { PairRunKind } from '../model/pair/pair.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
+import type { VolumeDeletion } from '../model/volume-deletion.ts'
 import type { RunLock, RunStore, TeamLock } from '../ports/run-store.ts'
 import type { RecoveryOptions, Scenario } from '../scenarios/shared/scenario.ts'
 
@@ -82,7 +83,13 @@ export interface AbandonPlan {
   readonly history: KnownRuns
 }
 
-export type RunPlan = RecoveryPlan | RestoreRunPlan | MoveRunPlan | AbandonPlan | { readonly kind: 'verification' }
+export interface KeepVolumesPlan {
+  readonly kind: 'keep-volumes'
+  readonly deletion: VolumeDeletion
+}
+
+export type RunPlan =
+  RecoveryPlan | RestoreRunPlan | MoveRunPlan | AbandonPlan | KeepVolumesPlan | { readonly kind: 'verification' }
 
 /** The runs and locks of this machine and of colleagues. */
 export interface KnownRuns {

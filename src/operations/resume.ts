@@ -12,7 +12,8 @@ import { loadRunState } from '../engine/runner.ts'
 import { usageError } from '../errors.ts'
 import { advise, asNext, kdr, kdrNext } from '../model/advice.ts'
 import { isPairRunKind } from '../model/pair/pair.ts'
-import { VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
+import { KEEP_VOLUMES_RUNBOOK_ID, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
+import type { VolumeDeletion } from '../model/volume-deletion.ts'
 import type { RunSummary } from '../report/history.ts'
 import { RETENTION_RUNBOOK_ID } from '../report/journal-summary.ts'
 import type { PairRunOptions } from '../scenarios/failover/runbook.ts'
@@ -84,6 +85,7 @@ const readRequestPlan = ({ scenario: id, cluster, options }: RunState, extras: P
   const decoded = decodeJournalValue(options)
   if (id === RESTORE_RUNBOOK_ID) return { kind: 'restore', options: decoded as RestoreOptions } as const
   if (id === RETENTION_RUNBOOK_ID) return { kind: 'retention', options: decoded as RestoreOptions } as const
+  if (id === KEEP_VOLUMES_RUNBOOK_ID) return { kind: 'keep-volumes', deletion: decoded as VolumeDeletion } as const
   if (isPairRunKind(id)) return { ...(decoded as PairRunOptions), kind: 'move', move: id, pair: cluster } as const
   return { ...extras, kind: 'recovery', scenario: resolveScenario(id), choices: {} } as const
 }

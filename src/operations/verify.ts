@@ -24,7 +24,7 @@ import { findStore } from './backups.ts'
 import { diagnose } from './diagnose/diagnose.ts'
 import type { OperationPorts } from './ports.ts'
 import { performRun } from './run.ts'
-import type { World } from './world.ts'
+import { createUnheldLock, type World } from './world.ts'
 
 export interface VerifyRequest extends Pick<VerifyOptions, 'parts' | 'schemas' | 'baseline' | 'load'> {
   readonly metrics: MetricsReader | null
@@ -50,7 +50,7 @@ const createReadOnlyLock = (lock: RunLock, { readRuns, localState: { actor } }: 
         exit: 'locked',
         hint: advise`wait for it: ${kdr('runs', 'show', lockState.holder.run, '--follow')}`,
       })
-    return { holder: { ...actor, run, processStart: '', since: 0, fence: 0 }, check: () => {}, release: async () => {} }
+    return createUnheldLock(actor, run)
   },
 })
 

@@ -4,7 +4,7 @@ import type { PlatformLocation } from '../model/location.ts'
 import type { ClusterNode } from '../model/node.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { PairPorts } from '../ports/pair.ts'
-import type { RunLock, RunStore } from '../ports/run-store.ts'
+import type { AcquiredLock, RunLock, RunStore } from '../ports/run-store.ts'
 import type { PairSideWriter, ReadPorts, WritePorts } from '../ports/world.ts'
 import type { SurveyTaker } from '../survey/observe.ts'
 import type { Millis } from '../units.ts'
@@ -53,6 +53,13 @@ export interface LocalState {
   readonly clock: Clock
   readonly actor: { readonly user: string; readonly host: string; readonly pid: number }
 }
+
+/** Stands in for the lock of a run that needs none. */
+export const createUnheldLock = (actor: LocalState['actor'], run: string): AcquiredLock => ({
+  holder: { ...actor, run, processStart: '', since: 0, fence: 0 },
+  check: () => {},
+  release: async () => {},
+})
 
 /** Returns the name under which this kdr takes the lock of a backup store. */
 export const formatStoreLockHolder = ({ user, host, pid }: LocalState['actor']): string =>

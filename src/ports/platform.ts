@@ -37,6 +37,7 @@ import type {
   SavedDeployment,
   UnusedVolume,
 } from '../model/rebuild.ts'
+import type { RetainResult, VolumeDeletion } from '../model/volume-deletion.ts'
 import type { Instant, Millis } from '../units.ts'
 
 /**
@@ -150,6 +151,7 @@ export interface PlatformPermission {
  * - `operator`, alone: work with the cluster's operator.
  * - `workers`, alone: run kdr itself in the cluster.
  * - `login`, alone: read the listener and its Secrets.
+ * - `keep-volumes`, alone: change the reclaim policy of volumes.
  */
 export type PermissionScope =
   | 'look'
@@ -162,6 +164,7 @@ export type PermissionScope =
   | 'workers'
   | 'operator'
   | 'login'
+  | 'keep-volumes'
 
 /** One thing that a recovery will need of a host or node, as the platform has tried it. */
 export interface AccessCheck {
@@ -287,6 +290,11 @@ export interface PlatformReader {
    * it finds none, but could not check all. Omitted if the platform has no DNS of its own.
    */
   readonly findMissingServices?: (hosts: readonly string[], signal: AbortSignal) => Promise<readonly MissingObject[]>
+  /**
+   * Whether the cluster's namespace or volume claims are being deleted; null: kdr sees no deletion. It does not wait for
+   * a node. Omitted if the platform has neither.
+   */
+  readonly volumeDeletion?: (signal: AbortSignal) => Promise<VolumeDeletion | null>
   close(): Promise<void>
 }
 
@@ -424,6 +432,8 @@ export interface PlatformWriter {
   readonly workloads: WorkloadWriter | null
   /** Gives these volume claims new, empty volumes. A claim whose volume a pod can mount stays as it is. */
   readonly replaceVolumes?: (node: string, claims: readonly string[], signal: AbortSignal) => Promise<void>
+  /** Makes these volumes outlast their claims. It exists only together with `PlatformReader.volumeDeletion`. */
+  readonly retainVolumes?: (volumes: readonly string[], signal: AbortSignal) => Promise<RetainResult>
   /** Controls the operator of a node. Omitted if no node can have one. */
   readonly operator?: OperatorWriter
   /** Rebuilds the cluster. null if kdr cannot do that here. */

@@ -10,7 +10,7 @@ import { isRunFinal } from '../engine/run-state.ts'
 import { formatTaskTitle } from '../engine/task-titles.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { decideLoss, formatLostRecords, type Loss } from '../model/loss.ts'
-import { ABANDON_RUNBOOK_ID, PRUNE_RUNBOOK_ID } from '../model/run-id.ts'
+import { ABANDON_RUNBOOK_ID, KEEP_VOLUMES_RUNBOOK_ID, PRUNE_RUNBOOK_ID } from '../model/run-id.ts'
 import { hasMissedRto, type IncidentTime, isIncomplete } from '../model/verdict.ts'
 import { formatDuration, parseInstant, plural } from '../units.ts'
 
@@ -121,11 +121,13 @@ export const describeDrillScore = ({ acknowledged, lost, problems }: JournalLine
 export const ESCALATE_RUNBOOK_ID = 'escalate'
 export const RETENTION_RUNBOOK_ID = 'restore-retention'
 
-export type RunKind = 'recovery' | 'restore' | 'retention' | 'abandon' | 'verification' | 'call' | 'prune' | 'job'
+export type RunKind =
+  'recovery' | 'restore' | 'retention' | 'keep-volumes' | 'abandon' | 'verification' | 'call' | 'prune' | 'job'
 
 const RUN_KINDS: ReadonlyMap<string, RunKind> = new Map([
   ['restore-backup', 'restore'],
   [RETENTION_RUNBOOK_ID, 'retention'],
+  [KEEP_VOLUMES_RUNBOOK_ID, 'keep-volumes'],
   [ABANDON_RUNBOOK_ID, 'abandon'],
   ['verify', 'verification'],
   [ESCALATE_RUNBOOK_ID, 'call'],
@@ -218,6 +220,7 @@ const SUCCESS_LABELS: Readonly<Record<RunKind, string>> = {
   recovery: 'recovered',
   restore: 'restored',
   retention: 'restored',
+  'keep-volumes': 'done',
   abandon: 'done',
   verification: 'passed',
   call: 'delivered',
@@ -230,7 +233,8 @@ const SUCCESS_LABELS: Readonly<Record<RunKind, string>> = {
 /** Returns the outcome in the words of the run's kind, such as `recovered`, `passed` or `test delivered`. */
 export const formatRunOutcome = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): string => {
   const started = lines.find(isLineType('run.started'))
-  if (started === undefined || !hasRunSucceeded(finished)) return finished.outcome
+  const isDone = hasRunSucceeded(finished) || finished.verdict.cause === 'prepared'
+  if (started === undefined || !isDone) return finished.outcome
   const isTest = lines.find(isLineType('page.begun'))?.cause === 'test'
   return `${isTest ? 'test ' : ''}${SUCCESS_LABELS[getRunKind(started)]}`
 }

@@ -52,6 +52,7 @@ import { checkControllerActs } from './stalled-controller.ts'
 import { explainLag, listStillLagging } from './stalls.ts'
 import { readStuckDeletions } from './stuck-deletions.ts'
 import { readTieredLogs } from './tiered-logs.ts'
+import { addDeletionObstacle, readVolumeDeletionAspect } from './volume-deletion.ts'
 import { completeReassignments } from './znode-reassignments.ts'
 
 const REBUILD_UNSUPPORTED = unknown<never>('kdr cannot rebuild clusters on this platform', 'platform')
@@ -250,6 +251,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const restoreSigns = suppressUnhandledRejection(readRestoreSigns(context, metadata))
     const coordinatorProbes = suppressUnhandledRejection(probeAllCoordinators(context, metadata))
     const refusal = suppressUnhandledRejection(readRefusal(context))
+    const pendingDeletion = suppressUnhandledRejection(readVolumeDeletionAspect(context))
     const discovered = await discoverCluster(context, metadata)
 
     // Reading all schemas can take minutes, so the other parts do not wait for it.
@@ -279,18 +281,19 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       pendingRegistry,
       readDisagreements(context, discovered, brokers),
     ])
+    const volumeDeletion = await pendingDeletion
 
     return {
       takenAt,
       target: discovered.target,
       clusterId: resolveClusterId(context, discovered),
-      members: nodes,
+      members: addDeletionObstacle(nodes, volumeDeletion),
       brokers: checkedBrokers,
       coordination,
       partitions,
       reassigning,
       ...pick(discovered, ['groups', 'connect']),
-      ...omitUndefined({ capabilities: discovered.capabilities }),
+      ...omitUndefined({ capabilities: discovered.capabilities, volumeDeletion }),
       ...(settings.isAnonymous?.() === true && { isAnonymous: true }),
       ...details,
       ...disagreements,

@@ -23,6 +23,8 @@ const OPTIONAL_FIELDS: Record<OptionalField, { aspects: SurveyAspect[]; isKept: 
   stuckDeletions: { aspects: ['agreement'], isKept: false },
   uncomparedPartitions: { aspects: ['agreement'], isKept: false },
   coordinators: { aspects: ['coordinators'], isKept: false },
+  // The diagnosis of every survey looks at it, and it is as old as the survey's nodes.
+  volumeDeletion: null,
   writeTest: null,
   capabilities: null,
   isAnonymous: null,

@@ -50,6 +50,7 @@ const BUILT_IN_RESOURCES: Readonly<Record<string, KubeApiResource>> = {
   'apps/v1 StatefulSet': { name: 'statefulsets', kind: 'StatefulSet', namespaced: true },
   'apps/v1 Deployment': { name: 'deployments', kind: 'Deployment', namespaced: true },
   'v1 PersistentVolumeClaim': { name: 'persistentvolumeclaims', kind: 'PersistentVolumeClaim', namespaced: true },
+  'v1 PersistentVolume': { name: 'persistentvolumes', kind: 'PersistentVolume', namespaced: false },
   'storage.k8s.io/v1 StorageClass': { name: 'storageclasses', kind: 'StorageClass', namespaced: false },
 }
 

@@ -26,6 +26,7 @@ import {
   readPodMetadataLog,
   readReplicasInPod,
 } from './disks/contents.ts'
+import { readVolumeDeletion, retainVolumes } from './disks/deletion.ts'
 import {
   clearLeftoversOnClaims,
   findPodZooKeeperDirs,
@@ -236,6 +237,7 @@ const createKubeReader = (
         ? []
         : checkKubePermissions(client, need, signal, listener.current(), settings.applications),
     rebuild: rebuild.reader,
+    volumeDeletion: (signal) => readVolumeDeletion(client, selectors, inspector, signal),
   }
 }
 
@@ -300,6 +302,7 @@ const createKubeWriter = (
     operator: createStrimziWriter(client, findWithClaims),
     replaceVolumes: async (name, claims, signal) =>
       replaceVolumeClaims(client, await findWithClaims(name, signal), claims, signal),
+    retainVolumes: (volumes, signal) => retainVolumes(client, volumes, signal),
     reconnect: async ({ name }) => {
       throw new KdrError(`pod ${name} needs no reconnecting: Kubernetes manages its network`, {
         code: 'not-on-this-platform',

@@ -141,6 +141,8 @@ const VERBS_BY_NEED: Readonly<Record<PermissionScope, readonly RequiredKubeVerbs
   'saved-resources': [...READ_VERBS, ...SAVED_RESOURCES_VERBS],
   workers: WORKER_VERBS,
   operator: STRIMZI_VERBS,
+  // No run requires it: without deploy/rbac-keep-volumes.yaml, kdr prints the command.
+  'keep-volumes': [['persistentvolumes', ['patch'], 'cluster']],
   // These depend on the Kafka listener's Secrets, so `checkKubePermissions` adds them. See deploy/rbac-secrets.yaml.
   login: [],
 }

@@ -28,6 +28,7 @@ import {
 } from './read/pods.ts'
 import { isStuckOnOldRevision } from './read/rollouts.ts'
 import { type ExpectedPod, getOrdinalRange, hasStatefulRole } from './read/roster.ts'
+import { unlessNamespaceIsDeleted } from './rebuild/namespaces.ts'
 import { findRegistryReplicas } from './registry-replicas.ts'
 import { getControllerRef, requestPodDeletion } from './resources.ts'
 import { scaleKubeWorkload, setOrdinalRange, withRolloutPartition } from './workload-writes.ts'
@@ -293,11 +294,12 @@ const waitForPodStart = async (
     return started || (stuckSince !== null && performance.now() - stuckSince >= STUCK_POD_TIMEOUT_MS)
   }
 
-  const last = await pollPod(client, name, isStartedOrStuck, {
-    every: POD_POLL_INTERVAL_MS,
-    timeout: POD_START_TIMEOUT_MS + computeMaxMinReadyWait(statefulSet, parsePodOrdinal(name)),
-    signal,
-  })
+  const timeout = POD_START_TIMEOUT_MS + computeMaxMinReadyWait(statefulSet, parsePodOrdinal(name))
+  const last = await unlessNamespaceIsDeleted(client, signal, (waiting) =>
+    pollPod(client, name, isStartedOrStuck, { every: POD_POLL_INTERVAL_MS, timeout, signal: waiting }),
+  )
+  // The next survey says why the pod cannot come.
+  if (last === null) return
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} has started`, last.waited, last.error)
   const { started, waits } = getPodStartProgress(last.pod, before)
   const isBeingCreated =

@@ -143,6 +143,7 @@ const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: Run
   const { cause, missedTargets } = finished.verdict
   if (cause === 'incomplete') return 'RECOVERED, but the restore is INCOMPLETE'
   if (cause === 'slow-writes') return 'NOT RECOVERED: some writes are still slow'
+  if (cause === 'prepared') return 'DONE, but NOT RECOVERED yet'
   const successLabel = hasRunSucceeded(finished) ? SUCCESS_LABELS[kind] : undefined
   if (successLabel !== undefined) return successLabel
   if (dryRun && kind === 'abandon' && finished.outcome !== 'unknown')

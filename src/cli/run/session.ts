@@ -150,13 +150,22 @@ const toRunResultJson = (
 /** Returns the operator or the flags that approve a real run, and begins to share it with colleagues. */
 const openOperator = async (
   invocation: Invocation,
-  { approving, style, resumed }: { approving: Approving; style: TextStyle; resumed: ResumedRun | undefined },
+  {
+    approving,
+    style,
+    resumed,
+    plan,
+  }: { approving: Approving; style: TextStyle; resumed: ResumedRun | undefined; plan: RunPlan },
   ...[world, home, takeOver]: Parameters<RunSession['openOperator']>
 ): Promise<RunOperator> => {
   const { terminal, interruption } = invocation
   const { reason = null, stallTimeout } = approving.options
   const grants = parseGrants(approving)
-  const team = await buildTeamDeps(invocation, { ...world, name: home.name }, resumed, takeOver)
+  // Keeping volumes is a race, which must not wait for the lock in the backup store.
+  const team =
+    plan.kind === 'keep-volumes'
+      ? {}
+      : await buildTeamDeps(invocation, { ...world, name: home.name }, resumed, takeOver)
   const { approver, desk } = createPrompter({ terminal, style, interruption, host: process, allow: grants.allow })
 
   const { root, inMemory } = await inspectStateFolder(invocation.env)
@@ -303,7 +312,7 @@ export const openRunSession = async (
     events,
     connect,
     openOperator: (runWorld, home, takeOver) =>
-      openOperator(invocation, { approving, style, resumed }, { ...runWorld, observe }, home, takeOver),
+      openOperator(invocation, { approving, style, resumed, plan }, { ...runWorld, observe }, home, takeOver),
     recall,
     finish,
     close,

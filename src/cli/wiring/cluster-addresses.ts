@@ -99,6 +99,8 @@ export const resolveClusterAddresses = async (
   if (
     endpoints.length > 0 ||
     declared !== null ||
+    // The diagnosis has to name a deletion, even if that has left no node.
+    (await platform.volumeDeletion?.(signal)) ||
     (planned !== null && (await hasCutOffSet(sources, platform, signal)))
   )
     return {

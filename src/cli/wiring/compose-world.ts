@@ -245,7 +245,7 @@ const openPlatformViews = async (chosen: ChosenCluster, invocation: Invocation, 
  *
  * 1. Open the platform and the lock.
  * 2. Find the addresses, from the configuration or else from the platform's nodes. With `waitsForPlatform`, wait longer
- *    for a slow platform.
+ *    for a slow platform. With `skipsAddresses`, leave out this step and the next.
  * 3. If the brokers have several listeners, try which one accepts kdr's login. Nothing else here connects to Kafka.
  * 4. Open the clients of Kafka, ZooKeeper, Connect and the Schema Registry.
  * 5. Build the ports that read and the surveys, and with `write` access also the ports that write.
@@ -254,7 +254,12 @@ export const composeWorld = async (
   chosen: ChosenCluster,
   access: 'read' | 'write',
   invocation: Invocation,
-  { getSurveyTimeout = (usual: Millis) => usual, waitsForPlatform = false, retriesLookup = true } = {},
+  {
+    getSurveyTimeout = (usual: Millis) => usual,
+    waitsForPlatform = false,
+    retriesLookup = true,
+    skipsAddresses = false,
+  } = {},
 ): Promise<World> => {
   if (invocation.composeWorld !== undefined) return invocation.composeWorld(chosen, access)
   const { interruption, terminal } = invocation
@@ -272,8 +277,10 @@ export const composeWorld = async (
   const lookupTime = surveyTimeout * ADDRESS_LOOKUP_TIME.most
   const isSlowLookup = waitsForPlatform && settings.bootstrap.length === 0
   const lookupTimeout = Math.max(lookupTime, isSlowLookup ? SLOW_LOOKUP_TIMEOUT_MS : 0)
-  const lookUpAddresses = () =>
-    resolveClusterAddresses({ ...chosen, ...sources }, firstListing, lookupTimeout, interruption.signal)
+  const lookUpAddresses = async (): ReturnType<typeof resolveClusterAddresses> =>
+    skipsAddresses
+      ? { endpoints: [], zookeeper: [] }
+      : resolveClusterAddresses({ ...chosen, ...sources }, firstListing, lookupTimeout, interruption.signal)
 
   const noteWait = () => {
     if (isSlowLookup && lookupTimeout > lookupTime && !terminal.quiet)
@@ -318,6 +325,7 @@ export const composeWorld = async (
 
   const probeDeadline = clock.deadline(Math.max(0, surveyBeganAt + lookupTime - clock.monotonic()), interruption.signal)
   const hasOtherListener =
+    !skipsAddresses &&
     settings.bootstrap.length === 0 &&
     mayAnyBrokerServe(firstGuess.nodes) &&
     (await listeners.probe((addresses) =>

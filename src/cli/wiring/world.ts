@@ -74,6 +74,10 @@ export const openWorld = async (
   return (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, timing)
 }
 
+/** Opens a world in which only the platform works. It waits for no node, because it looks up no address. */
+export const openWorldWithoutNodes = async (chosen: ChosenCluster, access: 'read' | 'write', invocation: Invocation) =>
+  (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, { skipsAddresses: true })
+
 /** Opens the world as `openWorld` does, and closes it after `use`. */
 export const withWorld = async <T>(
   invocation: Invocation,

@@ -199,6 +199,11 @@ export interface Runbook<Options> {
   readonly checkOtherRuns?: (runs: RunStore, target: TargetIdentity, run: string) => void
   /** The run that this one gives up. Such a runbook verifies nothing, and belongs to the incident of that run. */
   readonly abandons?: { readonly run: string; readonly adviseNext: (options: Options) => Message }
+  /**
+   * Set if the run only prepares a recovery, and so verifies nothing. It returns what the run has achieved and what comes
+   * next, or undefined if it has not done its work.
+   */
+  readonly preparesRecovery?: (options: Options) => { readonly result: string; readonly next: Message } | undefined
   /** Called before each question that lets logs lose their last records. It returns null if no client is affected. */
   readonly warnOfLoss?: (world: ReadWorld, now: Survey | null, logEnds: LogEnds) => Promise<LossWarning | null>
   /**

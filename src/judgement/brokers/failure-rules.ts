@@ -8,6 +8,7 @@ import type { FailureCause, RepairCheck } from '../../model/failure-causes.ts'
 import { isKnownAs, type Known, mapKnown, valueForDisplay } from '../../model/known.ts'
 import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
+import { adviseAfterRetain, adviseOnDeletion, adviseRetain, describeDeletion } from '../../model/volume-deletion.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
 import { findVolumeSetting, mayHaveWrongPath } from '../starts/folder-settings.ts'
@@ -158,19 +159,15 @@ const askForPath = (node: ClusterNode, volume: NodeVolume): string => {
 }
 
 /** Reports a disk that would be missing at the next start, or that the platform is about to delete. */
-export const classifyByVolume: FailureRule = ({ node }) => {
+export const classifyByVolume: FailureRule = ({ survey: { volumeDeletion: deletion }, node }) => {
+  if (deletion?.namespace != null)
+    return buildFailure('volume', 'no', describeDeletion(deletion), adviseOnDeletion(deletion), node.state.by)
+
   const terminating = node.volumes.find(({ backing }) => backing?.phase === 'Terminating')?.backing
   if (terminating !== undefined && terminating !== null && node.restartPolicy === 'always') {
-    const because =
-      `volume claim ${terminating.claim} is being deleted, together with its volume ${terminating.volume ?? ''} ` +
-      `(${terminating.reclaim ?? 'reclaim policy not known'}), once the pod is deleted`
-    return buildFailure(
-      'volume',
-      'no',
-      because,
-      'set the reclaim policy of the volume to Retain before anything restarts the pod',
-      node.state.by,
-    )
+    const because = `volume claim ${terminating.claim} is being deleted, so the next pod of the broker gets an empty volume`
+    const instead = terminating.reclaim === 'Retain' ? adviseAfterRetain({ namespace: null }) : adviseRetain()
+    return buildFailure('volume', 'no', because, instead, node.state.by)
   }
 
   const released = node.volumes.find((volume) => isVolumeGone(volume) && volume.backing?.phase === 'Released')

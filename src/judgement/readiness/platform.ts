@@ -9,13 +9,16 @@
 import { compact, unique } from '../../collections.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { isKnownAs, type Known, known, mapKnown } from '../../model/known.ts'
 import { formatProtectCommand, hasUnreadVolume, listUnprotectedMachines } from '../../model/local-volumes.ts'
+import { formatKubectlAt } from '../../model/location.ts'
 import type { ClusterNode, NodePrecautions, NodeRole, NodeVolume } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
+import { formatRetainArguments } from '../../model/volume-deletion.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { formatBytes, formatDuration, minutes, plural } from '../../units.ts'
 import {
@@ -354,6 +357,34 @@ const hasEphemeralData = ({ volumes: all }: ClusterNode): boolean =>
   all.some(({ backing, state }) => backing === null && isKnownAs(state, 'intact')) ||
   (all.length > 0 && all.every(({ backing }) => backing === null))
 
+/** Checks that the volumes outlast their claims. `kdr doctor` shows this too. Returns null if kdr sees no claim. */
+export const checkReclaimPolicy = (survey: Survey): CheckOutcome | null => {
+  const nodes = listActiveDataNodes(survey)
+  if (survey.target.platform !== 'kubernetes' || !nodes.known) return null
+
+  const reclaimed = listNodesWithVolume(nodes.value, ({ backing }) => backing?.reclaim === 'Delete')
+  if (reclaimed.length > 0) {
+    const evidence =
+      `the volumes of ${joinTruncated(reclaimed)} have the reclaim policy Delete: ` +
+      'if a claim or the namespace is deleted, so is the data'
+    const volumes = nodes.value
+      .flatMap((node) => node.volumes)
+      .flatMap(({ backing }) =>
+        backing?.reclaim === 'Delete' && backing.volume !== null ? shellQuote(backing.volume) : [],
+      )
+    const fix = 'set the reclaim policy of these volumes to Retain, and that of their StorageClass for new ones'
+    return failCheck(evidence, fix, [formatKubectlAt(survey.target, formatRetainArguments(unique(volumes)))], 'medium')
+  }
+
+  const unreadable = listNodesWithVolume(nodes.value, ({ backing }) => backing?.reclaim === null)
+  const grant = 'let kdr list persistentvolumes: deploy/rbac-read-only.yaml'
+  if (unreadable.length > 0)
+    return unknownReadiness(`the reclaim policy of the volumes of ${joinTruncated(unreadable)}`, grant, 'medium')
+
+  const kept = listNodesWithVolume(nodes.value, ({ backing }) => backing?.reclaim === 'Retain')
+  return passReadiness(toEvidence(kept.length, 'node'), 'the volumes outlast their claims and the namespace')
+}
+
 const checkDataVolumes = (facts: ReadinessFacts): CheckOutcome | null => {
   const { platform } = facts.survey.target
   if (platform !== 'docker' && platform !== 'kubernetes') return null
@@ -391,18 +422,8 @@ const checkDataVolumes = (facts: ReadinessFacts): CheckOutcome | null => {
     return failWithRemedy(facts, 'claims', names, evidence, 'keep the volume claims')
   }
 
-  const reclaimed = listNodesWithVolume(members.value, ({ backing }) => backing?.reclaim === 'Delete')
-  if (reclaimed.length > 0) {
-    const evidence =
-      `the volumes of ${joinTruncated(reclaimed)} have the reclaim policy Delete: ` +
-      'if a claim or the namespace is deleted, so is the data'
-    return failWithRemedy(facts, 'reclaim', reclaimed, evidence, 'set the reclaim policy to Retain', 'medium')
-  }
-
-  const unreadable = listNodesWithVolume(members.value, ({ backing }) => backing?.reclaim === null)
-  const grant = 'let kdr list persistentvolumes: deploy/rbac-read-only.yaml'
-  if (unreadable.length > 0)
-    return unknownReadiness(`the reclaim policy of the volumes of ${joinTruncated(unreadable)}`, grant, 'medium')
+  const reclaim = checkReclaimPolicy(facts.survey)
+  if (reclaim !== null && reclaim.result !== 'PASS') return reclaim
 
   const [unreadWorkload] = members.value.flatMap(({ workload, owner }) =>
     workload.known || (owner.known && owner.value !== null) ? [] : [workload],

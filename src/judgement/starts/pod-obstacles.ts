@@ -2,7 +2,7 @@
 // pull, a volume that is being attached and a Kubernetes node that an autoscaler is adding are no such obstacles.
 
 import { compact } from '../../collections.ts'
-import { advise, type Message, shellLine } from '../../model/advice.ts'
+import { advise, kdrNext, type Message, shellLine } from '../../model/advice.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, hasOldRevision, type ManualRepair, type WaitingCode } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -66,9 +66,13 @@ const hasFailingInitContainer = ({ state, waiting }: ClusterNode): boolean =>
 /** Turns the platform's own reason into an obstacle. A pod on an old revision has none, because kdr replaces it. */
 export const findReportedObstacle = (node: ClusterNode): StartObstacle | null => {
   const { waiting } = node
-  if (!waiting.known || waiting.value === null || hasOldRevision(node)) return null
+  if (!waiting.known || waiting.value === null) return null
   const { reason, message, isRefused } = waiting.value
-  if (PASSING_REASONS.includes(reason)) return null
+  if (reason === 'NamespaceDeleted') {
+    const cure = advise`no pod can start there any more: ${kdrNext('recover')} keeps the volumes`
+    return { kind: 'volume', because: message, cure, by: waiting.by }
+  }
+  if (hasOldRevision(node) || PASSING_REASONS.includes(reason)) return null
   const text = `${reason}: ${message}`
   const build = (kind: StartObstacle['kind'], cure: string, because = text) => ({ kind, because, cure, by: waiting.by })
 

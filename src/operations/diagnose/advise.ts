@@ -5,6 +5,7 @@ import { advise, formatKdrCommand, spellCommands } from '../../model/advice.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
 import { listRecoveryArguments, NO_RECOVERY } from '../../model/recovery.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, type DiagnosisAdvice, type Survey } from '../../model/survey.ts'
+import { needsRetain } from '../../model/volume-deletion.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { type Millis, seconds } from '../../units.ts'
@@ -12,7 +13,7 @@ import type { DiagnosisPorts } from '../ports.ts'
 import { withAbandonedRestore } from '../waiting-restore.ts'
 import { type DiagnosisRequest, diagnose } from './diagnose.ts'
 import { findLeftChanges } from './left-changes.ts'
-import { adviseWithRun, findOpenRun, wereGivenUp } from './open-run.ts'
+import { adviseWithRun, findOpenRun, type RunAdvice, wereGivenUp } from './open-run.ts'
 import { buildDiagnosisView, type DiagnosisView } from './view.ts'
 
 /**
@@ -47,6 +48,13 @@ const withGivenUpNodes = (diagnosis: Diagnosis, store: RunStore, survey: Survey)
   const advice = { ...NO_RECOVERY, instead }
   const incidents = diagnosis.incidents.map((each) => (each.layer === 'brokers' ? { ...each, ...advice } : each))
   return { ...diagnosis, ...advice, incidents, doNot: [] }
+}
+
+/** No run can go on in a namespace that is being deleted, and none is worth waiting for while volumes are about to go. */
+const withDeletionFirst = (advice: RunAdvice | null, diagnosis: Diagnosis): RunAdvice | null => {
+  const { volumeDeletion: deletion, next, instead, doNot } = diagnosis
+  if (advice !== null && deletion?.namespace != null) return { ...advice, action: null, next, instead, doNot }
+  return advice !== null && needsRetain(deletion) ? { ...advice, next, instead, doNot } : advice
 }
 
 export const diagnoseAndAdvise = async (
@@ -93,7 +101,7 @@ export const diagnoseAndAdvise = async (
       workingRun: run?.state === 'running' ? run.id : undefined,
     }),
   ])
-  const runAdvice = run && adviseWithRun(diagnosis, run, clock.now())
+  const runAdvice = run && withDeletionFirst(adviseWithRun(diagnosis, run, clock.now()), diagnosis)
   const view = buildDiagnosisView(naming, survey, diagnosis, runAdvice, mirror, clients)
   return { ...view, left: spellCommands(left, selection), clientView, runs: history.store, unreadRuns }
 }

@@ -55,7 +55,7 @@ const readStore = (request: DiagnosisRequest, ports: DiagnosisPorts, survey: Sur
 
 /** Only the records of this machine are read, because the store must not delay the diagnosis of an outage. */
 const locateCluster = async (world: World, ports: DiagnosisPorts, survey: Survey, diagnosis: Diagnosis) => {
-  if (world.location === undefined || !seesNoBrokerRun(survey)) return diagnosis
+  if (world.location === undefined || !seesNoBrokerRun(survey) || diagnosis.volumeDeletion) return diagnosis
   const lastSeen = (await ports.findLastLocation(world, { backup: null })) ?? null
   return addWhereabouts(diagnosis, survey, { looked: world.location, lastSeen })
 }

@@ -5,6 +5,7 @@ import { createDiagnoser } from '../../judgement/diagnosis/diagnose.ts'
 import type { DiagnosisContext } from '../../judgement/diagnosis/rules.ts'
 import { buildDiagnosisTable } from '../../judgement/diagnosis/table.ts'
 import { addTrimmedReplicas } from '../../judgement/diagnosis/trimmed-replicas.ts'
+import { putDeletionFirst } from '../../judgement/diagnosis/volume-deletion.ts'
 import { adviseExportFirst, mayHoldLastSchemas } from '../../judgement/schema-registry.ts'
 import {
   addLostRecordsLine,
@@ -54,4 +55,4 @@ const putExportFirst = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
 }
 
 export const diagnoseCluster = (survey: Survey, context: ClusterContext = {}): Diagnosis =>
-  addTrimmedReplicas(putExportFirst(diagnoseWithEvidence(survey, context), survey), context)
+  putDeletionFirst(addTrimmedReplicas(putExportFirst(diagnoseWithEvidence(survey, context), survey), context), survey)

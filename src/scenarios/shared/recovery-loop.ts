@@ -9,6 +9,7 @@
 // 3. Stop if that recovery has already been tried on the same state of the cluster.
 // 4. Run it. Stop if the operator has declined or interrupted it, or if an approval is missing.
 //
+// While the namespace or volume claims are being deleted, it first offers to keep their volumes, without a diagnosis.
 // Before it ends with working brokers, it offers once to set back the consumer groups that a loss has left beyond a cut.
 
 import { compact, sumBy } from '../../collections.ts'
@@ -26,8 +27,10 @@ import { addLosses, isLossFound, type Loss } from '../../model/loss.ts'
 import { type ClusterNode, wasKilled } from '../../model/node.ts'
 import type { PartitionRow } from '../../model/partitions.ts'
 import { decodeRecovery, type Recovery } from '../../model/recovery.ts'
+import { KEEP_VOLUMES_RUNBOOK_ID } from '../../model/run-id.ts'
 import { type Diagnosis, findBrokerNode, isKafkaFailing, type Survey } from '../../model/survey.ts'
 import { SIGNAL_EXITS } from '../../model/verdict.ts'
+import { listEndangeredVolumes, needsRetain, type VolumeDeletion } from '../../model/volume-deletion.ts'
 import { FIRST_WRITE_TEST_ID } from '../../model/write-test.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { DIAGNOSED_SCENARIOS } from '../index.ts'
@@ -61,12 +64,16 @@ export interface RecoveryRequest extends Pick<Recovery, 'scenario' | 'broker'> {
   readonly isRestore?: true
   /** The run is `kdr recover offsets --after-loss`. */
   readonly isAfterLoss?: true
+  /** The run keeps the volumes of this deletion. */
+  readonly deletion?: VolumeDeletion
   /** The crashed restore whose lock the run takes. */
   readonly takeOver?: string
 }
 
 export interface RecoveryLoopDeps<State extends DiagnosedState> {
   diagnose(): Promise<State>
+  /** Reads only whether volumes are being deleted, which takes a moment. Returns null if none is. */
+  findDeletion?(): Promise<State | null>
   run(request: RecoveryRequest, state: State): Promise<{ exit: ExitName; events: readonly RunEvent[] }>
   /** Tests writes on a cluster that looks healthy, and returns its state with the result taken into account. */
   testWrites(state: State): Promise<State>
@@ -90,10 +97,11 @@ export interface RecoveryLoopDeps<State extends DiagnosedState> {
  * - `decision`: a person must type the command: a rebuild, a restore of schemas, a failover, or taking a lock.
  * - `no-progress`: the advised recovery has already run on this state.
  * - `run-stopped`: a run lacks an approval, or a person has stopped it.
+ * - `volumes-kept`: kdr has kept the volumes of a deletion, which a later command recovers from.
  * - `dry-run`: kdr has shown the first recovery, and cannot know the state after it.
  */
 export type RecoveryEnd =
-  'healthy' | 'by-hand' | 'decision' | 'unknown' | 'locked' | 'no-progress' | 'run-stopped' | 'dry-run'
+  'healthy' | 'by-hand' | 'decision' | 'unknown' | 'locked' | 'no-progress' | 'run-stopped' | 'volumes-kept' | 'dry-run'
 
 export interface RecoveryAttempt {
   readonly request: RecoveryRequest
@@ -175,13 +183,14 @@ const chooseRecovery = (state: DiagnosedState, takeOver: string | null): Recover
 /** Tells whether waiting may help: an election may be under way, or replicas may be catching up by themselves. */
 const maySettle = ({
   survey,
-  diagnosis: { verdict, isStoreVerdict, isSlowVerdict },
+  diagnosis: { verdict, isStoreVerdict, isSlowVerdict, volumeDeletion },
   action,
   openRun,
 }: DiagnosedState): boolean =>
   action === null &&
   isStoreVerdict !== true &&
   isSlowVerdict !== true &&
+  !needsRetain(volumeDeletion) &&
   openRun?.mayWork !== true &&
   listRunningNodeNames(survey).length > 0 &&
   (verdict === 'unknown' || (verdict === 'at-risk' && countMissingReplicas(survey) !== 0))
@@ -192,7 +201,7 @@ const awaitsSessionEnd = ({ survey, diagnosis: { verdict, brokers } }: Diagnosed
 
 /** Tells whether kdr can recover only once the platform has finished a deletion, which may take minutes. */
 export const awaitsDeletion = ({ survey, action, openRun }: DiagnosedState): boolean =>
-  action === null && openRun?.mayWork !== true && isSetBeingDeleted(survey)
+  action === null && openRun?.mayWork !== true && !needsRetain(survey.volumeDeletion) && isSetBeingDeleted(survey)
 
 /** Diagnoses the cluster, and repeats that while it may settle and its state still changes. */
 const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopDeps<State>): Promise<State> => {
@@ -340,6 +349,10 @@ const awaitsRepair = (
 
 const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unknown: 'unknown', locked: 'locked' }
 
+/** Some exits promise that nothing was changed, which is not true once any run has acted. */
+const afterChanges = (exit: ExitName, attempts: readonly RecoveryAttempt[]): ExitName =>
+  attempts.some(hasActed) && NOTHING_CHANGED_EXITS.has(exit) ? 'stopped' : exit
+
 /** Chooses the exit of the whole loop from its end and from the exits of its runs. */
 const decideExit = (end: RecoveryEnd, attempts: readonly RecoveryAttempt[]): ExitName => {
   const last = attempts.findLast((each) => findRunEnd(each)?.verdict.cause !== 'nothing-to-recover')
@@ -350,8 +363,7 @@ const decideExit = (end: RecoveryEnd, attempts: readonly RecoveryAttempt[]): Exi
     const exits = attempts.filter(hasCompleted).map((each) => each.exit)
     return exits.toSorted((a, b) => EXIT_CODES[b].code - EXIT_CODES[a].code)[0] ?? exit
   }
-  // Some exits promise that nothing was changed, which is not true once any run has acted.
-  return attempts.some(hasActed) && NOTHING_CHANGED_EXITS.has(exit) ? 'stopped' : exit
+  return afterChanges(exit, attempts)
 }
 
 /**
@@ -408,9 +420,20 @@ const needsGroupRepair = (
     .flatMap((each) => findRunEnd(each)?.verdict.followUps ?? [])
     .some(({ offsets = [] }) => offsets.some(({ certain, cutKnown }) => certain && cutKnown))
 
+const wasInterrupted = (attempt: RecoveryAttempt): boolean => (findRunEnd(attempt)?.verdict.cause ?? '') in SIGNAL_EXITS
+
 /** A No or a refusal leaves the groups to the operator, and does not change how the recovery has ended. */
 const hasStoppedLoop = (repair: RecoveryAttempt): boolean =>
-  (findRunEnd(repair)?.verdict.cause ?? '') in SIGNAL_EXITS || (hasActed(repair) && !hasCompleted(repair))
+  wasInterrupted(repair) || (hasActed(repair) && !hasCompleted(repair))
+
+/** Returns the deletion of this state if it endangers a volume that the loop has not offered to keep yet. */
+const findUnofferedDeletion = (state: DiagnosedState | null | undefined, keepings: readonly RecoveryAttempt[]) => {
+  const deletion = state?.diagnosis.volumeDeletion
+  if (deletion === undefined || !needsRetain(deletion)) return null
+  const offered = keepings.flatMap(({ request }) => (request.deletion ? listEndangeredVolumes(request.deletion) : []))
+  const isNew = keepings.length === 0 || listEndangeredVolumes(deletion).some((volume) => !offered.includes(volume))
+  return isNew ? deletion : null
+}
 
 /** Runs recoveries until the cluster is healthy or the loop must stop, as the top of this file describes. */
 export const recoverUntilHealthy = async <State extends DiagnosedState>(
@@ -418,14 +441,23 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
 ): Promise<RecoveryLoopResult<State>> => {
   const attempts: RecoveryAttempt[] = []
   let groupRepair: RecoveryAttempt | null = null
+  const keepings: RecoveryAttempt[] = []
   for (;;) {
-    const state = await (deps.isDryRun ? deps.diagnose() : diagnoseAndTest(deps, attempts))
+    const urgent = await deps.findDeletion?.()
+    const state =
+      urgent && findUnofferedDeletion(urgent, keepings)
+        ? urgent
+        : await (deps.isDryRun ? deps.diagnose() : diagnoseAndTest(deps, attempts))
     const finish = (end: RecoveryEnd) => ({
       end,
-      exit: decideExit(end, attempts),
+      exit: afterChanges(decideExit(end, attempts), keepings),
       loss: findLoss(attempts),
       state,
-      attempts: compact([...attempts, groupRepair]),
+      attempts: compact([...keepings, ...attempts, groupRepair]),
+    })
+    const finishWith = (keeping: RecoveryAttempt) => ({
+      ...finish(hasCompleted(keeping) ? 'volumes-kept' : 'run-stopped'),
+      exit: afterChanges(keeping.exit, [...keepings, ...attempts]),
     })
     const run = async (request: RecoveryRequest, stateKey: string): Promise<RecoveryAttempt> => ({
       request,
@@ -434,7 +466,20 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
       ...(await deps.run(request, state)),
     })
 
+    const deletion = findUnofferedDeletion(state, keepings)
+    if (deletion !== null) {
+      const keeping = await run({ scenario: KEEP_VOLUMES_RUNBOOK_ID, broker: null, resume: null, deletion }, '')
+      keepings.push(keeping)
+      if (deps.isDryRun) return { ...finish('dry-run'), exit: keeping.exit }
+      if (deletion.namespace !== null || wasInterrupted(keeping)) return finishWith(keeping)
+      // A deleted claim blocks the recovery of no other failure, even if its volume was not kept.
+      continue
+    }
+
     const chosen = chooseRecovery(state, deps.takeOver)
+    const keeping = keepings.at(-1)
+    if (keeping && attempts.length === 0 && chosen === 'by-hand' && !isKafkaFailing(state.diagnosis))
+      return finishWith(keeping)
     // Even a healthy cluster needs one more run if an earlier one has acted but not verified.
     const diagnosed = (chosen === 'healthy' && findUnverifiedRun(attempts)) || chosen
     if (groupRepair === null && needsGroupRepair(state, diagnosed, attempts)) {

@@ -30,6 +30,7 @@ import { isKnownFalse } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import { nameDeletion } from '../../model/volume-deletion.ts'
 import { seconds } from '../../units.ts'
 import { getNodeState, isAutoRestarting } from '../nodes.ts'
 import { findQuorumDeadEnd } from '../quorum/dead-ends.ts'
@@ -211,6 +212,9 @@ const createFailureDetector = (step: Step, subjects: RunSubjects) => {
   const minGrace = step.waitsFor === 'rejoin' ? STARTED_BROKER_GRACE_MS : 0
 
   return (now: Survey): WatchedFailure | null => {
+    // The volumes can be kept only until the pods have ended, so this ends the run at once.
+    if (now.volumeDeletion?.namespace != null)
+      return asSecondFailure({ fatalReason: nameDeletion(now.volumeDeletion), grace: 0 })
     // Until the earlier problems are recorded, kdr cannot tell a new failure from an old one.
     if (subjects.voters === undefined && subjects.priorProblems.valueOrNull() === null) return null
     // Only a failure that kdr has seen ends a wait early. Without the facts, the task's own check keeps it waiting.

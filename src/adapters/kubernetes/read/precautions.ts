@@ -4,7 +4,6 @@
 import type {
   V1Container,
   V1Node,
-  V1PersistentVolumeClaim,
   V1Pod,
   V1PodAffinityTerm,
   V1PodDisruptionBudget,
@@ -17,7 +16,6 @@ import type { ClusterNode, ManagingTool, NodePrecautions, NodeRole, PlatformReme
 import { seconds } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
 import { parseKubeQuantity } from '../disks/claims.ts'
-import { listDataMounts } from '../disks/volumes.ts'
 import type { KubectlScope } from '../kubectl-commands.ts'
 import { findPodManagingTool } from './owners.ts'
 import {
@@ -43,7 +41,6 @@ interface KubeRemedySubject {
    * second budget for the same pod would block every eviction.
    */
   readonly budget: string | null
-  readonly claims: Known<readonly V1PersistentVolumeClaim[]>
 }
 
 /** A startup probe that allows 30 min. */
@@ -75,10 +72,6 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubectlScope): N
   // The StatefulSet's selector is preferred, because the pods' own labels include some that change with each revision.
   const selectorLabels = entry.statefulSet?.spec?.selector?.matchLabels ?? subject.labels
   const antiAffinityTerm = { topologyKey: HOSTNAME_LABEL, labelSelector: { matchLabels: selectorLabels } }
-  const mounted = new Set(listDataMounts(entry).map(({ claim }) => claim))
-  const claims = valueForDisplay(subject.claims, []).filter(({ metadata }) => mounted.has(metadata?.name ?? ''))
-  const volumes = claims.flatMap(({ spec }) => spec?.volumeName ?? [])
-  const retainPatch = shellQuote(JSON.stringify({ spec: { persistentVolumeReclaimPolicy: 'Retain' } }))
   const onePodAtATime = shellQuote(JSON.stringify({ spec: { maxUnavailable: 1, minAvailable: null } }))
 
   return {
@@ -108,12 +101,6 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubectlScope): N
           )
         : kubectl(`patch poddisruptionbudget ${shellQuote(subject.budget)} --type=merge -p ${onePodAtATime}`),
     ),
-    reclaim: {
-      advice: 'set the reclaim policy of these volumes to Retain, and that of their StorageClass for new ones',
-      commands: volumes.map((volume) =>
-        kubectl(`patch persistentvolume ${shellQuote(volume)} -p ${retainPatch}`, 'cluster'),
-      ),
-    },
     claims: remedy(
       'set persistentVolumeClaimRetentionPolicy to Retain',
       patch({ persistentVolumeClaimRetentionPolicy: { whenScaled: 'Retain', whenDeleted: 'Retain' } }),
@@ -236,7 +223,6 @@ const buildNodePrecautions = (
         labels,
         owner: findPodManagingTool(entry, snapshot, context),
         budget,
-        claims: snapshot.claims,
       },
       context,
     ),

@@ -3,6 +3,7 @@ import type { V1Namespace } from '@kubernetes/client-node'
 import { compact, pick, unique } from '../../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { toKnown } from '../../../model/known.ts'
 import { poll } from '../../../ports/retry.ts'
 import { seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
@@ -87,3 +88,26 @@ export const waitForNamespaceDeletion = (
     every: seconds(1),
     signal,
   })
+
+const DELETION_POLL_INTERVAL_MS = seconds(3)
+
+/**
+ * Calls `wait`, but gives up with null once the cluster's namespace is being deleted: no pod can come then, and its
+ * volumes are about to go. A namespace that kdr cannot read ends nothing.
+ */
+export const unlessNamespaceIsDeleted = async <T>(
+  client: KubeClient,
+  signal: AbortSignal,
+  wait: (signal: AbortSignal) => Promise<T>,
+): Promise<T | null> => {
+  const ended = new AbortController()
+  const either = AbortSignal.any([signal, ended.signal])
+  const watch = async (): Promise<null> => {
+    for (;;) {
+      await systemClock.sleep(DELETION_POLL_INTERVAL_MS, either)
+      const namespace = await toKnown(readNamespace(client, client.namespace, either), 'Namespace', either)
+      if (namespace.known && isNamespaceLost(namespace.value)) return null
+    }
+  }
+  return Promise.race([wait(either), watch()]).finally(() => ended.abort())
+}

@@ -135,6 +135,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     lostRecords: diagnosis.lostRecords ?? null,
     deletedTopics: diagnosis.deletions?.topics ?? [],
     fullDisks: diagnosis.fullDisks ?? null,
+    volumeDeletion: diagnosis.volumeDeletion ?? null,
     detachedVolumes: listDetachedVolumes(survey),
     run: openRun && {
       id: openRun.id,

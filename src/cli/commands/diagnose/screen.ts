@@ -24,6 +24,7 @@ import {
 import { hasFacts } from '../../../model/facts.ts'
 import { spellCommand, splitOutsideCommands } from '../../../model/kdr-command.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
+import { nameDeletion } from '../../../model/volume-deletion.ts'
 import type { DiagnosisView } from '../../../operations/diagnose/view.ts'
 import { formatDuration } from '../../../units.ts'
 import { formatLeftChanges } from '../../output/left-changes.ts'
@@ -144,6 +145,7 @@ const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean):
   const caveats = view.serverDiagnosis.verdict === 'healthy' && !verbose ? summarizeCaveats(view) : null
 
   return compact<ScreenEntry>([
+    diagnosis.volumeDeletion !== undefined && ['Warning:', nameDeletion(diagnosis.volumeDeletion)],
     diagnosis.storedData === 'unread' && ['Warning:', UNREAD_STORE_WARNING],
     ['Cluster:', formatClusterLabel(view, verbose ? Number.POSITIVE_INFINITY : width)],
     diagnosis.where !== undefined && ['Where:', formatWhereabouts(diagnosis.where)],
@@ -322,6 +324,7 @@ export const formatDiagnosis = (
     ...leftChanges,
     ...formatUnknownRoles(view, width),
     ...formatChoices(view, style, width),
+    ...labelLines('By hand:', compact([view.diagnosis.volumeDeletion?.command])),
   ]
   const format = ([label]: ScreenEntry, lines: readonly string[]): readonly string[] =>
     labelLines(label, label === 'Verdict:' ? lines.map(getVerdictColour(verdict, style)) : lines)

@@ -36,7 +36,7 @@ import { openRunHistory, type TeamView } from '../../run/team-history.ts'
 import { checkDeclaredLogin } from './login.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkPlatformPermissions, checkRecoveryAcls } from './permissions.ts'
-import { checkOperatorVersion, checkPlatformAccess } from './platform.ts'
+import { checkOperatorVersion, checkPlatformAccess, checkVolumesOutlast } from './platform.ts'
 
 const PLATFORM_ACCESS_HINTS: Readonly<Record<PlatformKind, string>> = {
   process: 'check the state file, and whether this user may read the processes',
@@ -341,6 +341,7 @@ export const checkClusterAccess = async (
     ...(await checkDeclaredLogin(world.ports.platform, signal)),
     ...(await checkPlatformAccess(world.ports.platform, signal)),
     ...(await checkOperatorVersion(world.ports.platform, survey, signal)),
+    ...checkVolumesOutlast(survey),
     ...checkBrokersReachable(survey),
     checkQuorumVisible(survey),
     ...checkServicesVisible(survey),

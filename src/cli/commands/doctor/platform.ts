@@ -1,10 +1,11 @@
 // The checks of `kdr doctor` that depend on what runs the cluster. On hosts with systemd, they try each kind of access
 // that a recovery needs, such as the ssh login and stopping services. On Kubernetes, they check the version of the
-// operator, such as Strimzi.
-import { unique } from '../../../collections.ts'
+// operator, such as Strimzi, and the reclaim policy of the volumes.
+import { compact, unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
-import { kdr } from '../../../model/advice.ts'
+import { checkReclaimPolicy } from '../../../judgement/readiness/platform.ts'
+import { joinAdvice, kdr } from '../../../model/advice.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import type { OperatorSupport } from '../../../model/rebuild.ts'
 import type { Survey } from '../../../model/survey.ts'
@@ -48,6 +49,15 @@ export const checkPlatformAccess = async (
     .catch(
       unlessAborted(signal, (error) => [CHECKS_BY_NEED.login.unknown(errorMessage(error), kdr('diagnose', '-v'))]),
     ) ?? []
+
+/** Shows the finding of `kdr readiness` about the reclaim policy. A recovery works without it. */
+export const checkVolumesOutlast = (survey: Survey): readonly DoctorFinding[] => {
+  const outcome = checkReclaimPolicy(survey)
+  if (outcome === null) return []
+  const { result, detail, fix, commands = [] } = outcome
+  const advice = fix ? joinAdvice(compact([fix, ...commands]), ':\n') : null
+  return [{ id: 'reclaim', title: 'Volumes that outlast their claims', required: false, result, detail, fix: advice }]
+}
 
 const OPERATOR_VERSION = defineDoctorCheck('operator-version', 'Version of the operator', 'optional')
 

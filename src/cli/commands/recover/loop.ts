@@ -17,14 +17,16 @@ import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
 import { listKeptVolumeNames } from '../../../model/node.ts'
 import { listRecoveryArguments } from '../../../model/recovery.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
+import { nameDeletion, type VolumeDeletion } from '../../../model/volume-deletion.ts'
 import { hasFailedWrite, type WriteTest } from '../../../model/write-test.ts'
 import { diagnoseAndAdvise } from '../../../operations/diagnose/advise.ts'
-import type { DiagnosisView } from '../../../operations/diagnose/view.ts'
+import { buildDiagnosisView, type DiagnosisView } from '../../../operations/diagnose/view.ts'
 import type { OperationPorts } from '../../../operations/ports.ts'
 import { resolveScenario } from '../../../operations/recover/options.ts'
 import { resume as resumeRun } from '../../../operations/resume.ts'
 import { verifyWrites } from '../../../operations/verify.ts'
 import { needsRunningServers } from '../../../operations/waiting-restore.ts'
+import { diagnoseCluster } from '../../../scenarios/shared/diagnose.ts'
 import {
   awaitsDeletion,
   type DiagnosedState,
@@ -51,6 +53,7 @@ import { openVerifySession } from '../../run/verify-session.ts'
 import { withWorld } from '../../wiring/world.ts'
 import { endDiagnosedIncident, toDiagnosisJson } from '../diagnose/diagnose.ts'
 import { formatDiagnosis, formatVerdict } from '../diagnose/screen.ts'
+import { keepVolumes, surveyDeletion } from './keep-volumes.ts'
 import { readRecoveryChoices, recoverOrExplain } from './run-scenario.ts'
 import type { spec } from './spec.ts'
 
@@ -125,6 +128,13 @@ const diagnoseReopenedCluster = async (session: LoopSession, writeTest?: WriteTe
   return toDiagnosedState(view)
 }
 
+const findDeletion = async ({ invocation }: LoopSession): Promise<ViewedState | null> => {
+  const found = await surveyDeletion(invocation)
+  if (found === null) return null
+  const naming = { cluster: found.cluster, hasPlatform: true, selection: invocation.terminal.selection }
+  return toDiagnosedState(buildDiagnosisView(naming, found.survey, diagnoseCluster(found.survey), null))
+}
+
 /** Tests writes. It diagnoses again if the result settles a doubt, or if the servers may have logged a failure. */
 const testClusterWrites = async (session: LoopSession, state: ViewedState): Promise<ViewedState> => {
   const { invocation, ports, style } = session
@@ -166,6 +176,13 @@ const runGroupRepair = async (session: LoopSession, { scenario }: RecoveryReques
   const data = buildDataOptions({ ...invocation, options }, entry, ports.stores)
   const exit = await recoverOrExplain({ ...request, scenario: entry, choices: { data } }, ports)
   if (exit === 'ok') session.advice = advice
+  return { exit, events }
+}
+
+const runKeepVolumes = async (session: LoopSession, deletion: VolumeDeletion) => {
+  supersedeRunAdvice(session)
+  const { events, request } = beginRun(session)
+  const { exit } = await keepVolumes(session.invocation, session.ports, deletion, request)
   return { exit, events }
 }
 
@@ -239,6 +256,7 @@ const END_TEXTS: Readonly<Record<RecoveryEnd, string>> = {
   locked: 'NOT RECOVERED: another run may be working on the cluster',
   'no-progress': 'NOT RECOVERED: another recovery would find the same failure',
   'run-stopped': 'NOT RECOVERED: the last run has stopped',
+  'volumes-kept': 'NOT RECOVERED yet: kdr has only kept the volumes',
   'dry-run': 'After this recovery, kdr would diagnose again',
 }
 
@@ -246,7 +264,8 @@ const hasClientFindings = ({ end, state }: RecoveryLoopResult<ViewedState>): boo
   end === 'healthy' && state.view.clients.findings.length > 0
 
 const describeLoopEnd = (result: RecoveryLoopResult<ViewedState>): string => {
-  const { storedData, isStoreVerdict, isSlowVerdict, verdict } = result.state.diagnosis
+  const { storedData, isStoreVerdict, isSlowVerdict, verdict, volumeDeletion } = result.state.diagnosis
+  if (result.end === 'by-hand' && volumeDeletion !== undefined) return `NOT RECOVERED: ${nameDeletion(volumeDeletion)}`
   // A slow broker needs a repair, even if kdr has not watched it for long enough to change the verdict.
   const slow = result.state.view.clients.findings.find(({ kind }) => kind === 'unresponsive-broker')
   if (result.end === 'by-hand' && (verdict === 'healthy' || isSlowVerdict) && slow !== undefined)
@@ -292,7 +311,7 @@ const printEnding = (session: LoopSession, result: RecoveryLoopResult<ViewedStat
 
   const lastAttempt = attempts.at(-1)
   const finished = lastAttempt && findRunEnd(lastAttempt)
-  if (end === 'run-stopped') {
+  if (end === 'run-stopped' || end === 'volumes-kept') {
     printRunAdvice(session)
     return
   }
@@ -390,9 +409,12 @@ export const runRecoveryLoop = async (invocation: LoopInvocation, isHandedOver =
   let announcedVerdict = ''
   const result = await recoverUntilHealthy({
     diagnose: () => diagnoseReopenedCluster(session),
+    findDeletion: () => findDeletion(session),
     testWrites: (state) => testClusterWrites(session, state),
-    run: (request, state) =>
-      request.isAfterLoss ? runGroupRepair(session, request) : runRecovery(session, request, state),
+    run: (request, state) => {
+      if (request.deletion !== undefined) return runKeepVolumes(session, request.deletion)
+      return request.isAfterLoss ? runGroupRepair(session, request) : runRecovery(session, request, state)
+    },
     wait: (duration, state) => {
       const why = explainWait(state)
       if (announcedVerdict !== state.diagnosis.verdict) printNotes(session, describeState(state), `kdr waits: ${why}.`)

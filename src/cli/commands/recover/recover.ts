@@ -16,6 +16,7 @@ import { openOperationPorts } from '../../run/ports.ts'
 import { validateScenarioFlags } from '../../run/scenario.ts'
 import { readSchemasFlag } from '../../run/schemas-file.ts'
 import { openLocalFileReader } from '../../wiring/world.ts'
+import { keepVolumesFirst } from './keep-volumes.ts'
 import { readRecoveryChoices, recoverOrExplain } from './run-scenario.ts'
 import { spec } from './spec.ts'
 
@@ -81,19 +82,19 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
     throw usageError('--assume-failure applies to a dry run only', 'add --dry-run')
 
   const scenario = resolveScenario(id, adviseOnNamespace(argv, id))
-  // Disks have newer records than a backup, so kdr prefers them unless the operator asks for an earlier state.
-  const prefersDisks = scenario.rebuilds && !options.assumeFailure && (options.backup ?? options.toTime) === undefined
-  const startOnDisks = async () => (await import('./loop.ts')).runRecoveryLoop(invocation, true)
-  const start = async (ports: OperationPorts) =>
-    recoverOrExplain(
-      await readRequest(invocation, scenario, ports),
-      ports,
-      options,
-      prefersDisks ? startOnDisks : undefined,
-    )
   const ports = await openOperationPorts(invocation)
-  if (!options.assumeFailure) return start(ports)
+  if (!options.assumeFailure) {
+    // Disks have newer records than a backup, so kdr prefers them unless the operator asks for an earlier state.
+    const prefersDisks = scenario.rebuilds && (options.backup ?? options.toTime) === undefined
+    const startOnDisks = async () => (await import('./loop.ts')).runRecoveryLoop(invocation, true)
+    const request = await readRequest(invocation, scenario, ports)
+    return keepVolumesFirst(invocation, scenario, () =>
+      recoverOrExplain(request, ports, options, prefersDisks ? startOnDisks : undefined),
+    )
+  }
 
+  const start = async (assumed: OperationPorts) =>
+    recoverOrExplain(await readRequest(invocation, scenario, assumed), assumed, options)
   const { world, store } = await (await import('./assume-failure.ts')).assumeFailure(invocation, scenario)
   return start(onOpenWorld(ports.select({ store }), world)).finally(world.close)
 }

@@ -64,6 +64,8 @@ describe('the RBAC roles in deploy/', () => {
       [...asked('saved-resources'), ...optional].map((each) => each.replace(/^Role/, 'ClusterRole')).sort(),
     )
   })
+  it('grants exactly the permission to keep volumes in rbac-keep-volumes.yaml', () =>
+    expect(granted('rbac-keep-volumes.yaml')).toEqual(asked('keep-volumes')))
   it('grants the permissions for Jobs in rbac-workers.yaml, plus optional access to quotas and limit ranges', () => {
     const [all, isLimit] = [granted('rbac-workers.yaml'), (each: string) => /resourcequotas|limitranges/.test(each)]
     expect(all.filter((each) => !isLimit(each))).toEqual(asked('workers'))

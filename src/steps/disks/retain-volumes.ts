@@ -1,0 +1,65 @@
+// The step that keeps the volumes of claims that are being deleted. It takes no survey, and has no guard: a deletion
+// cannot be taken back, and Retain harms nothing.
+import { perform, type Receipt, type Step } from '../../engine/step.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { advise, type Message, shellLine } from '../../model/advice.ts'
+import { isKnownFalse, toKnown } from '../../model/known.ts'
+import {
+  describeDeletion,
+  listEndangeredVolumes,
+  type RetainResult,
+  type VolumeDeletion,
+} from '../../model/volume-deletion.ts'
+import { plural, seconds } from '../../units.ts'
+
+const PERMISSION_TIMEOUT_MS = seconds(2)
+
+const adviseRetainByHand = ({ command }: VolumeDeletion): Message =>
+  advise`let an administrator run this now, before the pods have ended, and then repeat your command: ${shellLine(command ?? '')}`
+
+/** Says how many of the deletion's volumes are kept, and names those that are not. */
+export const describeRetained = ({ claims }: VolumeDeletion, { gone }: RetainResult): string => {
+  const all = claims ?? []
+  const lost = all.filter(({ volume }) => gone.includes(volume)).map(({ claim }) => claim)
+  return lost.length === 0
+    ? `${plural(all.length, 'volume is', 'volumes are')} kept`
+    : `${all.length - lost.length} of ${plural(all.length, 'volume')} kept; Kubernetes had already released or deleted the volume of ${lost.join(', ')}`
+}
+
+export const retainDeletedVolumes = (deletion: VolumeDeletion, receipt: Receipt<RetainResult>): Step =>
+  perform<{ readonly volumes: readonly string[] }, RetainResult>({
+    id: 'retain-volumes',
+    title: 'Set the reclaim policy of the volumes to Retain',
+    why: 'With the reclaim policy Delete, Kubernetes deletes a volume and its data as soon as its claim has gone.',
+    effect: 'change',
+    guards: [],
+    budget: { expected: seconds(1) },
+    receipt,
+    resolve: async ({ platform, clock, interruptSignal }) => {
+      const hint = adviseRetainByHand(deletion)
+      if (deletion.claims === null) return { blocked: describeDeletion(deletion), hint }
+      // Only a refusal counts. If the check is slow or fails, the change itself shows whether it is allowed.
+      const signal = clock.deadline(PERMISSION_TIMEOUT_MS, interruptSignal)
+      const permissions = await toKnown(platform.permissions('keep-volumes', signal), 'platform', interruptSignal)
+      return permissions.known && permissions.value.some(({ allowed }) => isKnownFalse(allowed))
+        ? { blocked: 'the volumes are NOT kept: kdr may not patch persistentvolumes', hint }
+        : { target: { volumes: listEndangeredVolumes(deletion) } }
+    },
+    preview: ({ volumes }) => ({
+      sentence: `keep ${plural(volumes.length, 'volume')}: set the reclaim policy to Retain`,
+      changes: (deletion.claims ?? []).flatMap(({ claim, volume }) =>
+        volumes.includes(volume) ? `${claim}: ${volume}` : [],
+      ),
+      commands: deletion.command === null ? [] : [deletion.command],
+    }),
+    act: async ({ change: { platform } }, { volumes }, signal) => {
+      if (platform.retainVolumes === undefined)
+        throw new KdrError('this platform has no volume claims', { code: 'not-on-this-platform' })
+      return platform.retainVolumes(volumes, signal).catch((cause: unknown) => {
+        if (!(cause instanceof KdrError)) throw cause
+        const hint = adviseRetainByHand(deletion)
+        throw new KdrError(`not every volume is kept: ${errorMessage(cause)}`, { code: cause.code, hint, cause })
+      })
+    },
+    summary: (result) => describeRetained(deletion, result),
+  })

@@ -201,13 +201,20 @@ export const projectVoterFetching = (survey: Survey, broker: number): Survey => 
   return { ...survey, coordination: asProjected({ ...view, voters: asProjected(fetching) }) }
 }
 
+const MADE_UP_VOTER_ID = 1_000_000
+
 /** Projects that a quorum node runs and has the others' data. If that completes a majority, there is a quorum. */
 export const projectQuorumNodeUp = (survey: Survey, name: string): Survey => {
   const startedNode = findNodeByName(survey, name)
+  // A controller without a pod shows no id, and would not count for the majority.
+  const lacksId = startedNode?.roles.join() === 'controller' && !startedNode.id.known
+  const madeUp = lacksId && {
+    id: asProjected(MADE_UP_VOTER_ID + listSeenNodes(survey.members, 'controller').indexOf(startedNode)),
+  }
   const withNode =
     startedNode === undefined
       ? survey
-      : projectNode(survey, name, { ...RUNNING_NODE, volumes: projectVolumes(startedNode, 'intact') })
+      : projectNode(survey, name, { ...RUNNING_NODE, ...madeUp, volumes: projectVolumes(startedNode, 'intact') })
   const running = valueOrSafeChoice(withNode.members, []).filter(({ state }) => isKnownAs(state, 'running'))
   return projectPart(withNode, 'coordination', (view) => {
     if (view.kind === 'zookeeper') return projectEnsemble(view, new Set(running.map((node) => node.name)))

@@ -165,10 +165,14 @@ const findUnmatchedVoter = (
  * logs that every possible majority of the old quorum includes one of them.
  *
  * Logs that kdr has installed do not count. If a whole majority has logs, they prove nothing either: the old majority
- * is known to be lost, so some of these logs must have been fetched after the loss. `own` are the usable copies, and
- * `forked` are those that lack records of the brokers' copy.
+ * is known to be lost, so some of these logs must have been fetched after the loss. With `keepsMajority`, it was never
+ * lost. `own` are the usable copies, and `forked` are those that lack records of the brokers' copy.
  */
-const hasEveryMajority = ({ own, forked }: ChosenCopy, voters: readonly MetadataVoter[]): boolean => {
+const hasEveryMajority = (
+  { own, forked }: ChosenCopy,
+  voters: readonly MetadataVoter[],
+  keepsMajority: boolean,
+): boolean => {
   const { length: voterLogCount } = own.filter(
     (each) =>
       isController(each.node) &&
@@ -177,7 +181,10 @@ const hasEveryMajority = ({ own, forked }: ChosenCopy, voters: readonly Metadata
   )
   const majority = countMajority(voters.length)
   return (
-    forked.length === 0 && voters.length > 0 && voterLogCount > voters.length - majority && voterLogCount < majority
+    forked.length === 0 &&
+    voters.length > 0 &&
+    voterLogCount > voters.length - majority &&
+    (keepsMajority || voterLogCount < majority)
   )
 }
 
@@ -296,6 +303,7 @@ export const planQuorumRebuild = (
   allNodes: readonly NodeMetadata[],
   chosen: ChosenCopy,
   content: MetadataLogContent,
+  keepsMajority = false,
 ): StepResolution<QuorumRebuildPlan> => {
   const copies = listReadCopies(allNodes)
   const controllers = copies.filter(({ node }) => isController(node))
@@ -318,7 +326,7 @@ export const planQuorumRebuild = (
 
   const unread = allNodes.filter(isUnreadController).map(({ node }) => node)
   const released = listReleasedVolumeNames(controllers)
-  const isComplete = hasEveryMajority(chosen, voters)
+  const isComplete = hasEveryMajority(chosen, voters, keepsMajority)
   const doubts = compact([
     lost.length > 0 && `no disk has the records of ${joinTruncated(lost)}: it comes back empty`,
     !isComplete && unread.length > 0 && `kdr could not read ${joinTruncatedNames(unread)}, which may have a later copy`,

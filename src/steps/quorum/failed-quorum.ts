@@ -58,6 +58,8 @@ export interface FailedQuorum {
   readonly brokers: readonly number[]
   /** Whether a KRaft controller that starts may get the IP address of another one. */
   readonly maySwapAddresses: boolean
+  /** Whether a majority has its logs, and is rebuilt only because its StatefulSet cannot start it alone. */
+  readonly keepsMajority: boolean
 }
 
 export type QuorumStepInputs = { readonly failedQuorum: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
@@ -127,6 +129,7 @@ export const resolveFailedQuorum = (
       expired: listExpiredControllers(now),
       brokers: now.brokers.value.map(({ id }) => id),
       maySwapAddresses: mayControllersSwap(now),
+      keepsMajority: false,
     },
   }
 }
@@ -148,10 +151,11 @@ export const checkControllerLogs = (
   const { members, majority } = status.value
   const intact = members.filter(({ name, disk }) => disk === 'intact' && !forgetful.includes(name))
 
-  const toLost = (why: string): StepResolution<FailedQuorum> => ({
+  const toLost = (why: string, keepsMajority = false): StepResolution<FailedQuorum> => ({
     target: {
       ...quorum,
       case: 'kraft-lost',
+      keepsMajority,
       because: `the controller quorum is lost; ${why}`,
       clusterId: findBrokersClusterId(now),
     },
@@ -170,7 +174,10 @@ export const checkControllerLogs = (
   // If its StatefulSet cannot start it last, a rebuild gives it the log before any controller starts.
   const enclosed = broken.some(({ disk }) => disk === 'unknown') ? [] : listEnclosedEmptyNodes(now, broken, majority)
   return enclosed.length > 0
-    ? toLost(`${joinTruncated(enclosed)} has no metadata, and its StatefulSet cannot start the others without it`)
+    ? toLost(
+        `${joinTruncated(enclosed)} has no metadata, and its StatefulSet cannot start the others without it`,
+        intact.length >= majority,
+      )
     : { target: { ...quorum, broken } }
 }
 
@@ -190,6 +197,7 @@ export const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<stri
   foreign: false,
   expired: [],
   maySwapAddresses: false,
+  keepsMajority: false,
   ...old,
   broken: (Array.isArray(broken) ? broken : []).map((node: object) => ({ combined: false, ...node })),
 })

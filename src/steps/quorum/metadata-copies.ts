@@ -88,8 +88,11 @@ type RebuildPreparation = {
   readonly result: StepResolution<PreparedRebuild>
 }
 
-/** Creates a reader that remembers what this process has read, and reads again only the files that have changed. */
-export const createCopyReader = () => {
+/**
+ * Creates a reader that remembers what this process has read, and reads again only the files that have changed.
+ * `keepsMajority` tells whether the run has found the logs of a majority before it changed anything.
+ */
+export const createCopyReader = (keepsMajority: () => boolean) => {
   /** The last reading of each node's copy without its content, by which the platform recognises unchanged files. */
   const summaries = new Map<string, MetadataLogCopy>()
   /** The copies from mounted volume claims. Their content is kept, because reading them again needs another pod. */
@@ -149,12 +152,14 @@ export const createCopyReader = () => {
       }
 
     const chosen = { ...choice.target, copy: full.value }
-    const planned = checkCopyAgainstDisks(now, all, chosen, content) ?? planQuorumRebuild(now, all, chosen, content)
+    const planned =
+      checkCopyAgainstDisks(now, all, chosen, content) ?? planQuorumRebuild(now, all, chosen, content, keepsMajority())
     return 'target' in planned ? { target: { chosen, content, plan: planned.target } } : planned
   }
 
   return {
     mounted,
+    keepsMajority,
     prepare: async (world: ReadWorld, now: SurveyWith<'members'>): Promise<RebuildPreparation> => {
       const all = await readAll(world, now)
       const unmounted = all.flatMap(({ node, copy }) =>

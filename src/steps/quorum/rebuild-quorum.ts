@@ -272,11 +272,15 @@ const toInstallTarget = ({ chosen, plan }: PreparedRebuild, backup: Message | nu
  * Returns a placeholder for the preview of a dry run. A dry run starts no pod to read volume claims, so it cannot
  * choose a copy.
  */
-const toUnreadTarget = ({ members }: CopyComparison, backup: Message | null): InstallTarget => ({
+const toUnreadTarget = (
+  { members }: CopyComparison,
+  backup: Message | null,
+  keepsMajority: boolean,
+): InstallTarget => ({
   members,
   source: 'the best copy of the metadata log',
   changes: [],
-  risks: ['the copy may lack the last changes that only the lost controllers had'],
+  risks: keepsMajority ? [] : ['the copy may lack the last changes that only the lost controllers had'],
   backup,
 })
 
@@ -366,7 +370,8 @@ const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>)
         const lostClaims = target.members.flatMap((name) => planOperatedStart(now, name)?.lostClaims ?? [])
         return { target: { ...target, lostClaims } }
       }
-      if (unmounted.length > 0 && isProjected(now)) return resolveTo(toUnreadTarget(compared.value(), backup))
+      if (unmounted.length > 0 && isProjected(now))
+        return resolveTo(toUnreadTarget(compared.value(), backup, reader.keepsMajority()))
       if (!('target' in result)) return result
 
       prepared = { ...result.target, table: formatCopyTable(all, result.target.chosen) }
@@ -475,7 +480,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
  * measure, or returns null.
  */
 export const rebuildKraftQuorum = (inputs: QuorumStepInputs) => {
-  const reader = createCopyReader()
+  const reader = createCopyReader(() => inputs.failedQuorum.value().keepsMajority)
   const compared = compareMetadataCopies(reader)
   const { step: install, doubt } = installBestCopy(reader, compared)
   const parts = [

@@ -106,7 +106,9 @@ const confirmCase = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies)
       // If a majority of combined nodes have lost their disks while no other broker ran, nothing shows their last
       // writes.
       const doubt = describeUnwitnessedWrites(listKraftNodes(now))
-      if (mounted.size === 0 || before.case === 'kraft-lost') return { target: { quorum: before, doubt } }
+      // A dry run has mounted nothing. But its predicted disks decide the order around a controller without a disk.
+      const hasNews = mounted.size > 0 || (isProjected(now) && before.broken.some(({ disk }) => disk === 'blank'))
+      if (!hasNews || before.case === 'kraft-lost') return { target: { quorum: before, doubt } }
 
       const onClaims = listKraftNodes(now).flatMap((node) => {
         const copy = mounted.get(node.name)

@@ -152,3 +152,30 @@ describe('KRaft controllers at 0', () => {
     expectRepaired(simulation)
   })
 })
+
+describe('controllers at 0, of which one has lost its volume claim', () => {
+  const loseController = async (ordinal: number) => {
+    const simulation = openSimulation({ mode: 'kraft', set: true })
+    const { state } = simulation
+    for (const [at, node] of state.ensemble.nodes.entries()) Object.assign(node, { name: `ctl-${at}` })
+    const set = { ...state.statefulSets[0], name: 'ctl', role: 'controller' }
+    Object.assign(state, { statefulSets: [...state.statefulSets, set] })
+    await scale(simulation, 'kafka', 0)
+    return loseDisks(simulation, 'ctl', [ordinal], 'deleted')
+  }
+
+  it.each([0, 1, 2])('pass a dry run without a loss, if that is number %i', async (ordinal) => {
+    const { deps, events } = composeRun(await loseController(ordinal), { scenario: quorumRunbook })
+    const rehearsed = await rehearse(deps)
+    expect(rehearsed, rehearsed.why).toMatchObject({ exit: 'ok' })
+    expect(JSON.stringify(events)).not.toContain('lose-data')
+  })
+
+  it('give the log to the one in the middle, and need no approval of a loss for that', async () => {
+    const simulation = await loseController(1)
+    const { result, settled } = await recover(simulation)
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(settled).toContain('install-metadata-log')
+    expectRepaired(simulation)
+  })
+})

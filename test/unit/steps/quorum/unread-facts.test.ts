@@ -35,6 +35,7 @@ const QUORUM: FailedQuorum = {
   foreign: false,
   expired: [],
   maySwapAddresses: false,
+  keepsMajority: false,
   brokers: [],
 }
 const inputs = { failedQuorum: decided(QUORUM), disks }

@@ -8,7 +8,7 @@ import { advise, kdr, kdrNext, kdrWithout, type Message } from '../../model/advi
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isStrayFolder, METADATA_LOG_DIR } from '../../model/disks.ts'
 import { hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
-import { isKnownAs, isKnownTrue } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue, listKnownValues } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, isNodeDown, isScaleDownLeftover, parsePodOrdinal } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
 import {
@@ -18,7 +18,7 @@ import {
   type KraftView,
   type ZooKeeperView,
 } from '../../model/quorum.ts'
-import type { Survey } from '../../model/survey.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { getWorkloadName } from '../../survey/zookeeper.ts'
 import { joinTruncated } from '../findings.ts'
 import { adviseFolderCheckFirst, listFoldersOfOtherCluster, listQuorumFolders } from '../starts/folder-settings.ts'
@@ -257,6 +257,24 @@ export const findForeignDisk = (now: Survey, clusterId: string): string | null =
   return other === undefined
     ? null
     : `the disk of ${other.name} belongs to cluster ${other.id}, but this cluster is ${clusterId}`
+}
+
+/** Describes the disk of this node if the brokers or the running quorum show that it belongs to another cluster. */
+export const findForeignDiskOf = (now: Survey, name: string): string | null => {
+  const disks = listDiskClusterIds(now)
+  const isRunningController = (disk: { readonly name: string }) => {
+    const node = findNodeByName(now, disk.name)
+    return node?.roles.includes('controller') === true && isKnownAs(node.state, 'running')
+  }
+  const [ofControllers, rival] = new Set(disks.filter(isRunningController).map(({ id }) => id))
+  const [clusterId] = compact([
+    ...listKnownValues(compact([now.clusterId, getZooKeeperView(now)?.clusterId])),
+    rival === undefined && ofControllers,
+  ])
+  const other = disks.find((disk) => disk.name === name && disk.id !== clusterId)
+  return clusterId === undefined || other === undefined
+    ? null
+    : `the disk of ${name} belongs to cluster ${other.id}, but this cluster is ${clusterId}`
 }
 
 /** Describes a ZooKeeper ensemble that lacks the id `clusterId`. Returns null if it has that id or was not read. */

@@ -243,7 +243,7 @@ export const SCHEDULE = [
     when: 'release',
     files: [
       'long/(every-scenario|failover|complete-loss-from-nothing)-(docker|kubernetes)',
-      'long/(manual-getting-started|strimzi-combined|lock-lease|complete-loss-workers)-*',
+      'long/(manual-getting-started|kept-volumes|strimzi-combined|lock-lease|complete-loss-workers)-*',
     ],
   },
   { when: 'request', files: ['kubernetes/drills', 'deployments/*', 'long/*(docker|kubernetes)*'] },

@@ -17,7 +17,7 @@ import type { RunEvent } from '../../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../../engine/outcome.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
-import { isSetBeingDeleted } from '../../judgement/diagnosis/missing-sets.ts'
+import { canStartOnKeptDisks, isSetBeingDeleted } from '../../judgement/diagnosis/missing-sets.ts'
 import { listWaitingBrokers } from '../../judgement/plans/start-order.ts'
 import { isLostLastLeader } from '../../judgement/plans/unclean-election.ts'
 import { describeDifferingLists, mayTestRegistry } from '../../judgement/schema-registry.ts'
@@ -201,7 +201,10 @@ const awaitsSessionEnd = ({ survey, diagnosis: { verdict, brokers } }: Diagnosed
 
 /** Tells whether kdr can recover only once the platform has finished a deletion, which may take minutes. */
 export const awaitsDeletion = ({ survey, action, openRun }: DiagnosedState): boolean =>
-  action === null && openRun?.mayWork !== true && !needsRetain(survey.volumeDeletion) && isSetBeingDeleted(survey)
+  action === null &&
+  openRun?.mayWork !== true &&
+  !needsRetain(survey.volumeDeletion) &&
+  (isSetBeingDeleted(survey) || (survey.volumeDeletion?.namespace != null && canStartOnKeptDisks(survey)))
 
 /** Diagnoses the cluster, and repeats that while it may settle and its state still changes. */
 const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopDeps<State>): Promise<State> => {

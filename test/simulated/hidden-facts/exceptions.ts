@@ -47,6 +47,11 @@ export const EXCEPTIONS: readonly Exception[] = [
     allows: { 'guard other-cluster': ['clusterId', 'members.volumes.clusterId'], 'guard right-pair': ['clusterId'] },
   },
   {
+    reason: 'The same comparison of ids is made for each broker that starts with another node.',
+    allows: { 'guard blank-disk': ['clusterId', 'members.volumes.clusterId'] },
+    before: /belongs to cluster/,
+  },
+  {
     reason: 'A login for one namespace never reads Kubernetes nodes.',
     allows: { 'guard pod-return': ['members.nodeTrouble'] },
   },

@@ -10,6 +10,7 @@ import type { ClusterNode, NodeVolume } from '../../../src/model/node.ts'
 import type { MissingSetsPlan } from '../../../src/model/rebuild.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
+import { recoverUntilHealthy } from '../../../src/scenarios/shared/recovery-loop.ts'
 import { minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { multiBrokerRunbook, quorumRunbook } from '../../helpers/runbooks.ts'
@@ -138,3 +139,30 @@ it.each([
     )
   },
 )
+
+it('waits until a namespace with kept volumes has gone, and then recovers without a decision', async () => {
+  const { deps } = await deleteSets()
+  const gone = await deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
+  const ending = { ...gone, volumeDeletion: { namespace: 'kafka', claims: [], command: null } }
+  let now = 0
+  const runs: string[] = []
+  await recoverUntilHealthy({
+    diagnose: async () => {
+      const survey = now < minutes(3) ? ending : gone
+      const diagnosis = diagnoseCluster(survey)
+      return { survey, diagnosis, action: diagnosis.recovery, openRun: null }
+    },
+    testWrites: async (state) => state,
+    run: async ({ scenario }) => {
+      runs.push(`${scenario} after ${now}`)
+      return { exit: 'stopped', events: [] }
+    },
+    wait: async (duration) => {
+      now += duration
+    },
+    now: () => now,
+    takeOver: null,
+    isDryRun: false,
+  })
+  expect(runs).toEqual([`zookeeper after ${minutes(3)}`])
+})

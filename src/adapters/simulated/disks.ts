@@ -263,6 +263,8 @@ interface SimDamagedFile {
   /** Relative to the data directory. */
   readonly name: string
   readonly lines: readonly string[]
+  /** The node meets the damage only after it has begun to serve. */
+  readonly isLate?: boolean
 }
 
 const damagedFiles = new WeakMap<SimNode, readonly SimDamagedFile[]>()
@@ -270,7 +272,9 @@ const damagedFiles = new WeakMap<SimNode, readonly SimDamagedFile[]>()
 /** Replaces a node's list of damaged files. The first of them makes the node exit at every start. */
 export const setDamagedFiles = (node: SimNode, files: readonly SimDamagedFile[]): void => {
   damagedFiles.set(node, files)
-  if (files[0] !== undefined) node.startupFault = { kind: 'damaged-file', lines: files[0].lines }
+  const first = files.find(({ isLate }) => !isLate) ?? files[0]
+  if (first !== undefined)
+    node.startupFault = { kind: 'damaged-file', lines: first.lines, isLate: first.isLate === true }
   else if (node.startupFault?.kind === 'damaged-file') node.startupFault = null
 }
 
@@ -292,7 +296,9 @@ export const damageSimFiles = (
   const added = kinds.map((kind) => {
     const [file, formatLog] = SIM_FILE_DAMAGES[kind]
     const name = file.replace('PARTITION', folder)
-    return { name, lines: formatLog(`${getSimDataDir(node)}/${name}`) }
+    // With ZooKeeper, a broker reads its high watermarks only when the controller gives it its partitions.
+    const isLate = kind === 'checkpoint' && cluster.mode === 'zookeeper'
+    return { name, lines: formatLog(`${getSimDataDir(node)}/${name}`), isLate }
   })
   setDamagedFiles(node, [...(damagedFiles.get(node) ?? []), ...added])
   if (node.state === 'stopped') startSimNode(cluster, node)

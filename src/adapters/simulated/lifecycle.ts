@@ -38,6 +38,9 @@ const NO_CONTROLLER_SHUTDOWN_MS = 90_000
 /** How long a controlled shutdown takes if a partition has no other possible leader: three tries, 5 s apart. */
 const STUCK_SHUTDOWN_MS = 15_000
 
+/** How long a node serves before it meets a late fault. */
+const LATE_FAULT_MS = 1500
+
 const getLogLines = (cluster: SimCluster, node: SimNode): LifecycleLogLines => {
   if (node.role === 'zookeeper') return ZOOKEEPER_SERVER_LOG
   if (node.role === 'controller') return KRAFT_CONTROLLER_LOG
@@ -79,7 +82,8 @@ export const startSimNode = (cluster: SimCluster, node: SimNode): void => {
   appendLog(cluster, node, getLogLines(cluster, node).starting(node.id, getSimDataDir(node)))
 
   const { startupFault: fault } = node
-  if (fault !== null) scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, fault.lines))
+  if (fault !== null && !fault.isLate)
+    scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, fault.lines))
   else if (node.role === 'broker') bootBroker(cluster, node)
   else if (node.role === 'controller' && !node.formatted)
     scheduleWhileRunning(cluster, node, 400, () =>
@@ -107,6 +111,9 @@ const startServing = (cluster: SimCluster, node: SimNode): void => {
   reconcileCluster(cluster)
   const set = cluster.findStatefulSet(node)
   if (set !== null) reconcileStatefulSet(cluster, set)
+  const { startupFault: fault } = node
+  if (fault?.isLate)
+    scheduleWhileRunning(cluster, node, LATE_FAULT_MS, () => exitProcess(cluster, node, 1, fault.lines))
 }
 
 const joinQuorum = (cluster: SimCluster, node: SimNode): void => {

@@ -24,7 +24,7 @@ import {
   type PlatformReader,
   type PlatformWriter,
 } from '../../ports/platform.ts'
-import { formatDuration } from '../../units.ts'
+import { formatDuration, minutes } from '../../units.ts'
 import { describeAddressReuse } from './addresses.ts'
 import type { ProcessLife } from './clock.ts'
 import { getSimNode, type SimCluster } from './cluster.ts'
@@ -368,7 +368,11 @@ export const createSimPlatformWriter = (context: SimPortContext): PlatformWriter
         return cluster.hooks.hidesDisk(node.id) ? readDataFiles(cluster, name) : listSimDataFiles(cluster, node)
       }),
     moveAside: (ref, entries, signal) =>
-      call('platform.files.move', signal, () => {
+      call('platform.files.move', signal, async () => {
+        // Like the adapter of Kubernetes, wait for a moment at which a crashing pod does not run.
+        const isStopped = () => getSimNode(cluster, ref.name).state === 'stopped'
+        if (ref.uid === null && cluster.options.restartPolicy === 'always' && !isStopped())
+          await waitForSimState(cluster, minutes(1), signal, isStopped)
         const node = getUnchangedNode(cluster, ref)
         record('move-aside', node.name)
         if (entries.some(({ everything }) => everything)) emptySimDisk(cluster, node)

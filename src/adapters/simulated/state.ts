@@ -152,8 +152,11 @@ export interface SimNode {
   disk: 'intact' | 'blank'
   /** A controller's empty disk was formatted: it has a cluster id, but no log yet. */
   formatted: boolean
-  /** A problem that makes it exit with these log lines at every start, until it is repaired. */
-  startupFault: { readonly kind: string; readonly lines: readonly string[] } | null
+  /**
+   * A problem that makes it exit with these log lines at every start, until it is repaired. With `isLate`, it first
+   * serves for a moment.
+   */
+  startupFault: { readonly kind: string; readonly lines: readonly string[]; readonly isLate?: boolean } | null
   /** Whether the broker advertises an address where no program listens. */
   misadvertised: boolean
   /**

@@ -26,6 +26,7 @@ import { type Instant, type Millis, seconds } from '../units.ts'
 import { BUILD_VERSION } from '../version.ts'
 import { AcceptedLosses } from './accepted-loss.ts'
 import { AnswerLog } from './answer-log.ts'
+import { ExitCounter } from './awaited-nodes.ts'
 import { listCutOffSets } from './cut-off-sets.ts'
 import { type DownNodes, listDownNodes } from './down-nodes.ts'
 import type { AskedGate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
@@ -326,6 +327,7 @@ export class RunContext {
   readonly undoneWork = new Map<string, readonly FollowUp[]>()
   /** Why the nodes that this run has started are not back, by the name of the node. */
   readonly failedStarts = new Map<string, string>()
+  readonly exits = new ExitCounter()
   /** The values of the decisions so far, by step key. */
   readonly decided = new Map<string, unknown>()
   /** The aspects that steps have explicitly requested in their surveys while they resolved their targets. */

@@ -47,6 +47,7 @@ const measureLastProcess = ({ lastProcess }: ClusterNode) =>
 /** Whether the platform has restarted the node, and neither its last process nor its present one has lasted. */
 const keepsCrashing = (node: ClusterNode, now: Instant): boolean => {
   if (!node.restarts.known || node.restarts.value === 0) return false
+  if (node.hasBeenCrashing && node.lastProcess === undefined) return true
   const lasted = measureLastProcess(node)
   if (!hasProcess(node)) return lasted < STEADY_RUN_MS
   const startedAt = valueForDisplay(node.startedAt, null)

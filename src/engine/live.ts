@@ -21,6 +21,7 @@ import { seconds } from '../units.ts'
 import { changesCluster } from './accepted-loss.ts'
 import { type ApprovedAction, approveStep, limitToGrantedLoss } from './approval.ts'
 import { askAgain, createRepeatRule, createTaskSurvey, noteOnce } from './ask-again.ts'
+import { watchAwaitedNodes } from './awaited-nodes.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
 import { OutdatedGuardsError, pauseWhileLockExpired, RenewedLateError, waitForLockRenewal } from './expired-lock.ts'
 import { repeatFailedReads } from './failed-reads.ts'
@@ -109,7 +110,7 @@ export const createLiveInterpreter = (
     },
     step: async (step, key) => {
       const own = getOwnStep(step)
-      if (own === undefined) await runStep(context, step, key)
+      if (own === undefined) await runStep(context, watchAwaitedNodes(step, context.exits), key)
       // The own steps before a postponed step come up a second time with it.
       else if (context.postponed.size === 0 || !context.passed.has(key)) {
         await runOwnStep(own, key)
@@ -511,6 +512,7 @@ export const recordIntent = (
   context.hasActed = true
   registerUndo(context, step)
   if (!isHarmlessEffect(effect)) context.changed = true
+  if (!isHarmlessEffect(effect)) context.exits.noteChange(step, target, context.surveyMemory.last)
   context.hasChangedCluster ||= changesCluster({ key, effect })
   if (!isHarmlessEffect(effect) && !optional) context.invalidateProofs()
 }

@@ -10,9 +10,11 @@ export { EFFECTS, type Effect, isDestructiveEffect, isHarmlessEffect } from './s
 export { doneWith, nothingUnless } from './step/facts.ts'
 export {
   type ActWorld,
+  type AwaitedNodes,
   createReceipt,
   type Decision,
   isWriteStep,
+  type NodeOutlook,
   type Precaution,
   type Receipt,
   type Step,

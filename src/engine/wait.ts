@@ -247,12 +247,14 @@ export const classifyResult = (step: Step, target: unknown, { detail, brief, rou
   })
 }
 
-/** Remembers whether the awaited node has come back. A wait that ends with a warning has gone on without it. */
-const noteStartResult = ({ failedStarts }: RunContext, node: string | undefined, result: StepWaitResult): void => {
-  if (node === undefined) return
-  if (result.result !== 'done') failedStarts.set(node, result.why)
-  else if (result.warning) failedStarts.set(node, result.detail)
-  else failedStarts.delete(node)
+/** Remembers whether a started broker has come back. A wait that ends with a warning has gone on without it. */
+const noteStartResult = (context: RunContext, step: Step, target: unknown, result: StepWaitResult): void => {
+  const { failedStarts, surveyMemory } = context
+  if (step.waitsFor !== 'rejoin' || surveyMemory.last === null) return
+  for (const node of step.awaits?.list(target, surveyMemory.last) ?? [])
+    if (result.result !== 'done') failedStarts.set(node, result.why)
+    else if (result.warning) failedStarts.set(node, result.detail)
+    else failedStarts.delete(node)
 }
 
 /**
@@ -289,7 +291,7 @@ export const settleStep = async (
   })
 
   if (result.result === 'second-failure') throw new SecondFailure(result.why)
-  noteStartResult(context, step.awaitsNode?.(target), result)
+  noteStartResult(context, step, target, result)
   if (result.result === 'failed' && result.repair !== undefined)
     throw new RepairNeeded(`${step.title}: ${result.why}`, result.repair)
   if (result.result !== 'done') throw new StepFailure(result.result, `${step.title}: ${result.why}`)

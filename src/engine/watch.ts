@@ -22,7 +22,7 @@ const FORGET_FAILURE_AFTER_MS = seconds(20)
 const FAILURE_POLL_INTERVAL_MS = seconds(1)
 
 /** Returns for how long the surveys of one step have shown a failure. */
-const createFailureTimer = () => {
+export const createFailureTimer = () => {
   let seen: { readonly first: Instant; readonly last: Instant } | null = null
   return ({ takenAt }: Survey, isFailing: boolean): Millis => {
     if (isFailing) seen = { first: seen?.first ?? takenAt, last: takenAt }

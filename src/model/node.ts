@@ -400,6 +400,9 @@ export interface SavedNode {
 /** How long Java caches DNS answers by default (networkaddress.cache.ttl). */
 export const JAVA_DNS_TTL_MS: Millis = 30_000
 
+/** What the log of a running node's previous process shows about its end. */
+export type PreviousExit = Pick<ClusterNode, 'signals' | 'finalError' | 'errorSubjects' | 'startErrors'>
+
 export interface ClusterNode {
   /** The name on the platform: `kafka1`, container `kafka-2`, pod `kafka-2`. */
   readonly name: string
@@ -425,6 +428,10 @@ export interface ClusterNode {
   readonly unreadySince?: Instant
   readonly restarts: Known<number>
   readonly lastExit: Known<NodeExitStatus | null>
+  /** Set if the node runs after crashes, and this process has not served for the stability interval yet. */
+  readonly hasBeenCrashing?: true
+  /** With `hasBeenCrashing`, if kdr could read that log. */
+  readonly previousExit?: PreviousExit
   readonly waiting: Known<WaitingReason | null>
   /**
    * When the platform starts it again: `never`; after `crashes`, but not after a stop on purpose (Docker's restart
@@ -838,6 +845,18 @@ export const CLEAN_EXIT_CODES: readonly (number | null)[] = [0, 143]
 
 /** The fewest restarts that count as a crash loop. A single restart may be a kill or a reboot. */
 export const MIN_LOOP_RESTARTS = 2
+/** After this many exits, kdr does not wait for the platform's next attempt to start a node. */
+export const MAX_NODE_EXITS = 3
+
+/**
+ * Counts the exits of a node since its pod was created or it was started by hand. Returns null if that is not known.
+ * The kubelet counts a restart only once it has made it, and the other platforms as soon as they plan it.
+ */
+export const countNodeExits = ({ platform }: TargetIdentity, node: ClusterNode): number | null => {
+  if (!node.restarts.known || !node.state.known) return null
+  const awaitsKubelet = platform === 'kubernetes' && node.state.value !== 'running' && node.stoppedAt !== undefined
+  return node.restarts.value + Number(awaitsKubelet)
+}
 
 /** Whether the node is a ZooKeeper server, or a controller that is no broker. */
 export const isQuorumOnly = ({ roles }: ClusterNode): boolean =>

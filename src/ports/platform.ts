@@ -55,7 +55,7 @@ export interface NodeRef {
 }
 
 export interface NodeStart extends NodeRef {
-  /** Do not wait until the node's pod has its volumes and runs, so that the next node can start meanwhile. */
+  /** Do not wait until the node's pod has its volumes and runs. A step waits itself, and sees why a pod cannot come. */
   readonly skipWait?: true
 }
 

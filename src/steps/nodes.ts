@@ -6,16 +6,17 @@
 
 import { compact } from '../collections.ts'
 import type { NoOptionalFields } from '../engine/journal-values.ts'
-import { act, type PreviewText, type Step, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
+import { act, type Guard, type PreviewText, type Step, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
 import { hasCode } from '../errors.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
 import { zooKeeperDiskGuard } from '../judgement/guards/zookeeper-disk.ts'
 import { type RecordsOnNoDisk, summarizeMissingRecords } from '../judgement/loss/missing-records.ts'
 import { describePause, listHeldNodes } from '../judgement/operator.ts'
+import { awaitNodes } from '../judgement/starts/outlook.ts'
 import { isWaitingFor } from '../judgement/survey-views.ts'
 import { hasFacts } from '../model/facts.ts'
-import { isKnownFalse, known, valueForDisplay } from '../model/known.ts'
+import { isKnownAs, isKnownFalse, known, valueForDisplay } from '../model/known.ts'
 import { warnOfAutoscaler } from '../model/local-volumes.ts'
 import {
   type ClusterNode,
@@ -63,6 +64,27 @@ export const isAutoRestarting = (node: ClusterNode): boolean => {
   const isStartPostponed = waiting.value !== null && ['CrashLoopBackOff', 'ScaledDown'].includes(waiting.value.reason)
   return state.value === 'pending' || (restartPolicy === 'always' && state.value === 'stopped' && !isStartPostponed)
 }
+
+/** Whether the pod has just crashed, and the kubelet has neither restarted it nor begun its back-off. */
+export const hasJustCrashed = (node: ClusterNode | undefined): boolean =>
+  node !== undefined &&
+  getNodeState(node) === 'stopped' &&
+  isAutoRestarting(node) &&
+  !isKnownAs(node.restarts, 0) &&
+  !isWaitingFor(node, 'NotCreated')
+
+/**
+ * Makes a guard's refusal provisional while its node runs between two crashes. The engine then runs the guard again,
+ * until the node has exited or has healed.
+ */
+export const askAgainAfterExit = <T extends { readonly member: string }>(guard: Guard<T>): Guard<T> => ({
+  ...guard,
+  check: (now, target) => {
+    const node = findNodeByName(now, target.member)
+    const mayExit = node?.hasBeenCrashing || (node && hasOldRevision(node) && getNodeState(node) === 'running')
+    return guard.check(now, target).map((refusal) => (mayExit ? { ...refusal, lacksData: true } : refusal))
+  },
+})
 
 /** Whether kdr can keep the node stopped, by scaling down its StatefulSet or by pausing its operator. */
 export const canHoldDown = (node: ClusterNode): boolean =>
@@ -234,8 +256,6 @@ export interface StartTarget {
 export const buildStartStep = <T extends StartTarget & { readonly operated?: OperatedStart | null }>(
   spec: NodeStepSpec<T, never> & {
     readonly listStartedBefore?: () => readonly string[]
-    /** See `NodeStart`. */
-    readonly skipWait?: boolean
     readonly onStart: (target: T) => void
     readonly onStartError?: (error: unknown) => void
     readonly acceptLoss: (missing: StartTarget['missing']) => void
@@ -244,7 +264,8 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
   act<T>({
     ...spec,
     effect: 'restart',
-    guards: [strandedClaimsGuard<T>(), zooKeeperDiskGuard<T>(), ...spec.guards],
+    guards: [strandedClaimsGuard<T>(), zooKeeperDiskGuard<T>(), ...spec.guards].map(askAgainAfterExit),
+    awaits: spec.awaits ?? awaitNodes(({ member }) => [member]),
     recheckOnResume: true,
     startsNode: ({ member }) => member,
     losses: ({ missing }) => (missing.length === 0 ? undefined : summarizeMissingRecords(missing)),
@@ -269,12 +290,10 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
       spec.onStart(target)
       spec.acceptLoss(target.missing)
       if (operated?.lostClaims.length) await world.change.platform.replaceVolumes?.(name, operated.lostClaims, signal)
-      await world.change.platform
-        .start({ name, uid: null, ...(spec.skipWait && { skipWait: true }) }, signal)
-        .catch((error: unknown) => {
-          spec.onStartError?.(error)
-          throw error
-        })
+      await world.change.platform.start({ name, uid: null, skipWait: true }, signal).catch((error: unknown) => {
+        spec.onStartError?.(error)
+        throw error
+      })
     },
     expect: (now, target) => {
       const started = spec.expect(projectReleased(now, target.member, target.operated?.unpause != null), target)

@@ -3,6 +3,8 @@
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { type DecideSpec, type Decision, decide, type StepResolution } from '../engine/step.ts'
 import { listCutOffBrokers } from '../judgement/brokers/cut-off.ts'
+import { describeCrashingNode, listCrashingNodes, mayCrashAgain } from '../judgement/diagnosis/crashing-nodes.ts'
+import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { nameBrokers } from '../model/broker-names.ts'
 import type { SlowBroker } from '../model/client-view.ts'
 import { hasFacts, type SurveyWith } from '../model/facts.ts'
@@ -12,7 +14,7 @@ import { type PollOptions, poll } from '../ports/retry.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { confirmSlowBrokers } from '../survey/broker-latency.ts'
 import { isProjected } from '../survey/projection.ts'
-import { type Instant, type Millis, seconds } from '../units.ts'
+import { type Instant, type Millis, minutes, seconds } from '../units.ts'
 
 interface SurveyUntilOptions extends Partial<Omit<PollOptions<Survey>, 'until' | 'every'>> {
   /** The parts of the cluster's state to read. By default, kdr reads the standard ones. */
@@ -41,6 +43,15 @@ export const surveyUntil = async (
   })
   return last.now
 }
+
+/** How long kdr watches a node that has been crashing. The watch usually ends with the stability interval. */
+export const CRASH_WATCH_TIMEOUT_MS = minutes(4)
+
+export const reportCrashWatch = (world: ReadWorld, names: readonly string[]): void =>
+  world.reportProgress({ detail: `waiting to see whether ${joinTruncated(names)} exits again` })
+
+const isAnyNodeInDoubt = (world: ReadWorld, now: Survey): boolean =>
+  listCrashingNodes(now).length > 0 && mayCrashAgain(now, world.diagnose(now))
 
 /** How long a node that was frozen or cut off may need to rejoin the cluster after it answers again. */
 const REJOIN_GRACE_MS = seconds(20)
@@ -98,9 +109,17 @@ type IncidentSpec<T> = Omit<Extract<DecideSpec<T>, { readonly summary: unknown }
 export const decideIncident = <T>(spec: IncidentSpec<T> & NoOptionalFields<T>): IncidentDecision<T> => {
   let before: Survey | null = null
   const resolve = async (world: ReadWorld) => {
-    before = await (spec.survey?.(world) ?? world.survey())
+    const survey = () => spec.survey?.(world) ?? world.survey()
+    // A node that is up for a moment would hide the very failure that the run is about.
+    before = await surveyUntil(world, (now) => !isAnyNodeInDoubt(world, now), {
+      survey,
+      timeout: CRASH_WATCH_TIMEOUT_MS,
+      onWait: (now) => reportCrashWatch(world, listNames(listCrashingNodes(now))),
+    })
     recordCutOffBrokers(world, before)
-    return spec.judge(before, world)
+    const resolution = await spec.judge(before, world)
+    const [crashing] = listCrashingNodes(before)
+    return 'nothingToRecover' in resolution && crashing ? { unknown: describeCrashingNode(crashing) } : resolution
   }
   return { ...decide<T>({ ...spec, resolve }), before: () => before }
 }

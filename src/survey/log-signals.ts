@@ -309,6 +309,13 @@ const findLoadEnd = (lines: readonly string[], now: Instant): Instant | undefine
 /** ZooKeeper and the Schema Registry log these lines once they serve. */
 const SERVING_PATTERN =
   /Peer state changed: \w+ - broadcast|Using checkIntervalMs=|Server started, listening for requests/
+
+/** Returns when the latest process in `lines` began to serve, or undefined if they do not show that. */
+export const findServingTime = (lines: readonly string[], now: Instant): Instant | undefined => {
+  const own = lines.slice(lines.findLastIndex((line) => PROCESS_START_PATTERN.test(line)) + 1)
+  return [STARTED_PATTERN, SERVING_PATTERN].flatMap((pattern) => listLogTimes(own, pattern, now))[0]
+}
+
 /** Matches a line that shows a failed start, even if kdr has not read the beginning of that start. */
 const FAILED_START_PATTERN = /Fatal error during \S+ startup|Exiting Kafka due to|Error starting the schema registry/
 

@@ -18,6 +18,7 @@ import { readDisagreements } from './broker-agreement.ts'
 import { readRunningClients } from './clients.ts'
 import { readAccessAndGroups, readClusterContents, readGroupProgress } from './contents.ts'
 import { confirmCoordinators, probeAllCoordinators } from './coordinators.ts'
+import { markCrashingNodes } from './crashing-nodes.ts'
 import { findCutOffBrokers } from './cut-off-brokers.ts'
 import { readDeniedPartitions } from './denied-partitions.ts'
 import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
@@ -211,6 +212,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
   const nextBudget = createBudgetFactory(ports.clock, settings)
   const nodeAnswers: SurveyContext['nodeAnswers'] = new Map()
   const hungUrls = new Set<string>()
+  const crashHistories: SurveyContext['crashHistories'] = new Map()
   const brokerWatches: SurveyContext['brokerWatches'] = new Map()
   return async (
     aspects: readonly SurveyAspect[],
@@ -236,6 +238,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       topics,
       nodeAnswers,
       hungUrls,
+      crashHistories,
       brokerWatches,
       unfinishedChecks: [],
       ...budget,
@@ -267,9 +270,9 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
     const withCutOff = findCutOffBrokers(context, discovered, brokers)
     const [nodes, coordination, checkedBrokers, details, registry, disagreements] = await Promise.all([
-      addMissingServices(context, discovered, brokers).then((each) =>
-        readLogSignals(context, each, brokers, isStalled),
-      ),
+      addMissingServices(context, discovered, brokers)
+        .then((each) => readLogSignals(context, each, brokers, isStalled))
+        .then((each) => markCrashingNodes(context, each)),
       withCutOff
         .then((each) => checkControllerActs(context, discovered, each))
         .then((each) => checkControllersLead(context, discovered.members, each))

@@ -5,14 +5,16 @@
 // Some requests need the answers of others. So they go out in three "waves", each of which must end by its share of the
 // deadline. An error or a timeout becomes an unknown value with the reason, even if the client ignores its abort
 // signal.
+
 import { errorHint, KdrError } from '../errors.ts'
 import { type Known, known, unknownAfter, unknownBecause, type ValueSource } from '../model/known.ts'
+import type { PreviousExit } from '../model/node.ts'
 import type { Survey, SurveyAspect, UnfinishedCheck } from '../model/survey.ts'
 import { raceAbort, startExtendableTimeout } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
 import { getRequestTimeoutReason } from '../ports/platform.ts'
 import type { ReadPorts } from '../ports/world.ts'
-import { formatDuration, type Millis } from '../units.ts'
+import { formatDuration, type Instant, type Millis } from '../units.ts'
 
 export interface RegistrySurveySettings {
   /** The configured instances, as `http://host:port`. If there are none, kdr asks the platform's nodes. */
@@ -89,6 +91,14 @@ export const readKnown = async <T>(
   }
 }
 
+/** What the surveys of one kdr process have learnt of a node that has been crashing. It outlasts the node's pod. */
+export interface CrashHistory {
+  readonly uid: string | null
+  /** When the process with this uid began to serve, if its log says so. */
+  readonly servesSince?: Instant
+  readonly previousExit?: PreviousExit
+}
+
 export interface SurveySettings {
   /** Known client endpoints, `host:port`. */
   readonly endpoints: readonly string[]
@@ -101,6 +111,8 @@ export interface SurveySettings {
   readonly deadline: Millis
   /** A shorter deadline for the first survey. */
   readonly firstDeadline?: Millis
+  /** How long a node that has been crashing must serve before it counts as healed. Omitted: not at all. */
+  readonly stability?: Millis
   /** The operator chose the deadline: it does not grow with the cluster. */
   readonly fixed?: boolean
   /** kdr knows no platform. The cluster may be a managed service. */
@@ -186,6 +198,8 @@ export interface SurveyContext extends RequestScope, SurveyTimeBudget {
   readonly nodeAnswers?: Map<string, { readonly at: Millis; readonly value: string | undefined }>
   /** The URLs of the registry that hung at their last request. All surveys of one taker share it. */
   readonly hungUrls?: Set<string>
+  /** The nodes that have been crashing, by name. All surveys of one taker share it. */
+  readonly crashHistories?: Map<string, CrashHistory>
   /** The silent brokers that may hang, by id. All surveys of one taker share it. */
   readonly brokerWatches?: Map<number, BrokerWatch>
   /** Filled by `noteIfUnread`. */

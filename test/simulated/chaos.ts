@@ -2,6 +2,7 @@
 // answers, and another incident happens while kdr waits at a gate. Whatever the outcome, kdr must not make anything
 // worse, and no good news may be false.
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
+import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
 import { listGateLosses } from '../../src/engine/accepted-loss.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
@@ -24,6 +25,7 @@ import {
 } from './false-claims.ts'
 import { composeRun, findEffectsWithoutIntent } from './harness.ts'
 import {
+  CRASH_LOOP_INCIDENTS,
   drawIncidentPlan,
   FOLDER_INCIDENTS,
   type IncidentKind,
@@ -155,6 +157,19 @@ export const drawNineBrokerCase = (seed: number): ChaosCase => {
   })
 }
 
+/** Draws a crash loop, mostly in a StatefulSet, and sometimes after another incident. */
+export const drawCrashLoopCase = (seed: number): ChaosCase => {
+  const random = createSeededRandom(seed, 'crash loop')
+  const before = random.next() < 0.5 ? [pickRandom(random, ['kill', 'stop', 'quorum', 'power cut'] as const)] : []
+  return drawChaosCase(seed, {
+    shape: pickRandom(random, ['tidy', 'tidy', 'five', 'combined'] as const),
+    incidents: [pickRandom(random, CRASH_LOOP_INCIDENTS), ...before],
+    advised: true,
+    meanwhile: null,
+    options: { set: random.next() < 0.75, restartPolicy: 'always' },
+  })
+}
+
 const isLossIncident = (incident: IncidentKind): boolean =>
   incident === 'unmounted' || [...LOSS_INCIDENTS, ...FOLDER_INCIDENTS].some((loss) => loss === incident)
 
@@ -218,6 +233,15 @@ const listHarms = (simulation: Simulation, wasEmptied: boolean): readonly string
   ...findEffectsWithoutIntent(simulation),
 ]
 
+const DEADLINE_PATTERN = /(?:no progress for|not done within) \d/
+
+/** Names a wait that has lasted until its deadline, while a node had a fault with which it could not come. */
+const findFutileWait = ({ world, state }: Simulation, event: RunEvent): readonly string[] => {
+  const text = (event.type === 'step.failed' && event.why) || (event.type === 'step.settled' && event.detail) || ''
+  const broken = world.members().find(({ name }) => getSimNode(state, name).startupFault !== null)
+  return broken !== undefined && DEADLINE_PATTERN.test(text) ? [`kdr waited in vain for ${broken.name}: ${text}`] : []
+}
+
 const loseAnswers = ({ write }: Simulation, { seed, lostAnswers }: ChaosCase, story: string[]) => {
   const random = createSeededRandom(seed, 'lost answers')
   return interceptRequests(write, (send, _, path) => {
@@ -264,7 +288,10 @@ export const runChaosCase = async (
       force,
       pace: SLOW_POLLING,
       write: loseAnswers(current, chaosCase, story),
-      events: (event) => events.push(event),
+      events: (event) => {
+        events.push(event)
+        claims.push(...findFutileWait(current, event))
+      },
       approver: makeSlowApprover(simulation, chaosCase, random, logIncident, accepted),
       ...(broker === null ? {} : { broker }),
     }).deps

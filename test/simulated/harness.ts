@@ -65,6 +65,7 @@ export const composeRun = (
       endpoints: simulation.endpoints,
       zookeeper: simulation.zookeeperServers,
       deadline: seconds(6),
+      stability: overrides.options?.stability ?? seconds(5),
     }),
     events: (event) => events.push(event),
     interrupt: { signal: NO_ABORT, cause: () => null },

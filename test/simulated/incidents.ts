@@ -1,5 +1,7 @@
 // Realistic clusters and the incidents that hit them, drawn from one seed, so that every case can be reproduced.
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
+import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
+import { damageSimFiles } from '../../src/adapters/simulated/disks.ts'
 import type { FolderDamage, SimTopicOptions } from '../../src/adapters/simulated/state.ts'
 import { KdrError } from '../../src/errors.ts'
 import { pickRandom, pickSeveral } from '../chaos/plan.ts'
@@ -104,8 +106,11 @@ export const LOSS_INCIDENTS = [
  * again.
  */
 export const FOLDER_INCIDENTS = ['folder missing', 'folder shortened', 'folder foreign', 'led empty'] as const
+/** Lasting faults. With `ails late` and with ZooKeeper's `checkpoint`, the broker serves for a moment at each start. */
+export const CRASH_LOOP_INCIDENTS = ['checkpoint', 'ails late', 'ails'] as const
 export type IncidentKind =
   | 'many brokers'
+  | (typeof CRASH_LOOP_INCIDENTS)[number]
   | (typeof OUTAGE_INCIDENTS)[number]
   | (typeof LOSS_INCIDENTS)[number]
   | (typeof FOLDER_INCIDENTS)[number]
@@ -257,6 +262,17 @@ const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
     const failure = pickRandom(random, STARTUP_FAILURES)
     getDisasters(simulation).ail(name, failure)
     return { description: `${name} died of ${failure}`, repair: (later) => getDisasters(later).mend(name) }
+  },
+  'ails late': async (simulation, random) => {
+    const [name = ''] = pickSeveral(random, listRunningBrokers(simulation), 1)
+    getDisasters(simulation).ail(name, 'read-only')
+    Object.assign(getSimNode(simulation.state, name).startupFault ?? {}, { isLate: true })
+    return { description: `${name} dies after each start`, repair: (later) => getDisasters(later).mend(name) }
+  },
+  checkpoint: async (simulation, random) => {
+    const [name = ''] = pickSeveral(random, listRunningBrokers(simulation), 1)
+    damageSimFiles(simulation.state, getSimNode(simulation.state, name), ['checkpoint'])
+    return { description: `zeroed the checkpoint of ${name}`, repair: noop }
   },
   directory: async (simulation, random) => {
     const [name = ''] = pickSeveral(random, listRunningBrokers(simulation), 1)

@@ -392,6 +392,7 @@ export const composeWorld = async (
     zookeeper,
     ...(settings.connect === null ? {} : { connect: settings.connect.urls }),
     registry: settings.schemaRegistry,
+    stability: settings.stabilityInterval,
     fixed: timeoutFlag !== undefined,
     isAnonymous: () => isSharedPrincipal(inferPrincipal({ tls: getTls(), sasl: getSasl() })),
     kafkaOnly: settings.platform.kind === 'none',

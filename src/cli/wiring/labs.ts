@@ -141,7 +141,12 @@ export const openSimulatedWorld = async (options: {
   })
 
   const surveyTimeout = getDefaultSurveyTimeout(settings.platform.kind)
-  const observe = createSurveyTaker(ports, { endpoints, zookeeper, deadline: surveyTimeout })
+  const observe = createSurveyTaker(ports, {
+    endpoints,
+    zookeeper,
+    deadline: surveyTimeout,
+    stability: settings.stabilityInterval,
+  })
   const world: World = {
     name: options.cluster,
     kind: 'lab',

@@ -5,6 +5,7 @@ import type { Message } from '../../model/advice.ts'
 import type { Evidence } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
 import type { LossFinding } from '../../model/loss.ts'
+import type { ClusterNode } from '../../model/node.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { ProbeResults, Survey, SurveyAspect } from '../../model/survey.ts'
 import type { Coverage, Deletion, FollowUp, OpenedNames, Shortfall } from '../../model/verdict.ts'
@@ -70,6 +71,29 @@ export interface StepOutlook<T> {
   readonly expect: (now: Survey, target: T) => Survey
 }
 
+/** What a survey shows of a node that a step waits for. */
+export interface NodeOutlook {
+  /** Why its last process has ended. It is null for a running node that has not been crashing. */
+  readonly exit: {
+    readonly because: string
+    /** The cause lies elsewhere, and may pass: an old ZooKeeper session, or a missing quorum or Kafka. */
+    readonly isExcused: boolean
+    /** The node did not reach the quorum. If there is one now, there may have been none then. */
+    readonly hasMissedQuorum: boolean
+  } | null
+  /** Why the platform cannot create or start it without a repair. */
+  readonly obstacle: Message | null
+  /** What a person has to change. */
+  readonly repair: Message | null
+}
+
+export interface AwaitedNodes<T> {
+  readonly list: (target: T, now: Survey) => readonly string[]
+  readonly judge: (now: Survey, node: ClusterNode) => NodeOutlook
+  /** Amends the progress with which the wait fails if a node cannot come, for example to go on without that node. */
+  readonly onDeadEnd?: ((failed: StepProgress, node: string, now: Survey) => StepProgress) | undefined
+}
+
 /** How a step waits for its result. */
 export interface StepWait<T> {
   /**
@@ -91,8 +115,8 @@ export interface StepWait<T> {
    * Registry, the canary, or every node. A watch reads this to choose which failures end the wait.
    */
   readonly waitsFor?: 'rejoin' | 'own-replicas' | 'registry' | 'canary' | 'every-node' | undefined
-  /** The node whose start the step waits for. If it does not come back, the run's advice names it. */
-  readonly awaitsNode?: (target: T) => string
+  /** The nodes that must come up for the wait to succeed. Build this with `awaitNodes`. See engine/awaited-nodes.ts. */
+  readonly awaits?: AwaitedNodes<T>
 }
 
 /** What a finished step reports to the run. */

@@ -4,6 +4,7 @@
 import type { StepResolution } from '../../engine/step.ts'
 import { DEPENDENCY_LAYERS, type Diagnosis, type Survey } from '../../model/survey.ts'
 import { clientsAtRiskRule } from './at-risk.ts'
+import { crashingRegistryRule, crashingServerRule } from './crashing-nodes.ts'
 import { falseHealthRule } from './false-health.ts'
 import { orphanedPodsRule } from './missing-sets.ts'
 import { rejectedSettingsRule } from './rejected-settings.ts'
@@ -56,13 +57,20 @@ export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): 
   const scenarioRules = scenarios.flatMap(({ id, diagnosis }) =>
     (diagnosis?.rules ?? []).map((rule): DiagnosisTableRule => ({ ...rule, scenario: id })),
   )
-  const general = [rejectedSettingsRule, clientsAtRiskRule, connectFailureRule, applicationFailureRule]
+  const general = [
+    rejectedSettingsRule,
+    crashingServerRule,
+    clientsAtRiskRule,
+    connectFailureRule,
+    applicationFailureRule,
+  ]
   return {
     // A restore can only be resumed once the problems before its rule are repaired. Trimmed replicas come last, because
     // the diagnosis names them beside any other problem.
     rows: [
       ...general,
       ...scenarioRules,
+      crashingRegistryRule,
       falseHealthRule,
       orphanedPodsRule,
       unfinishedRestoreRule,

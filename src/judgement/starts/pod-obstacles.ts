@@ -60,7 +60,7 @@ const adviseOnVolume = ({ name, volumes }: ClusterNode): string => {
         `in sync, then delete volume claim ${lost.join(', ')} and pod ${name}: the broker starts on an empty volume`
 }
 
-const hasFailingInitContainer = ({ state, waiting }: ClusterNode): boolean =>
+export const hasFailingInitContainer = ({ state, waiting }: ClusterNode): boolean =>
   isKnownAs(state, 'pending') && waiting.known && waiting.value?.reason === 'CrashLoopBackOff'
 
 /** Turns the platform's own reason into an obstacle. A pod on an old revision has none, because kdr replaces it. */

@@ -206,6 +206,8 @@ const repairsDiagnosis = (summary: RunSummary, diagnosis: Diagnosis): boolean =>
   // The Schema Registry and missing objects are outside that order, because no recovery of brokers repairs them.
   if (advised === undefined || advised.verdict === 'schema-registry' || advised.id === MISSING_OBJECTS_SCENARIO)
     return advised === scenario
+  // The recovery of the quorum makes room only before it starts the quorum, and leaves other full disks as they are.
+  if (advised.id === 'disk-full' && scenario.verdict === 'zookeeper') return false
   return DIAGNOSED_SCENARIOS.indexOf(advised) >= DIAGNOSED_SCENARIOS.indexOf(scenario)
 }
 

@@ -58,6 +58,11 @@ export const wireDiskFull = (options: RecoveryOptions, sources: ScenarioSources)
   const diskInputs = { ...brokerInputs, measured, diskUsed }
   const cleanup = deleteBrokerLeftovers(brokerInputs)
   const freeSpace = checkSpaceToStart({ ...diskInputs, clearing: cleanup })
+  const restart = repairAndStartBroker(
+    brokerInputs,
+    (step) => failWhenDiskFull(step, failed),
+    () => waitForIsr(brokerInputs, (now) => describeFullAgain(now, failed)),
+  )
 
   return {
     ...inspections,
@@ -75,10 +80,10 @@ export const wireDiskFull = (options: RecoveryOptions, sources: ScenarioSources)
       waitForRegistrationExpiry: waitForRegistrationExpiry(brokerInputs),
       inspectDisks: inspectBrokerDisks(brokerInputs),
       compareReplicasAndElect: compareReplicasAndElect(brokerInputs),
-      repairFilesAndStartBroker: repairAndStartBroker(brokerInputs, (step) => failWhenDiskFull(step, failed)),
+      repairFilesAndStartBroker: restart.start,
       giveOperatorBack: giveOperatorBack(brokerInputs.disks),
       moveLargestReplicas: moveLargestReplicas({ ...brokerInputs, diskUsed }),
-      waitForIsr: waitForIsr(brokerInputs, (now) => describeFullAgain(now, failed)),
+      waitForIsr: restart.catchUp,
       ...verification,
     }),
   }

@@ -17,6 +17,7 @@ import type { RunEvent } from '../../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../../engine/outcome.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
+import { mayCrashAgain } from '../../judgement/diagnosis/crashing-nodes.ts'
 import { canStartOnKeptDisks, isSetBeingDeleted } from '../../judgement/diagnosis/missing-sets.ts'
 import { listWaitingBrokers } from '../../judgement/plans/start-order.ts'
 import { isLostLastLeader } from '../../judgement/plans/unclean-election.ts'
@@ -216,7 +217,8 @@ const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopD
     if (!seenStates.has(key)) changedAt = now
     seenStates.add(key)
     const isSettled = (!maySettle(state) && !awaitsSessionEnd(state)) || now - changedAt >= SETTLE_MS.unchanged
-    if ((isSettled && !awaitsDeletion(state)) || now - began >= SETTLE_MS.total) return state
+    const needsTime = awaitsDeletion(state) || mayCrashAgain(state.survey, state.diagnosis)
+    if ((isSettled && !needsTime) || now - began >= SETTLE_MS.total) return state
     await deps.wait(SETTLE_MS.poll, state)
   }
 }

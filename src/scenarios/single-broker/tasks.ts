@@ -46,6 +46,12 @@ export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSour
     return options.ifStalled && !isKnownTrue(isTrimmed) ? hasStalledReplica(world, broker) : isTrimmed
   }
 
+  const restart = repairAndStartBroker(
+    brokerInputs,
+    (step) => endIfDiskStalls(step, failed),
+    () => waitForIsr(brokerInputs),
+  )
+
   return {
     ...inspections,
     findBroker: [createMissingSets(options.goneVolumes), inspections.findBroker],
@@ -59,9 +65,9 @@ export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSour
       waitForRegistrationExpiry: waitForRegistrationExpiry(brokerInputs),
       inspectDisks: inspectBrokerDisks(brokerInputs),
       compareReplicasAndElect: compareReplicasAndElect(brokerInputs),
-      repairFilesAndStartBroker: repairAndStartBroker(brokerInputs, (step) => endIfDiskStalls(step, failed)),
+      repairFilesAndStartBroker: restart.start,
       giveOperatorBack: giveOperatorBack(brokerInputs.disks),
-      waitForIsr: waitForIsr(brokerInputs),
+      waitForIsr: restart.catchUp,
       ...verification,
     }),
   }

@@ -96,7 +96,6 @@ const findBrokerObstacle = async (
 interface RestartTarget extends StartTarget, QuorumGuardTarget {
   /** It is -1 if the node is no broker. */
   readonly broker: number
-  readonly restarts: number
 }
 
 const checkNodeBack = (now: Survey, target: RestartTarget, role: RestartedRole | undefined): StepProgress => {
@@ -141,8 +140,8 @@ const startRestartedNode = (name: string, role: RestartedRole | undefined, disks
       const [broker = -1] = listBrokersOnNodes(now, [name])
       if (broker < 0 && node.roles.includes('broker')) return { unknown: 'kdr cannot see its broker id' }
       const obstacle = broker < 0 ? null : await findBrokerObstacle(world, broker, disks)
-      const [clusterId, restarts] = [valueOrSafeChoice(now.clusterId, null), valueOrSafeChoice(node.restarts, 0)]
-      return obstacle ?? { target: { member: name, broker, clusterId, restarts, missing: [] } }
+      const clusterId = valueOrSafeChoice(now.clusterId, null)
+      return obstacle ?? { target: { member: name, broker, clusterId, missing: [] } }
     },
     describe: ({ member }) => ({ sentence: `start ${member}`, outcome: `${member} joins the running nodes again` }),
     onStart: ({ broker }) => disks.expire([broker]),

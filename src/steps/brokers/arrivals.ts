@@ -3,38 +3,29 @@
 // The groups of the plan are only a prediction. Right before each start, `waitForRivals` and `noRaceGuard` check on the
 // cluster that the broker shares no partition with a starting one for which their order matters.
 import { type Guard, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
-import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'
 import { describeClientAccess } from '../../judgement/diagnosis/impact.ts'
 import { buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineBrokerGuard, labelBroker } from '../../judgement/guards/partitions.ts'
 import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
 import { listRacedPartitions } from '../../judgement/plans/start-groups.ts'
+import { awaitNodes } from '../../judgement/starts/outlook.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatDuration, type Instant, minutes } from '../../units.ts'
-import { getNodeState } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import type { FailedBroker } from './failed-broker.ts'
 import { watchQuietStart } from './stalled-disk.ts'
 import { type ArrivalWatch, checkBrokerRejoined, REJOIN_TIMEOUT_MS } from './start.ts'
 
-/** After this many exits with a cause that needs a repair, kdr does not wait for the platform's next attempts. */
-const CRASH_LOOP_EXITS = 2
-
-/** Returns why the broker cannot come back without a repair, or null if it still may. */
-const explainFailedStart = (now: Survey, { broker, member }: FailedBroker, progress: StepProgress): Message | null => {
-  const hasExited = progress.state === 'under-way' && getNodeState(findNodeByName(now, member)) === 'stopped'
-  const failure = hasExited ? classifyFailure(now, broker) : null
-  return progress.fatalReason ?? (failure?.restart === 'no' ? `${member} exited: ${failure.because}` : null)
-}
-
 export interface BrokerArrivals extends ArrivalWatch {
   /** Lists the failed brokers that only took too long, and so may still arrive at any moment. */
   readonly listOverdue: () => readonly number[]
+  /** Whether the broker has failed in a way that needs a repair. */
+  readonly hasExited: (broker: number) => boolean
 }
 
 /** Creates the watch for one run. It is not journalled, because a resume waits for each broker again. */
@@ -53,19 +44,6 @@ export const watchArrivals = (): BrokerArrivals => {
     return false
   }
 
-  /** The lowest restart count of each node since its start. A new pod counts from 0 again. */
-  const firstCounts = new Map<number, number>()
-
-  const explainCrashLoop = (now: Survey, { broker, member }: FailedBroker): string | null => {
-    const node = findNodeByName(now, member)
-    if (node?.restarts.known !== true) return null
-    const first = Math.min(firstCounts.get(broker) ?? Number.POSITIVE_INFINITY, node.restarts.value)
-    firstCounts.set(broker, first)
-    if (getNodeState(node) !== 'stopped' || node.restarts.value - first < CRASH_LOOP_EXITS) return null
-    const { confirm, because } = classifyFailure(now, broker)
-    return confirm ? `${member} exited again: ${because}` : null
-  }
-
   const quietStarts = new Map<number, ReturnType<typeof watchQuietStart>>()
 
   /** Explains the start of a silent broker that stands still. Without a quorum, every start does. */
@@ -80,25 +58,30 @@ export const watchArrivals = (): BrokerArrivals => {
     return stall === null ? null : advise`${stall.fatalReason}; ${stall.repair}. ${describeClientAccess(now)}`
   }
 
+  const continueWithout = (broker: number, kind: 'exited' | 'overdue', why: Message): StepProgress => {
+    failures.set(broker, kind)
+    return {
+      state: 'done',
+      detail: advise`${why}; NOT BACK, the recovery continues without it`,
+      warning: 'followed-up',
+    }
+  }
+
   return {
     onStart: (broker) => {
       quietStarts.delete(broker)
       lastProgress.delete(broker)
-      firstCounts.delete(broker)
     },
+    giveUp: (broker, { fatalReason, detail }) => continueWithout(broker, 'exited', fatalReason ?? detail),
     check: (now, failed) => {
       const progress = checkBrokerRejoined(now, failed)
-      const cause = explainFailedStart(now, failed, progress) ?? explainCrashLoop(now, failed)
+      if (progress.fatalReason !== undefined) return continueWithout(failed.broker, 'exited', progress.fatalReason)
       const stall = explainStall(now, failed, progress)
-      if (cause === null && stall === null && !isOverdue(now, failed.broker, progress)) return progress
-      failures.set(failed.broker, cause === null ? 'overdue' : 'exited')
-      const why = cause ?? stall ?? advise`no progress for ${formatDuration(REJOIN_TIMEOUT_MS)}: ${progress.detail}`
-      return {
-        state: 'done',
-        detail: advise`${why}; NOT BACK, the recovery continues without it`,
-        warning: 'followed-up',
-      }
+      if (stall === null && !isOverdue(now, failed.broker, progress)) return progress
+      const why = stall ?? advise`no progress for ${formatDuration(REJOIN_TIMEOUT_MS)}: ${progress.detail}`
+      return continueWithout(failed.broker, 'overdue', why)
     },
+    hasExited: (broker) => failures.get(broker) === 'exited',
     listFailed: () => [...failures.keys()],
     listOverdue: () => [...failures].flatMap(([broker, kind]) => (kind === 'overdue' ? [broker] : [])),
   }
@@ -109,14 +92,21 @@ export interface StartRace {
   /** The brokers that were started before it, and that the run has not seen arrive. */
   readonly rivals: readonly FailedBroker[]
   readonly disks: ReplicaDisks
+  readonly arrivals: BrokerArrivals
 }
 
-/** Returns why the broker has to wait for its rivals, or null if it may start now. */
-const explainRace = (now: Survey, { broker, rivals, disks }: StartRace): string | null => {
-  const starting = rivals.flatMap((rival) => {
-    const progress = checkBrokerRejoined(now, rival)
-    return progress.state === 'done' || explainFailedStart(now, rival, progress) !== null ? [] : [rival.broker]
+/** Lists the rivals that are not back, and may still come. */
+const listStartingRivals = (now: Survey, { rivals, arrivals }: StartRace): readonly FailedBroker[] =>
+  rivals.filter((rival) => {
+    const { state, fatalReason } = checkBrokerRejoined(now, rival)
+    const staysStopped = state === 'not-started' && findNodeByName(now, rival.member)?.restartPolicy === 'never'
+    return state !== 'done' && fatalReason === undefined && !staysStopped && !arrivals.hasExited(rival.broker)
   })
+
+/** Returns why the broker has to wait for its rivals, or null if it may start now. */
+const explainRace = (now: Survey, race: StartRace): string | null => {
+  const { broker, disks } = race
+  const starting = listStartingRivals(now, race).map((rival) => rival.broker)
   if (starting.length === 0) return null
   const subject = `${nameBrokers(starting, 'is', 'are')} still starting`
   if (!hasFacts(now, 'brokers', 'partitions'))
@@ -134,11 +124,17 @@ export const noRaceGuard = (race: StartRace): Guard<{ readonly broker: number }>
       : buildUnknownRefusal(BLANK_DISK_GUARD, because, labelBroker(target), 'resume the run, which waits for them')
   })
 
-/** `listOverdue` returns the brokers that the run has already waited for in vain. */
-export const waitForRivals = (race: StartRace, listOverdue: BrokerArrivals['listOverdue']): Step =>
+export const waitForRivals = (race: StartRace): Step =>
   waitFor<null>({
     id: 'await-earlier',
     waitsFor: 'rejoin',
+    awaits: awaitNodes(
+      (_, now) => listStartingRivals(now, race).map(({ member }) => member),
+      (failed, node) => {
+        for (const { broker, member } of race.rivals) if (member === node) race.arrivals.giveUp(broker, failed)
+        return { state: 'under-way', detail: failed.fatalReason ?? failed.detail }
+      },
+    ),
     title: 'Wait for the brokers that must be back first',
     why: 'If a replica that may lack records is back first, Kafka could elect it.',
     aspects: ['members', 'signals', 'brokers', 'coordination', 'partitions'],
@@ -146,7 +142,7 @@ export const waitForRivals = (race: StartRace, listOverdue: BrokerArrivals['list
     resolve: async (world) => {
       const now = await world.survey()
       await race.disks.refresh(world, now, [])
-      const overdue = race.rivals.filter(({ broker }) => listOverdue().includes(broker))
+      const overdue = race.rivals.filter(({ broker }) => race.arrivals.listOverdue().includes(broker))
       const blocked = hasFacts(now, 'brokers', 'partitions') ? explainRace(now, { ...race, rivals: overdue }) : null
       return blocked === null ? { target: null } : { blocked }
     },

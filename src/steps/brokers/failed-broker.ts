@@ -28,7 +28,7 @@ import {
   listUnmatchedBrokerNodes,
   type SurveyWith,
 } from '../../model/facts.ts'
-import { isKnownFalse, isKnownTrue, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, valueForDisplay } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import { type Diagnosis, findBrokerById, findBrokerNode, nameVerdict, type Survey } from '../../model/survey.ts'
 import { seconds } from '../../units.ts'
@@ -44,8 +44,6 @@ export interface FailedBroker {
   readonly member: string
   /** The uid of the incarnation that failed, or null if it no longer existed. */
   readonly uid: string | null
-  /** How often the platform had restarted the node before the recovery, over its whole life. */
-  readonly restarts: number
   /** Why kdr considers the broker failed. */
   readonly because: string
   /** Whether the broker was serving clients when the run began. */
@@ -130,7 +128,8 @@ export const resolveFailedBroker = (
       }
     )
 
-  const candidates = down.length > 0 ? down.map(({ id }) => id) : (serving?.(now) ?? [])
+  const crashing = ids.filter((id) => findBrokerNode(now, id)?.hasBeenCrashing)
+  const candidates = [down.map(({ id }) => id), serving?.(now) ?? [], crashing].find(({ length }) => length > 0) ?? []
   const [first, second] = candidates
   if (first === undefined) return { blocked: 'no broker is down: there is nothing to recover', nothingToRecover: true }
   if (second === undefined) return toFailedBroker(now, first, diagnosis.verdict)
@@ -257,9 +256,8 @@ const toFailedBroker = (now: SurveyWith<'members'>, broker: number, verdict: str
       broker,
       member: node.name,
       uid: node.uid.value,
-      restarts: valueOrSafeChoice(node.restarts, 0),
       because,
-      healthy: status === 'up',
+      healthy: status === 'up' && !node.hasBeenCrashing,
       wasSilent: runsWithoutAnswering(now, broker),
       verdict,
     },

@@ -12,7 +12,7 @@ import { projectBrokerBack } from '../../survey/projection.ts'
 import { formatDuration, type Instant, minutes } from '../../units.ts'
 import { checkBrokerInSync } from '../partitions/wait-for-isr.ts'
 import type { FailedBroker, FailedBrokerInputs } from './failed-broker.ts'
-import { checkBrokerRejoined } from './start.ts'
+import { awaitBroker, checkBrokerRejoined } from './start.ts'
 
 /** A registered broker that has copied nothing for this long cannot connect to its leaders. */
 const STANDSTILL_TIMEOUT_MS = minutes(1)
@@ -50,6 +50,7 @@ export const waitForRenewedBroker = ({ from }: FailedBrokerInputs): Step => {
 
   return waitFor<FailedBroker>({
     id: 'await-renewed',
+    awaits: awaitBroker(from),
     title: 'Wait until the broker has a valid certificate and is in sync',
     brief: true,
     why: 'The restart of the next broker would otherwise take a second replica away.',

@@ -341,6 +341,7 @@ const buildReviveSteps = (
   const race = {
     broker,
     disks,
+    arrivals,
     rivals: outage.valueOrNull()?.dead.filter((each) => rivals.includes(each.broker)) ?? [],
   }
   const raceGuards = rivals.length === 0 ? [] : [noRaceGuard(race)]
@@ -361,7 +362,7 @@ const buildReviveSteps = (
   const done = parts.findLastIndex(({ id }) => postponedAt.includes(id))
   // The brokers that have come back since the last attempt may allow an election that was not possible then.
   const left = done < 0 ? parts : [...elections, ...parts.slice(done)]
-  return [...(rivals.length === 0 ? [] : [mayPostpone(waitForRivals(race, arrivals.listOverdue))]), ...left]
+  return [...(rivals.length === 0 ? [] : [mayPostpone(waitForRivals(race))]), ...left]
 }
 
 /** Replaces those dead brokers of the outage that another node runs by now. */

@@ -56,8 +56,13 @@ export const watchQuietStart = () => {
 /** Amends a step that starts the failed broker or waits for it. It changes nothing unless that broker was silent. */
 export const endIfDiskStalls = (step: Step, failed: Decision<FailedBroker>): Step => {
   const explainIfQuiet = watchQuietStart()
+  const addClientAccess = (progress: StepProgress, now: Survey): StepProgress =>
+    progress.fatalReason === undefined || !failed.value().wasSilent
+      ? progress
+      : { ...progress, fatalReason: advise`${progress.fatalReason}. ${describeClientAccess(now)}` }
   return {
     ...step,
+    ...(step.awaits && { awaits: { ...step.awaits, onDeadEnd: (progress, _, now) => addClientAccess(progress, now) } }),
     resolve: async (world) => {
       const resolution = await step.resolve(world)
       const { broker, member, wasSilent } = failed.value()
@@ -76,8 +81,7 @@ export const endIfDiskStalls = (step: Step, failed: Decision<FailedBroker>): Ste
       if (!failed.value().wasSilent || own.state === 'done') return own
       const progress: StepProgress =
         own.fatalReason === undefined ? { ...own, ...explainIfQuiet(now, failed.value(), own) } : own
-      if (progress.fatalReason === undefined) return progress
-      return { ...progress, fatalReason: advise`${progress.fatalReason}. ${describeClientAccess(now)}` }
+      return addClientAccess(progress, now)
     },
   }
 }

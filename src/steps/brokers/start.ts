@@ -20,7 +20,8 @@ import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions, type ReplicaFacts } from '../../judgement/loss/compare-replicas.ts'
 import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { findLongestSession } from '../../judgement/plans/start-order.ts'
-import { adviseCures, type RepairQuestion } from '../../judgement/starts/cures.ts'
+import type { RepairQuestion } from '../../judgement/starts/cures.ts'
+import { awaitNodes } from '../../judgement/starts/outlook.ts'
 import { adviseOnUnappliedChange } from '../../judgement/starts/unapplied-change.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { omitDigits, stripLogTimestamp } from '../../model/formats/log-lines.ts'
@@ -57,9 +58,6 @@ import {
   isBrokerRegistered,
 } from './failed-broker.ts'
 import { type BrokerStartInputs, checkRegistrationGone } from './stop.ts'
-
-/** How many exits of a new pod kdr tolerates before it stops waiting. */
-const MAX_EXITS = 3
 
 /** Returns the log line that says why the node has exited, or else the last line that kdr recognises. */
 export const getLastLogSignal = (node: ClusterNode | undefined): string | undefined =>
@@ -98,7 +96,7 @@ export const checkBrokerRejoined: typeof checkBrokerStart = (now, failed) => {
 
 const checkBrokerStart = (
   now: Survey,
-  { broker, member: name, restarts }: Pick<FailedBroker, 'broker' | 'member' | 'restarts'>,
+  { broker, member: name }: Pick<FailedBroker, 'broker' | 'member'>,
 ): StepProgress => {
   const node = findNodeByName(now, name)
   if (node === undefined || !node.state.known) return { state: 'unknown', detail: `${name} could not be read` }
@@ -108,18 +106,7 @@ const checkBrokerStart = (
     // The detail also says what the platform waits for, for example a lower ordinal.
     const waits = node.waiting.known && node.waiting.value !== null ? ` (${node.waiting.value.message})` : ''
     const detail = `${name} is ${node.state.value}${waits}${line === undefined ? '' : `: ${line}`}`
-    if (listLostClaims(node).length > 0) return { state: 'not-started', detail }
-
-    // Count the exits since the run began. A new pod counts its restarts from 0, while the old pod continues its count.
-    const count = valueOrSafeChoice(node.restarts, 0)
-    const newExits = count < restarts ? count : count - restarts
-    // Where the platform restarts the broker, one exit with NODEEXISTS is no reason to give up.
-    if (node.restartPolicy !== 'never' && newExits < MAX_EXITS) return { state: 'under-way', detail }
-
-    const failure = classifyFailure(now, broker)
-    const repair = adviseCures(now, [node]) ?? undefined
-    const fatalReason = `${name} exited again: ${failure.because}`
-    return { state: 'not-started', detail, fatalReason, ...omitUndefined({ repair }) }
+    return { state: node.state.value === 'stopped' && !isAutoRestarting(node) ? 'not-started' : 'under-way', detail }
   }
 
   // Right after a start, the log may still end with errors of the previous process. Until the new process has had time
@@ -186,6 +173,8 @@ export interface ArrivalWatch {
   readonly onStart: (broker: number) => void
   /** Like `checkBrokerRejoined`, but also done if the broker has failed to start. A later step reports it as missing. */
   readonly check: (now: Survey, broker: FailedBroker) => StepProgress
+  /** Notes that the broker cannot come, and returns the progress with which the run goes on without it. */
+  readonly giveUp: (broker: number, failed: StepProgress) => StepProgress
   /** The brokers that have failed to start. The list only grows, so that no start moves before a pending wait. */
   readonly listFailed: () => readonly number[]
 }
@@ -196,6 +185,10 @@ interface OutageOptions {
   /** The start is done once the platform has taken it up. `waitForBrokerRejoin` follows after the group's last start. */
   readonly isInGroup?: boolean
 }
+
+/** Builds the field `awaits` of a wait for the failed broker. With `arrivals`, the run can go on without it. */
+export const awaitBroker = <T>(from: Decision<FailedBroker>, arrivals?: ArrivalWatch) =>
+  awaitNodes<T>(() => [from.value().member], arrivals && ((failed) => arrivals.giveUp(from.value().broker, failed)))
 
 /** The watch must end a wait before the engine does, which would end the run. */
 const getRejoinBudget = (arrivals: ArrivalWatch | undefined) => ({
@@ -211,7 +204,7 @@ export const waitForBrokerRejoin = ({
   waitFor<FailedBroker>({
     id: 'await-rejoin',
     waitsFor: 'rejoin',
-    awaitsNode: ({ member }) => member,
+    awaits: awaitBroker(failedBroker, arrivals),
     title: 'Wait until the broker has rejoined',
     brief: true,
     why: 'The platform should restart the broker. Wait until it has.',
@@ -310,9 +303,11 @@ export const startFailedBroker = ({
   return buildStartStep<StartBrokerTarget>({
     id: 'start-broker',
     waitsFor: 'rejoin',
-    awaitsNode: ({ member }) => member,
+    awaits: awaitNodes(
+      ({ member }) => [member],
+      (failed) => (tried && arrivals ? arrivals.giveUp(failedBroker.value().broker, failed) : failed),
+    ),
     title: 'Start the failed broker and wait until it has rejoined',
-    skipWait: isInGroup,
     brief: true,
     why: 'The replicas of the broker are on its disk. If it starts there, it copies only what it missed.',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
@@ -384,10 +379,10 @@ export const startFailedBroker = ({
       // The request may never have arrived, so the node's last exit may still be the one before this run.
       if (isUnanswered && state === 'stopped' && progress.state !== 'under-way') {
         const detail = `NOT BACK: the request to start ${failed.member} got no answer, and it does not run`
-        return { ...progress, detail, ...(progress.fatalReason !== undefined && { fatalReason: detail }) }
+        const unanswered = { ...progress, detail, fatalReason: detail }
+        return arrivals === undefined ? unanswered : { ...arrivals.giveUp(failed.broker, unanswered), detail }
       }
-      const isStarting = progress.state === 'under-way' && (state === 'running' || state === 'pending')
-      return isInGroup && isStarting
+      return isInGroup && progress.state === 'under-way' && state !== 'paused'
         ? { state: 'done', detail: `${failed.member} is starting`, routine: true }
         : progress
     },
@@ -418,6 +413,7 @@ export const reconnectBroker = ({
       'A restart would only make the outage longer.',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
     budget: { expected: seconds(20) },
+    awaits: awaitBroker(failedBroker),
     guards: [...guards, recordLossAtStartGuard(disks.facts)],
     resolve: async (world) => {
       const now = await world.survey()

@@ -76,8 +76,9 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { parseLogSignals } from '../../survey/log-signals.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
 import {
+  askAgainAfterExit,
   getNodeState,
-  isAutoRestarting,
+  hasJustCrashed,
   listNodeVolumes,
   type NodeTarget,
   observeNode,
@@ -87,7 +88,7 @@ import {
 } from '../nodes.ts'
 import { SILENT_LISTING_TIMEOUT_MS } from '../partitions/disk-listings.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
-import { surveyUntil } from '../polling.ts'
+import { CRASH_WATCH_TIMEOUT_MS, reportCrashWatch, surveyUntil } from '../polling.ts'
 import { checkNodeStopped, listCrashLoopGuards, stopCurrentIncarnation } from './delete-leftovers.ts'
 import { checkRoomForRefetch, findTrimmedReplicas } from './trimmed-replicas.ts'
 
@@ -128,8 +129,6 @@ type FileRepairContext = FileRepairInputs & { readonly state: FileCheckState }
 const DAMAGED_FILES_TIMEOUT_MS = minutes(5)
 /** A disk pod may take 10 min to attach its volume. */
 const MOUNT_AND_READ_TIMEOUT_MS = minutes(15)
-/** How long a node that its platform restarts may take to reach the damage again. */
-const CRASH_TIMEOUT_MS = minutes(2)
 const DAMAGE_TAIL_LINES = 5000
 const FILES_SOURCE = 'the files of the node'
 const NODE_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination']
@@ -182,16 +181,20 @@ const readSignals = (
     (error) => unknownAfter(error, `log of ${member}`),
   )
 
-/** Waits until the node's current process has ended, or serves. */
+/** Whether the node serves, and not just between two crashes. */
+const hasHealed = (now: Survey, member: string): boolean =>
+  isServing(now, member) && findNodeByName(now, member)?.hasBeenCrashing !== true
+
+/** Waits until the node's current process has ended, or the node has healed. */
 const waitForCrash = (world: ReadWorld, now: Survey, member: string): Promise<Survey> => {
   const isOver = (next: Survey) => {
     const observed = observeNode(next, member)
     const hasEnded =
       observed !== null && (observed.state !== 'running' || observed.uid !== observeNode(now, member)?.uid)
-    return hasEnded || isServing(next, member)
+    return hasEnded || hasHealed(next, member)
   }
-  const onWait = () => world.reportProgress({ detail: `waiting to see whether ${member} exits again` })
-  return surveyUntil(world, isOver, { aspects: NODE_ASPECTS, timeout: CRASH_TIMEOUT_MS, onWait })
+  const onWait = () => reportCrashWatch(world, [member])
+  return surveyUntil(world, isOver, { aspects: NODE_ASPECTS, timeout: CRASH_WATCH_TIMEOUT_MS, onWait })
 }
 
 /** Returns the log signals of the last exit if the node keeps crashing on the same damage, and otherwise null. */
@@ -201,7 +204,7 @@ const findRepeatedDamageSignals = async (
   node: ClusterNode,
 ): Promise<readonly LogSignal[] | UnreadFact | null> => {
   const { name, restartPolicy, restarts } = node
-  if (restartPolicy === 'never' || isKnownAs(restarts, 0) || isServing(now, name)) return null
+  if (restartPolicy === 'never' || isKnownAs(restarts, 0) || hasHealed(now, name)) return null
   // Read the logs of the current process and of the previous one.
   const logs = [await readSignals(world, name, false), await readSignals(world, name, true)]
   const signals = listKnownValues(logs).find((each) => findLoggedDamage(now, each) !== null)
@@ -210,7 +213,7 @@ const findRepeatedDamageSignals = async (
   if (getNodeState(node) !== 'running') return signals
   // The node is running again. Its files may have been repaired since the last exit, so see whether it exits again.
   const later = await waitForCrash(world, now, name)
-  return isServing(later, name) || observeNode(later, name)?.uid === observeNode(now, name)?.uid ? null : signals
+  return hasHealed(later, name) || observeNode(later, name)?.uid === observeNode(now, name)?.uid ? null : signals
 }
 
 const listDamageFindings = (now: Survey, { signals, trimmed }: FileCheckState, dirs: readonly LogDirFiles[]) =>
@@ -301,7 +304,7 @@ interface CrashLoopTarget {
 
 /** Whether the damage that the check found is gone. Returns false if the files cannot be read. */
 const isRepaired = async (world: ReadWorld, now: Survey, context: FileRepairContext): Promise<boolean> => {
-  if (isServing(now, context.member())) return true
+  if (hasHealed(now, context.member())) return true
   const dirs = await readNodeFiles(world, now, context)
   return dirs.known && dirs.value.length > 0 && listDamageFindings(now, context.state, dirs.value).length === 0
 }
@@ -317,6 +320,7 @@ const stopCrashLoop = (context: FileRepairContext): Step =>
     aspects: ['members'],
     budget: { expected: seconds(10), deadline: minutes(10) },
     guards: listCrashLoopGuards(),
+    guardTimeout: CRASH_WATCH_TIMEOUT_MS,
     challenge: ({ member }) => member,
     resolve: async (world) => {
       const [member, now] = [context.member(), await world.survey(NODE_ASPECTS)]
@@ -464,8 +468,10 @@ const resolveFilesToMove = async (
 ): Promise<StepResolution<MoveFilesTarget>> => {
   const { state, round, disks } = context
   const member = context.member()
-  const isIdle = (now: Survey) => observeNode(now, member)?.state === 'stopped' || isServing(now, member)
-  const first = await surveyUntil(world, isIdle, { timeout: CRASH_TIMEOUT_MS })
+  const isIdle = (now: Survey) =>
+    observeNode(now, member)?.state === 'stopped' || (round === 'failed-dirs' ? isServing : hasHealed)(now, member)
+  const onWait = () => reportCrashWatch(world, [member])
+  const first = await surveyUntil(world, isIdle, { timeout: CRASH_WATCH_TIMEOUT_MS, onWait })
   const observed = observeNode(first, member)
   if (observed === null) return unknownNodeState(member)
   if (round !== 'failed-dirs' && observed.state !== 'stopped') return { nothing: `${member} is ${observed.state}` }
@@ -519,17 +525,6 @@ const resolveFilesToMove = async (
   return { target: { member, uid: observed.uid, findings, left } }
 }
 
-/**
- * Whether the pod has just crashed, and the kubelet has neither restarted it nor begun its back-off. kdr waits for that
- * after the move, because later steps would otherwise take the old exits for a failure of the repair.
- */
-const hasJustCrashed = (node: ClusterNode | undefined): boolean =>
-  node !== undefined &&
-  getNodeState(node) === 'stopped' &&
-  isAutoRestarting(node) &&
-  !isKnownAs(node.restarts, 0) &&
-  !isWaitingFor(node, 'NotCreated')
-
 const withMovedDirsBlank = (now: Survey, { member, findings }: MoveFilesTarget): Survey => {
   const dirs = findings.filter(movesWholeDir).map(({ dir }) => dir)
   const blank = { state: known('blank' as const, 'projected'), clusterId: known(null, 'projected') }
@@ -548,9 +543,9 @@ const moveFilesAside = (context: FileRepairContext): Step => {
     recheckOnResume: true,
     aspects: ['members'],
     budget: { expected: seconds(5), deadline: minutes(15) },
-    guards: listMoveGuards(context),
+    guards: listMoveGuards(context).map(askAgainAfterExit),
     // The platform may start the node again while the operator reads the question.
-    guardTimeout: CRASH_TIMEOUT_MS,
+    guardTimeout: CRASH_WATCH_TIMEOUT_MS,
     resolve: (world) => resolveFilesToMove(world, context),
     preview: ({ member, findings, left }) => ({
       sentence: `move the damaged files of ${member} aside`,
@@ -574,6 +569,7 @@ const moveFilesAside = (context: FileRepairContext): Step => {
     // moves those that are left.
     done: (now, { member }) => {
       if (state.kept === null) return { state: 'not-started', detail: `${member} may still have damaged files` }
+      // Later steps would otherwise take the old exits for a failure of the repair.
       return hasJustCrashed(findNodeByName(now, member))
         ? { state: 'under-way', detail: 'the files are moved; waiting for the platform to handle the last exit' }
         : { state: 'done', detail: `they are kept in ${state.kept.join(', ')}` }

@@ -34,7 +34,7 @@ import { type DeletableFiles, GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectBroker } from '../../survey/projection.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
-import { getNodeState, withNodeStopped, withVolumesChanged } from '../nodes.ts'
+import { askAgainAfterExit, getNodeState, withNodeStopped, withVolumesChanged } from '../nodes.ts'
 import { surveyUntil } from '../polling.ts'
 import {
   type DiskOwner,
@@ -82,7 +82,7 @@ export const listCrashLoopGuards = (): readonly Guard<Pick<DiskOwner, 'member'>>
             isController(now, member) ? null : check(now, { broker: listBrokersOnNodes(now, [member])[0] ?? -1 }),
         }),
     ),
-  ]
+  ].map(askAgainAfterExit)
 }
 
 const MAX_STOP_ATTEMPTS = 10

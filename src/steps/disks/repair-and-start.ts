@@ -5,9 +5,9 @@ import { forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { findLoggedDamage } from '../../judgement/survey-views.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
-import { findNodeByName } from '../../model/survey.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { startFailedBroker, waitForBrokerRejoin } from '../brokers/start.ts'
-import type { BrokerStartInputs } from '../brokers/stop.ts'
+import { type BrokerStartInputs, waitForRegistrationExpiry } from '../brokers/stop.ts'
 import { getNodeState } from '../nodes.ts'
 import { isServing, listFailedDirPaths, repairDamagedFiles } from './damaged-files.ts'
 
@@ -41,55 +41,68 @@ export const repairFailedLogDirs = ({ from: failedBroker, disks }: BrokerStartIn
   })
 
 /**
- * Returns the steps that check a broker's files, start it, and wait until it has rejoined. If the start fails at damage
- * that the first check did not see, they check the files and start the broker once more. That can happen because some
- * damage shows only in the log of a failed start, and because kdr mounts a pod's disks only after its log has shown
- * damage. `amend` can change the steps that start the broker and wait for it.
+ * Builds the steps that check a broker's files, start it, and wait until it has rejoined (`start`). If it exits at
+ * damage that kdr has not seen, they check the files and start it once more. That can happen because some damage shows
+ * only in the log of a failed start, and because kdr mounts a pod's disks only after its log has shown damage.
+ *
+ * With ZooKeeper, a broker meets some damage only after it has registered. So the wait for its replicas (`catchUp`)
+ * ends in the same way. `amend` can change the steps that start the broker and wait for it.
  */
 export const repairAndStartBroker = (
   inputs: BrokerStartInputs,
-  amend: (step: Step) => Step = (step) => step,
-): readonly RunbookPart[] => {
+  amend: (step: Step) => Step,
+  listReplicaWait: () => readonly RunbookPart[],
+): Record<'start' | 'catchUp', readonly RunbookPart[]> => {
   const { from: failedBroker, disks } = inputs
   const member = () => failedBroker.value().member
   const firstCheck = repairDamagedFiles({ member, disks, round: 'files' })
+  const checks = [firstCheck]
   const listStartSteps = () => [startFailedBroker(inputs), waitForBrokerRejoin(inputs)].map(amend)
 
-  /**
-   * Whether the start has failed at damage that the first check did not see. This is kept in a variable, because the
-   * pod may be running again when kdr next reads its state.
-   */
-  let hasNewDamage = false
-  /** Makes a step end as done if the broker has exited at new damage, so that the run goes on to the second check. */
-  const endAtNewDamage = (step: Step): Step => ({
-    ...step,
-    done: (now, target) => {
-      const node = findNodeByName(now, member())
-      // An unread log ends no wait.
-      const logged =
-        node && getNodeState(node) === 'stopped' ? findLoggedDamage(now, valueOrSafeChoice(node.signals, [])) : null
-      // A kind of damage has `find` only if kdr can locate its files, and so may be able to move them.
-      const isNewDamage =
-        logged?.damage.find !== undefined && logged.damage !== findLoggedDamage(now, firstCheck.signals())?.damage
-      if (!isNewDamage || describeFullDisk(now, failedBroker.value().broker) !== null) return step.done(now, target)
-      hasNewDamage = true
-      return {
-        state: 'done',
-        detail: `NOT BACK yet: ${member()} exited, because ${logged.damage.cause}`,
-        warning: 'followed-up',
-      }
-    },
-  })
+  /** Returns the cause, if the broker's last process has exited at a damaged file that no check has looked for. */
+  const findNewDamage = (now: Survey): string | null => {
+    const node = findNodeByName(now, member())
+    const ended = getNodeState(node) === 'running' ? node?.previousExit : node
+    // An unread log ends no wait.
+    const damage = ended && findLoggedDamage(now, valueOrSafeChoice(ended.signals, []))?.damage
+    // A kind of damage has `find` only if kdr can locate its files, and so may be able to move them.
+    if (damage?.find === undefined || describeFullDisk(now, failedBroker.value().broker) !== null) return null
+    return checks.some(({ signals }) => findLoggedDamage(now, signals())?.damage === damage) ? null : damage.cause
+  }
 
-  const again = forEach({
-    id: 'start-again',
-    title: 'if the start ends at a damaged file: check the files, start again',
-    sample: () => [...firstCheck.parts, ...listStartSteps()],
-    items: () => {
-      if (!hasNewDamage) return []
-      const { parts } = repairDamagedFiles({ member, disks, round: 'files-again' })
-      return [{ key: 'again', title: member(), parts: [...parts, ...listStartSteps()] }]
-    },
-  })
-  return [...firstCheck.parts, ...listStartSteps().map(endAtNewDamage), again]
+  /** Returns these waits, and a loop that repairs and starts the broker if one of them has ended at new damage. */
+  const repeatAfterDamage = (
+    id: string,
+    key: string,
+    waits: readonly RunbookPart[],
+    listRest: () => readonly RunbookPart[],
+  ) => {
+    // The pod may be running again when kdr next reads its state.
+    let hasNewDamage = false
+    const endAtNewDamage = (step: Step): Step => ({
+      ...step,
+      done: (now, target) => {
+        const progress = step.done(now, target)
+        const cause = progress.state === 'done' ? null : findNewDamage(now)
+        if (cause === null) return progress
+        hasNewDamage = true
+        return { state: 'done', detail: `NOT BACK yet: ${member()} exited, because ${cause}`, warning: 'followed-up' }
+      },
+    })
+    const check = repairDamagedFiles({ member, disks, round: 'files-again' })
+    checks.push(check)
+    const listParts = () => [...check.parts, waitForRegistrationExpiry(inputs), ...listStartSteps(), ...listRest()]
+    const again = forEach({
+      id,
+      title: 'if the broker exits at a damaged file: check the files, start again',
+      sample: listParts,
+      items: () => (hasNewDamage ? [{ key, title: member(), parts: listParts() }] : []),
+    })
+    return [...waits.map((part) => (part.kind === 'step' && part.awaits ? endAtNewDamage(part) : part)), again]
+  }
+
+  return {
+    start: [...firstCheck.parts, ...repeatAfterDamage('start-again', 'again', listStartSteps(), () => [])],
+    catchUp: repeatAfterDamage('start-later', 'later', listReplicaWait(), listReplicaWait),
+  }
 }

@@ -7,8 +7,9 @@
 // A "refetch" is the deletion of a replica, so that its broker fetches it again. A `fatalReason` in a step's progress
 // ends the wait with a failure.
 
-import { compact, unique } from '../../collections.ts'
+import { compact, pick, unique } from '../../collections.ts'
 import {
+  type AwaitedNodes,
   type Decision,
   decide,
   type ForEachPart,
@@ -18,12 +19,10 @@ import {
   type StepProgress,
   waitFor,
 } from '../../engine/step.ts'
-import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import {
   describeLogDirRepair,
   findMissingMetadataReason,
   formatFailedLogDirs,
-  getBrokerStatus,
   isHungWhileRegistered,
   isOnlyBrokerUninformed,
   isOutOfService,
@@ -55,7 +54,7 @@ import {
 } from '../../judgement/preexisting.ts'
 import { advise } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
-import { isKnownFalse, isKnownTrue, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownTrue, valueOrSafeChoice } from '../../model/known.ts'
 import {
   formatPartition,
   hasNoElectableReplica,
@@ -63,15 +62,15 @@ import {
   PartitionMap,
   type PartitionRow,
 } from '../../model/partitions.ts'
-import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
+import { findBrokerById, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectBrokerBack } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
 import { minutes, seconds } from '../../units.ts'
 import { type FailedBroker, isBrokerRegistered } from '../brokers/failed-broker.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
+import { awaitBroker } from '../brokers/start.ts'
 import type { BrokerStartInputs } from '../brokers/stop.ts'
-import { getNodeState } from '../nodes.ts'
 import { electLeadersByLogs, type LeaderlessPartition } from './elect-by-logs.ts'
 import { fetchReplicasAgain, moveLeadersOffDamage } from './repair-replicas.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
@@ -90,6 +89,7 @@ interface ReplicaWait {
   readonly title: string
   readonly why: string
   readonly waitsFor?: Step['waitsFor']
+  readonly awaits?: AwaitedNodes<null>
   /** The wait is what its numbered step is about. */
   readonly isMainCheck?: true
   /** The result of an earlier step that the wait depends on. A dry run shows the wait only if that result exists. */
@@ -220,6 +220,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
         ...(isSuspected || listMovedCoordinators().length > 0 ? (['all-signals', 'coordinators'] as const) : []),
       ],
       awaitsIsr: true,
+      ...pick(wait, ['awaits']),
       waitsFor: round === 0 ? wait.waitsFor : undefined,
       isMainCheck: () => wait.isMainCheck === true,
       budget: { expected: minutes(5), deadline: CATCH_UP_TIMEOUT_MS },
@@ -429,34 +430,7 @@ const checkCopying = (
     : copying
 }
 
-export const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepProgress => {
-  const node = findNodeByName(now, member)
-  const state = getNodeState(node)
-  if (state === 'pending') {
-    const { restart, because, instead } = classifyFailure(now, broker)
-    // The broker cannot start until a person repairs it, so stop waiting.
-    if (restart === 'no')
-      return {
-        state: 'under-way',
-        detail: because,
-        fatalReason: advise`${because}${instead === null ? '' : advise`; ${instead}`}`,
-      }
-  }
-
-  // Also stop waiting if the broker has gone down again, and its platform will not restart it.
-  const registered = findBrokerById(now, broker)?.registered
-  if (
-    state !== null &&
-    state !== 'running' &&
-    node?.restartPolicy === 'never' &&
-    registered !== undefined &&
-    isKnownFalse(registered)
-  )
-    return {
-      state: 'under-way',
-      detail: `${member} is ${state}`,
-      fatalReason: `broker ${broker} is down again: ${getBrokerStatus(now, broker).because}`,
-    }
+export const checkBrokerInSync = (now: Survey, { broker }: FailedBroker): StepProgress => {
   // If this is the only broker, the partitions stay unread for as long as the controller does not reach it.
   const staysUnread = findBrokerById(now, broker)?.failingAddress !== undefined || isOnlyBrokerUninformed(now, broker)
   const unreached = staysUnread ? findMissingMetadataReason(now, broker) : null
@@ -490,6 +464,7 @@ export const waitForIsr = (
     id: 'await-isr',
     isMainCheck: true,
     waitsFor: 'own-replicas',
+    awaits: awaitBroker(failedBroker),
     title: 'Wait until the replicas of the broker are back in the ISR',
     why: 'Until then every partition on this broker is missing one replica.',
     needs: failedBroker,

@@ -24,6 +24,7 @@ import { intactQuorumGuard, rebuiltDisksGuard } from '../../judgement/guards/sta
 import { explainForgetfulQuorum } from '../../judgement/quorum/identity.ts'
 import { formatCopyTable, isController } from '../../judgement/quorum/metadata-copies.ts'
 import { describeSeal } from '../../judgement/quorum/rebuild-plan.ts'
+import { awaitNodes } from '../../judgement/starts/outlook.ts'
 import { getKraftView, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -408,10 +409,8 @@ const checkControllersBack = (now: Survey, { members }: NodesTarget): StepProgre
   const observed = members.map((name) => observeNode(now, name))
   if (observed.includes(null)) return { state: 'unknown', detail: 'not every controller could be read' }
   const down = compact(observed).filter(({ state, node }) => state === 'stopped' && !isAutoRestarting(node))
-  if (down.length > 0) {
-    const detail = `${joinTruncated(down.map(({ node }) => node.name))} does not run: its log says why`
-    return { state: 'not-started', detail, fatalReason: detail }
-  }
+  if (down.length > 0)
+    return { state: 'not-started', detail: `${joinTruncated(down.map(({ node }) => node.name))} does not run` }
   return isKnownTrue(getKraftView(now)?.quorum ?? asProjected(false))
     ? { state: 'done', detail: 'the controllers have elected a leader' }
     : (checkQuorumRoute(now) ?? { state: 'under-way', detail: 'no majority has a leader yet' })
@@ -464,6 +463,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
     }),
     warnings: (now, { members }) => warnOfPodReplacement(now, members),
     startsTogether: ({ members }) => members,
+    awaits: awaitNodes(({ members }) => members),
     act: async (world, { members }, signal) => {
       disks.expire(brokers)
       // Ignore `member-changed`: the node's StatefulSet may already have started it together with another node.

@@ -32,13 +32,14 @@ import {
   isSilentController,
   QUORUM_CASES,
 } from '../../judgement/quorum/status.ts'
-import { adviseCures, findVoterRepairQuestion, type RepairQuestion } from '../../judgement/starts/cures.ts'
+import { findVoterRepairQuestion, type RepairQuestion } from '../../judgement/starts/cures.ts'
+import { awaitNodes } from '../../judgement/starts/outlook.ts'
 import { formatManualRepair } from '../../judgement/starts/pod-obstacles.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
-import { valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { getNodeStatefulSet } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
@@ -157,6 +158,21 @@ const checkNodeStarted = (now: Survey, { failedQuorum, disks, member }: QuorumNo
   }
 }
 
+/** A node that fails at its first start does not fail the run. `repairExitedNodes` follows after the other starts. */
+const postponeRepair = ({ fatalReason, detail }: StepProgress): StepProgress => ({
+  state: 'done',
+  detail: advise`${fatalReason ?? detail}; kdr looks for the cause after the other starts`,
+  warning: 'followed-up',
+})
+
+/** Like `checkNodeStarted`, but also done once the node has exited at a damaged file, which no restart repairs. */
+const checkFirstStart = (now: Survey, inputs: QuorumNodeInputs): StepProgress => {
+  const progress = checkNodeStarted(now, inputs)
+  const signals = findNodeByName(now, inputs.member)?.signals
+  const isDamaged = signals?.known === true && findLoggedDamage(now, signals.value) !== null
+  return progress.state === 'not-started' && isDamaged ? postponeRepair(progress) : progress
+}
+
 /** Describes a node that is only a volume claim from an old scale-down. */
 const describeVotelessNode = (name: string): string =>
   `${name} has no vote: an old scale-down left its volume claim behind`
@@ -168,12 +184,9 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   if (observed === null || !quorum.known)
     return { state: 'unknown', detail: quorum.known ? `${name} could not be read` : quorum.why }
   if (listScaledAwayVoters(now).has(name)) return { state: 'done', detail: describeVotelessNode(name) }
-  if ((observed.state === 'stopped' && !isAutoRestarting(observed.node)) || findVoterObstacle(now, name) !== null) {
-    const exit = valueForDisplay(observed.node.lastExit, null)
+  if (observed.state === 'stopped' && !isAutoRestarting(observed.node)) {
     const line = getLastLogSignal(observed.node)
-    const text = `${name} does not run${exit === null ? '' : ` (exit ${exit.code})`}${line === undefined ? '' : `: ${line}`}`
-    const repair = adviseCures(now, [observed.node])
-    return { state: 'not-started', detail: text, fatalReason: text, ...(repair !== null && { repair }) }
+    return { state: 'not-started', detail: `${name} does not run${line === undefined ? '' : `: ${line}`}` }
   }
 
   const { hasQuorum, members, majority } = quorum.value
@@ -411,23 +424,17 @@ export const startQuorumNode = (
       inputs.disks.expire(brokers)
     },
     expect: (now, { member, besides }) => [...besides, member].reduce(projectQuorumNodeUp, now),
-    done: (now) => {
-      const progress = checkNodeStarted(now, inputs)
-      // A node that exits after its first start does not fail the run. The other nodes start first, and
-      // `repairExitedNodes` then looks for the cause.
-      if (!tried || id !== 'start-member' || progress.fatalReason === undefined) return progress
-      return {
-        state: 'done',
-        detail: advise`${progress.fatalReason}: kdr looks for the cause after the other starts`,
-        warning: 'followed-up',
-      }
-    },
+    awaits: awaitNodes(
+      ({ member }) => [member],
+      (failed) => (tried && id === 'start-member' ? postponeRepair(failed) : failed),
+    ),
+    done: (now) => (tried && id === 'start-member' ? checkFirstStart : checkNodeStarted)(now, inputs),
   })
 }
 
 /**
  * Builds the step that waits for a node to take part in the quorum. With `isFirstStart`, it does not fail if the node
- * exits because of a damaged file: a later step repairs that.
+ * cannot come: a later step repairs it.
  */
 export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false): Step => {
   const { member } = inputs
@@ -441,30 +448,19 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false
     resolve: async (world) => {
       const now = await world.survey(QUORUM_ASPECTS)
       if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(now, member) }
-      const { state, fatalReason } = checkNodeStarted(now, inputs)
-      if (state === 'done') return { nothing: `${member} runs` }
+      if (checkNodeStarted(now, inputs).state === 'done') return { nothing: `${member} runs` }
       if (findVoterObstacle(now, member) !== null) return { nothing: `${member} was not started` }
-      return fatalReason === undefined
-        ? { target: { member } }
-        : { nothing: advise`${fatalReason}: kdr looks for the cause after the other starts`, warning: 'followed-up' }
+      const staysStopped =
+        observeNode(now, member)?.state === 'stopped' && findNodeByName(now, member)?.restartPolicy === 'never'
+      return isFirstStart && staysStopped ? { nothing: `${member} does not run` } : { target: { member } }
     },
     preview: (_, commands) => ({
       sentence: `wait until ${member} serves or waits for the other nodes`,
       commands: [commands.list()],
     }),
     expect: (now) => projectQuorumNodeUp(now, member),
-    done: (now) => {
-      const progress = checkNodeStarted(now, inputs)
-      const node = findNodeByName(now, member)
-      const isDamaged = node?.signals.known === true && findLoggedDamage(now, node.signals.value) !== null
-      return isFirstStart && isDamaged && progress.fatalReason !== undefined
-        ? {
-            state: 'done',
-            detail: advise`${progress.fatalReason}: kdr checks its files once the others run`,
-            warning: 'followed-up',
-          }
-        : progress
-    },
+    awaits: awaitNodes(() => [member], isFirstStart ? postponeRepair : undefined),
+    done: (now) => (isFirstStart ? checkFirstStart : checkNodeStarted)(now, inputs),
   })
 }
 
@@ -476,6 +472,7 @@ const reconnectQuorumNode = (inputs: QuorumNodeInputs): Step =>
     why: 'A node that was cut off has its data. A restart would only make the outage longer.',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(20) },
+    awaits: awaitNodes(({ member }) => [member]),
     guards: quorumStartGuards(),
     resolve: (world) =>
       resolveFromQuorumSurvey(world, (now) => {
@@ -579,10 +576,23 @@ export const repairQuorumNode = (inputs: QuorumNodeInputs): readonly RunbookPart
   waitForQuorumNode(inputs, true),
 ]
 
+/** Names the nodes that do not serve yet. A combined node with an empty disk starts later, with the dead brokers. */
+const listAwaitedVoters = (now: Survey, { failedQuorum, disks }: QuorumStepInputs): readonly string[] => {
+  const later = listNames(
+    (failedQuorum.valueOrNull()?.broken ?? []).filter(({ disk, combined }) => combined && disk === 'blank'),
+  )
+  // The wait itself reports a quorum that kdr cannot read.
+  const members = valueOrSafeChoice(getQuorumStatus(now), null)?.members ?? []
+  return listNames(members.filter(({ serves }) => serves !== true)).filter(
+    (member) => !later.includes(member) && !startsLaterAsBroker(now, { disks, member }),
+  )
+}
+
 /** Builds the step that waits until a majority follows a leader. The answers of single nodes do not prove that. */
 export const waitForQuorum = ({ failedQuorum, disks }: QuorumStepInputs): Step =>
   waitFor<{ readonly kind: 'zookeeper' | 'kraft' }>({
     id: 'await-quorum',
+    awaits: awaitNodes((_, now) => listAwaitedVoters(now, { failedQuorum, disks })),
     title: 'Wait until there is a quorum',
     brief: true,
     why: 'A node that answers is not a quorum. One node must lead, and a majority must follow it.',
@@ -596,18 +606,7 @@ export const waitForQuorum = ({ failedQuorum, disks }: QuorumStepInputs): Step =
     done: (now) => {
       const quorum = getQuorumStatus(now)
       if (!quorum.known) return { state: 'unknown', detail: quorum.why }
-      // Do not wait for a combined node with an empty disk. It starts later, with the dead brokers.
-      const later = new Set(
-        (failedQuorum.valueOrNull()?.broken ?? []).flatMap(({ name, disk, combined }) =>
-          combined && disk === 'blank' ? [name] : [],
-        ),
-      )
-      const notServing = quorum.value.members
-        .filter(
-          ({ serves, name }) =>
-            serves !== true && !later.has(name) && !startsLaterAsBroker(now, { disks, member: name }),
-        )
-        .map(({ name }) => name)
+      const notServing = listAwaitedVoters(now, { failedQuorum, disks })
       if (quorum.value.hasQuorum !== true)
         return checkQuorumRoute(now) ?? { state: 'under-way', detail: 'no majority has a leader yet' }
 

@@ -25,18 +25,19 @@ import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.t
 import { findVoterObstacle } from '../../judgement/quorum/repairs.ts'
 import { getQuorumStatus, hasKnownQuorum } from '../../judgement/quorum/status.ts'
 import { adviseCures } from '../../judgement/starts/cures.ts'
-import { findLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
-import { advise, kdr } from '../../model/advice.ts'
+import { findLoggedDamage, getZooKeeperView, isWaitingFor } from '../../judgement/survey-views.ts'
+import { advise, kdr, type Message } from '../../model/advice.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, known, mayStillCome, unknown, valueForDisplay } from '../../model/known.ts'
-import { type ClusterNode, wasKilled } from '../../model/node.ts'
+import { type ClusterNode, listBlockingPods, wasKilled } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import {
   buildStopStep,
+  hasJustCrashed,
   isAutoRestarting,
   listNodeVolumes,
   type NodeTarget,
@@ -44,7 +45,7 @@ import {
   unknownNodeState,
   withVolumesChanged,
 } from '../nodes.ts'
-import { surveyUntil } from '../polling.ts'
+import { CRASH_WATCH_TIMEOUT_MS, reportCrashWatch, surveyUntil } from '../polling.ts'
 import {
   listEmptyQuorumNodes,
   listFailedNodesWithData,
@@ -105,15 +106,24 @@ const isElectionOver = (now: Survey): boolean => {
   return hasQuorum === true || members.filter(({ state }) => state === 'running').length < majority
 }
 
+/** With OrderedReady, the other servers cannot come back first, because their pods wait for the damaged one. */
+const adviseOnHeldServers = (member: string, held: readonly string[]): Message =>
+  advise`the StatefulSet creates ${joinTruncated(held)} only once ${member} is ready (OrderedReady). So copy version-2 of
+    ${member}, and repair the file that its log names: move an empty currentEpoch or acceptedEpoch aside, or repair a
+    transaction log with zkTxnLogToolkit.sh -r. Then run ${kdr('recover', 'zookeeper')}`
+
 /**
  * Returns the refusal for a node whose data is corrupt but which the quorum needs. The advice depends on how many other
  * servers have damaged data too.
  */
-const explainUnreadableMajority = (now: Survey, blocked: string): StepResolution<never> => {
+const explainUnreadableMajority = (now: Survey, member: string, blocked: string): StepResolution<never> => {
   if (!hasFacts(now, 'members')) return { blocked, hint: kdr('diagnose') }
   const missing = findMissingSnapshots(now)
   if (missing !== null) return { blocked: missing.because, hint: missing.advice }
   const servers = listNodesWithRole(now, 'zookeeper')
+  const held = servers.filter((server) => listBlockingPods(server, servers).some(({ name }) => name === member))
+  const missingPods = held.filter((server) => isWaitingFor(server, 'NotCreated'))
+  if (missingPods.length > 0) return { blocked, hint: adviseOnHeldServers(member, listNames(missingPods)) }
   const damaged = servers.filter(({ signals }) => findLoggedDamage(now, valueForDisplay(signals, [])) !== null)
   const repair =
     servers.length - damaged.length >= countMajority(servers.length)
@@ -123,8 +133,25 @@ const explainUnreadableMajority = (now: Survey, blocked: string): StepResolution
   return { blocked, hint: repair }
 }
 
-const surveyAfterElection = (world: ReadWorld): Promise<Survey> =>
-  surveyUntil(world, isElectionOver, { aspects: [...QUORUM_ASPECTS, 'signals'], timeout: QUORUM_ELECTION_TIMEOUT_MS })
+/** Waits for an election, and then until a pod that has been crashing waits for its next start, or has healed. */
+const surveyAfterElection = async (world: ReadWorld, member: string): Promise<Survey> => {
+  const aspects = [...QUORUM_ASPECTS, 'signals'] as const
+  const now = await surveyUntil(world, isElectionOver, { aspects, timeout: QUORUM_ELECTION_TIMEOUT_MS })
+  const onWait = () => reportCrashWatch(world, [member])
+  return isBetweenCrashes(now, member)
+    ? surveyUntil(world, (next) => !isBetweenCrashes(next, member), {
+        aspects,
+        timeout: CRASH_WATCH_TIMEOUT_MS,
+        onWait,
+      })
+    : now
+}
+
+/** Whether the pod runs between two crashes, or has just crashed, and the kubelet has not begun its back-off yet. */
+const isBetweenCrashes = (now: Survey, member: string): boolean => {
+  const node = findNodeByName(now, member)
+  return node?.restartPolicy === 'always' && (node.hasBeenCrashing === true || hasJustCrashed(node))
+}
 
 /** Returns the node if it has exited by itself, so that only its log can say why. */
 const resolveExitedNode = (now: Survey, nodeInputs: QuorumNodeInputs): StepResolution<ClusterNode> => {
@@ -151,10 +178,12 @@ const resolveExitedNode = (now: Survey, nodeInputs: QuorumNodeInputs): StepResol
 }
 
 /** Returns the line in which a ZooKeeper server says that it cannot read its data. */
-const findCorruptDataLine = ({ roles, signals }: ClusterNode): string | undefined =>
-  roles.includes('zookeeper') && signals.known
-    ? signals.value.find(({ kind }) => kind === 'corrupt-data')?.line.trim()
-    : undefined
+const findCorruptDataLine = ({ roles, signals }: ClusterNode): string | undefined => {
+  const found =
+    roles.includes('zookeeper') && signals.known && signals.value.find(({ kind }) => kind === 'corrupt-data')
+  // Only the exception below the line names the file.
+  return found ? compact([found.line.trim(), found.root]).join(', caused by ') : undefined
+}
 
 /** Builds the step that stops the run if a node has exited for a reason that kdr cannot repair. */
 const explainExit = (nodeInputs: QuorumNodeInputs, wasRepaired: () => boolean): Step =>
@@ -165,7 +194,7 @@ const explainExit = (nodeInputs: QuorumNodeInputs, wasRepaired: () => boolean): 
     budget: { expected: seconds(3), deadline: minutes(15) },
     resolve: async (world) => {
       if (wasRepaired()) return { nothing: 'its damaged files were moved aside' }
-      const now = await surveyAfterElection(world)
+      const now = await surveyAfterElection(world, nodeInputs.member)
       const exited = resolveExitedNode(now, nodeInputs)
       if (!('target' in exited)) return exited
       const [node, { member }] = [exited.target, nodeInputs]
@@ -200,7 +229,7 @@ const resolveCorruptData = (now: Survey, nodeInputs: QuorumNodeInputs): StepReso
   const target = toQuorumNodeTarget(now, nodeInputs, null)
   const [refusal] = quorumWithoutNodeGuard.check(now, target)
   if (refusal !== undefined)
-    return explainUnreadableMajority(now, `${member} cannot read its data (${line}), and ${refusal.because}`)
+    return explainUnreadableMajority(now, member, `${member} cannot read its data (${line}), and ${refusal.because}`)
 
   const paths = node.volumes.map(({ path }) => `${path}/version-2`)
   // kdr cannot move the data while the node has a pod that Kubernetes keeps restarting.
@@ -237,7 +266,7 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
     guards: [...quorumStartGuards(), quorumWithoutNodeGuard],
     resolve: async (world) =>
       nodeInputs.failedQuorum.value().kind === 'zookeeper'
-        ? resolveCorruptData(await surveyAfterElection(world), nodeInputs)
+        ? resolveCorruptData(await surveyAfterElection(world, nodeInputs.member), nodeInputs)
         : { nothing: 'the check of its files repairs a controller' },
     preview: ({ member, line }) => ({
       sentence: `move version-2 of ${member} aside, because ${member} cannot read it: ${line}`,
@@ -293,8 +322,10 @@ const listExitedNodes = (now: Survey, inputs: QuorumStepInputs): string[] => {
   const quorum = inputs.failedQuorum.valueOrNull()
   const isDown = (member: string) =>
     mayHaveExited(now, { ...inputs, member }) || findVoterObstacle(now, member) !== null
+  const isCrashing = (member: string) =>
+    isCrashingController(now, member) || (isBetweenCrashes(now, member) && !findQuorumNode(now, member)?.serves)
   return [
-    ...listFailedNodesWithData(quorum).filter((member) => isDown(member) || isCrashingController(now, member)),
+    ...listFailedNodesWithData(quorum).filter((member) => isDown(member) || isCrashing(member)),
     ...listEmptyQuorumNodes(quorum).filter(isDown),
   ]
 }

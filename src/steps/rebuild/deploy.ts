@@ -21,10 +21,12 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgemen
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { awaitNodes } from '../../judgement/starts/outlook.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { explainUnread, hasFacts, listUnmatchedBrokerNodes } from '../../model/facts.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { describeMove, formatLocation, type PlatformLocation } from '../../model/location.ts'
+import { isScaleDownLeftover } from '../../model/node.ts'
 import type { DeploymentPlan } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
@@ -252,6 +254,10 @@ const trackRejectedLogin = (now: Survey, target: NewNodes): NewNodes => ({
   refusedSince: trackRefusal(now, target.refusedSince ?? null),
 })
 
+/** The waits themselves report nodes that kdr cannot read. */
+const listNewNodes = (now: Survey) =>
+  hasFacts(now, 'members') ? listDataNodes(now).filter((node) => !isScaleDownLeftover(node)) : []
+
 const countNewNodes = async (world: ReadWorld) => {
   const now = await world.survey()
   return hasFacts(now, 'members') ? { target: { nodes: listDataNodes(now).length } } : explainUnread(now, 'members')
@@ -261,6 +267,11 @@ const countNewNodes = async (world: ReadWorld) => {
 export const waitForNewQuorum = (): Step =>
   waitFor<NewNodes>({
     id: 'await-election',
+    awaits: awaitNodes((_, now) =>
+      listNewNodes(now)
+        .filter(({ roles }) => roles.join() !== 'broker')
+        .map(({ name }) => name),
+    ),
     waitsFor: 'every-node',
     title: 'Wait until the new quorum has elected a leader',
     why: 'Kafka can create nothing without a quorum. A node that runs or answers does not prove that there is one.',
@@ -275,6 +286,7 @@ export const waitForNewQuorum = (): Step =>
 export const waitForNewBrokers = (): Step =>
   waitFor<NewNodes>({
     id: 'await-built-brokers',
+    awaits: awaitNodes((_, now) => listNewNodes(now).map(({ name }) => name)),
     isMainCheck: () => true,
     waitsFor: 'every-node',
     title: 'Wait until every broker is registered',

@@ -42,7 +42,7 @@ import {
   type RegistryRestartNeed,
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
-import { adviseCures } from '../../judgement/starts/cures.ts'
+import { awaitNodes } from '../../judgement/starts/outlook.ts'
 import { formatKdrCommand, type Message } from '../../model/advice.ts'
 import { isKnownTrue, known, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -51,7 +51,7 @@ import { type Diagnosis, findNodeByName, nameNextCommand, type Survey } from '..
 import { poll } from '../../ports/retry.ts'
 import { PROJECTED_SOURCE, projectNode, projectRegistry } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
-import type { NodeTarget } from '../nodes.ts'
+import { isAutoRestarting, type NodeTarget } from '../nodes.ts'
 import type { RegistryDecision } from './assess.ts'
 
 /** Returns the command that repairs Kafka: the diagnosed recovery, or else one that shows the topic. */
@@ -169,6 +169,10 @@ const REGISTRY_STOP_GRACE_MS = seconds(30)
 const listSilentUrls = ({ instances }: RegistryView): readonly string[] =>
   instances.filter(({ reads }) => !isKnownTrue(reads)).map(({ url }) => url)
 
+/** Names the nodes of the instances that do not answer. The wait itself reports a registry that kdr cannot read. */
+const listSilentInstances = (now: Survey): readonly string[] =>
+  (getRegistryView(now)?.instances ?? []).flatMap(({ member, reads }) => (isKnownTrue(reads) ? [] : (member ?? [])))
+
 const findInstance = (view: RegistryView | null, node: string): RegistryInstance | undefined =>
   view?.instances.find((instance) => instance.member === node)
 
@@ -196,13 +200,11 @@ const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: Reg
     return { state: 'unknown', detail: `${name} could not be read` }
   // The uid identifies one start of a node. It is null in the target if the instance was not running.
   if (uid !== null && node.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
-  if (node.state.value === 'stopped') {
-    const detail = addExitCause(now, `${name} does not run`, name)
-    const repair = adviseCures(now, [node])
-    return node.restartPolicy === 'never'
-      ? { state: 'not-started', detail, fatalReason: detail, ...(repair !== null && { repair }) }
-      : { state: revives ? 'under-way' : 'not-started', detail }
-  }
+  if (node.state.value === 'stopped')
+    return {
+      state: isAutoRestarting(node) ? 'under-way' : 'not-started',
+      detail: addExitCause(now, `${name} does not run`, name),
+    }
   if (!isKnownTrue(findInstance(view, name)?.reads ?? known(false, 'survey')))
     return { state: 'under-way', detail: addExitCause(now, `${name} runs and does not answer yet`, name) }
   // The next instance may restart only when the advertised URLs can be read again.
@@ -394,6 +396,8 @@ export const buildRestartStep = (
     raiseEffect: (target) => (listPossibleLosses(target) ? 'lose-data' : 'restart'),
     losses: listPossibleLosses,
     startsNode: ({ member }) => member,
+    // A pod of a Deployment comes back under another name.
+    awaits: awaitNodes(({ member }, now) => (findNodeByName(now, member) ? [member] : listSilentInstances(now))),
     aspects: ['members', 'signals', 'partitions', 'registry', 'schemas'],
     preview: (target, commands) => {
       const { member, uid, because } = target
@@ -449,6 +453,7 @@ export const waitForRegistry = (id: string): Step =>
     brief: true,
     why: 'Without a leader the registry answers reads, but every write fails.',
     waitsFor: 'registry',
+    awaits: awaitNodes((_, now) => listSilentInstances(now)),
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(15) },
     resolve: async (world) => ({ target: { count: getRegistryView(await world.survey())?.instances.length ?? 0 } }),

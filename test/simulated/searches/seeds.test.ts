@@ -3,7 +3,7 @@
 
 import { describe, expect, it } from 'vitest'
 import { chooseSeeds, countSeeds } from '../../helpers/repetitions.ts'
-import { drawChaosCase, drawNineBrokerCase, runChaosCase } from '../chaos.ts'
+import { drawChaosCase, drawCrashLoopCase, drawNineBrokerCase, runChaosCase } from '../chaos.ts'
 import { FOLDER_INCIDENTS } from '../incidents.ts'
 import { withoutDiskComparison, withoutLossCounting } from '../mutants.ts'
 
@@ -22,6 +22,16 @@ describe('random incidents', () => {
       expect(problems, `seed ${seed}, ${chaosCase.scenario} ended ${result?.outcome}: ${story.join('; ')}`).toEqual([])
     }
   })
+})
+
+describe('random crash loops', () => {
+  it.each(chooseSeeds(countSeeds(40)))(
+    'break no safety invariant, and end every wait in time, with seed %i',
+    async (seed) => {
+      const { story, result, problems } = await runChaosCase(drawCrashLoopCase(seed))
+      expect(problems, `${result?.why}: ${story.join('; ')}`).toEqual([])
+    },
+  )
 })
 
 describe('random outages of nine brokers', () => {

@@ -2,7 +2,7 @@
 // namespace's objects, the nodes' disks and logs, and the events of nodes that are not running.
 
 import type { V1Container, V1ContainerPort, V1Pod, V1PodDisruptionBudget } from '@kubernetes/client-node'
-import { compact, sumBy } from '../../../collections.ts'
+import { compact } from '../../../collections.ts'
 import { formatHostPort } from '../../../model/connection.ts'
 import { type Known, known, mapKnown, unknown, valueForDisplay, valueOrSafeChoice } from '../../../model/known.ts'
 import {
@@ -39,6 +39,7 @@ import {
   listEventObjectNames,
 } from './placement.ts'
 import {
+  getMainContainerStatus,
   getPodHistory,
   getPodIncarnation,
   getPodLastExit,
@@ -207,7 +208,7 @@ const getLifecycle = ({ pod, name }: ExpectedPod, kubeletProblem: string | null)
       lastExit: unknown('its pod is gone, and so is its exit code', API_SOURCE),
     }
 
-  const restarts = sumBy(pod.status?.containerStatuses ?? [], ({ restartCount }) => restartCount)
+  const restarts = getMainContainerStatus(pod)?.restartCount ?? 0
   const state = getPodState(pod, kubeletProblem)
   const source = `status of pod ${name}`
   if (!state.known) return { uid: state, state, startedAt: state, restarts: known(restarts, source), lastExit: state }

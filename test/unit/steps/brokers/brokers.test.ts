@@ -31,7 +31,6 @@ const decided: FailedBroker = {
   broker: 2,
   member: 'kafka2',
   uid: 'kafka2@1',
-  restarts: 0,
   because: 'it was hung',
   healthy: false,
   wasSilent: false,

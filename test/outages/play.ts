@@ -199,7 +199,8 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
     const claimsHealth = verdict === 'healthy' && !state.saidHealthy && quoteNaming(text, made) === undefined
     if ((changesCluster(args) && goOn === undefined) || claimsHealth) await check()
     if (claimsHealth && judge.doClientsFail()) state.saidHealthy = true
-    await runPrinted(text, false)
+    // If a recovery is all that `Next:` asks for, kdr gets its chance before the operator does the work by hand.
+    if (!(owesRecovery && /^Next: +kdr recover/m.test(text))) await runPrinted(text, false)
     if (goOn !== undefined && changesCluster(args)) {
       story.push('the platform goes on')
       await goOn()

@@ -29,13 +29,13 @@ export const waitFor = async (what: string, holds: () => Promise<boolean> | bool
     throw new Error(`it did not happen that ${what}`)
 }
 
-export const readPod = async (cluster: PodCluster, name: string): Promise<V1Pod | null> =>
+const readPod = async (cluster: PodCluster, name: string): Promise<V1Pod | null> =>
   JSON.parse((await cluster.kubectl('get', 'pod', name, '--ignore-not-found', '-o', 'json')) || 'null')
 
 const getStatus = (pod: V1Pod | null): V1ContainerStatus | undefined => pod?.status?.containerStatuses?.[0]
 
 /** What shows that an incident has reached a pod. */
-export const SYMPTOMS = {
+const SYMPTOMS = {
   crashes: (pod: V1Pod | null) => getStatus(pod)?.lastState?.terminated !== undefined,
   'crashes again': (pod: V1Pod | null) => getStatus(pod)?.state?.waiting?.reason === 'CrashLoopBackOff',
   'has an error': (pod: V1Pod | null) => /Err|BackOff/.test(getStatus(pod)?.state?.waiting?.reason ?? ''),

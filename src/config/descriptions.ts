@@ -112,7 +112,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   memberlessGroups: 'Consumer groups that work without members, such as those of Flink jobs, with * and ?.',
   ignoreGroups: 'Consumer groups whose lag does not matter, with * and ?. Default: console-consumer-*.',
   stallTimeout: 'How long a run asks again when the cluster or its platform gives no answer. Default: 5m.',
-  stability: 'The check after a verified recovery.',
+  stability: 'The check after a verified recovery, and of a node that has been crashing.',
   interval: 'How long a recovered cluster has to stay healthy. Default: 60s.',
   readiness: 'When kdr readiness reports something.',
   'readiness.backup': 'The age of the last backup. Default: the RPO of complete-loss, 1h.',

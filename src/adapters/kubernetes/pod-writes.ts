@@ -41,7 +41,7 @@ const MAX_DELETE_ATTEMPTS = 5
 
 export const podChangedError = (ref: NodeRef, uid: string | null): KdrError =>
   new KdrError(
-    `${ref.name} has changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${uid ?? 'not running'}`,
+    `${ref.name} has changed since kdr checked it: it has ${uid === null ? 'stopped' : 'started again'}`,
     { code: 'member-changed', exit: 'refused', hint: advise`Look again: ${kdrNext('diagnose')}` },
   )
 

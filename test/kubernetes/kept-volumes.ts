@@ -14,7 +14,7 @@ export const listNamespaceVolumes = (namespace: string) =>
 export const deleteNamespaceNow = (namespace: string): void => {
   kubectl('delete', 'namespace', namespace, '--ignore-not-found', '--wait=false')
   kubectl('-n', namespace, 'delete', 'statefulsets,deployments', '--all', '--wait=false')
-  kubectl('-n', namespace, 'delete', 'pods', '--all', '--grace-period=1', '--wait=false')
+  kubectl('-n', namespace, 'delete', 'pods', '--all', '--grace-period=0', '--force')
   kubectl('delete', 'namespace', namespace, '--ignore-not-found')
 }
 

@@ -22,8 +22,8 @@ const configureDeployment = ({ kubectl: inNamespace, sandbox }: KafkaDeployment)
 }
 
 it.each([
-  { mode: 'zookeeper', lost: 'no volume', command: [], services: ['schema-registry'] },
-  { mode: 'zookeeper', lost: 'data-kafka-2', command: ['complete-loss'], services: [] },
+  { mode: 'zookeeper', lost: 'no volume', command: [], services: [] },
+  { mode: 'zookeeper', lost: 'data-kafka-2', command: ['complete-loss'], services: ['schema-registry'] },
   { mode: 'kraft', lost: 'data-controller-0', command: [], services: [] },
 ] as const)(
   'brings back a $mode cluster from a deleted namespace that has lost $lost',
@@ -53,11 +53,18 @@ it.each([
     ).toEqual(Array.from({ length: 6 }, () => 'Retain'))
 
     const gone = volumes.find(({ claim }) => claim === lost)
-    if (gone !== undefined)
+    if (gone !== undefined) {
+      // While its claim exists, kdr would keep this volume again.
+      await waitUntil(
+        'the namespace is gone',
+        async () => kubectl('get', 'namespace', namespace, '--ignore-not-found') === '',
+        400_000,
+      )
       kubectl('patch', 'pv', gone.name, '-p', '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}')
-    // The brokers cannot shut down in order without their quorum, and would use their whole grace period.
-    deployment.kubectl('delete', 'pods', '--all', '--grace-period=1', '--wait=false')
+      await waitUntil('the volume is gone', async () => listNamespaceVolumes(namespace).length === 5, 120_000)
+    }
 
+    // If no volume is lost, this begins while the brokers still use their grace period, and waits for the namespace.
     const output = flattenOutput(expectExit(await recover(...command), 0))
     expect(output).toContain(`${gone === undefined ? 6 : 5} volumes bound`)
     expect(output).toContain('The cluster is healthy')

@@ -82,9 +82,10 @@ export const orphanedPodsRule: DiagnosisTableRule = {
   },
 }
 
-/** Whether the disk of a broker may still have its data, and a node needs to be created or bound. */
+/** Whether the disk of a broker may still have its data, and a node needs to be created or bound, or soon will. */
 export const canStartOnKeptDisks = (now: Survey, gone: readonly string[] = []): boolean => {
-  if (!hasFacts(now, 'members') || (listNodesToCreate(now).length === 0 && !isSetBeingDeleted(now))) return false
+  const isBeingDeleted = isSetBeingDeleted(now) || now.volumeDeletion?.namespace != null
+  if (!hasFacts(now, 'members') || (listNodesToCreate(now).length === 0 && !isBeingDeleted)) return false
   const isGivenUp = (node: ClusterNode) =>
     gone.includes(node.name) ||
     (listKeptVolumeNames(node).length > 0 && listKeptVolumeNames(node).every((name) => gone.includes(name)))

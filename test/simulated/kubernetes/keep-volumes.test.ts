@@ -81,11 +81,26 @@ describe('a namespace that is being deleted', () => {
     const { kdr, killBroker } = openCluster('kafka')
     expect(JSON.parse((await kdr(`recover ${GRANT} -o json`)).out)).toMatchObject({ end: 'volumes-kept', exitCode: 20 })
     await killBroker()
-    for (const command of ['recover', 'recover single-broker']) {
+    for (const command of ['recover --dry-run', 'recover single-broker']) {
       const { code, text } = await kdr(command)
       expect(text).toContain('wait until namespace kafka has gone')
       expect(code).toBe(5)
     }
+  })
+
+  it('is waited for by a second `kdr recover`, which then goes on', async () => {
+    const { kdr, platform, killBroker, ports } = openCluster('kafka')
+    await kdr(`recover ${GRANT}`)
+    await killBroker()
+    const { members } = ports.platform
+    const readAndEndDeletion = async (signal: AbortSignal) => {
+      setTimeout(() => Object.assign(platform, { isDeleting: false }), 2000)
+      return members(signal)
+    }
+    Object.assign(ports.platform, { members: readAndEndDeletion })
+    const { code, text } = await kdr(`recover ${GRANT}`)
+    expect(text).toContain('kdr waits: Kubernetes has yet to finish the deletion')
+    expect(code).toBe(0)
   })
 
   it('gets one command for all volumes if kdr may not change them, or fails to', async () => {

@@ -143,7 +143,9 @@ it.each([
 it('waits until a namespace with kept volumes has gone, and then recovers without a decision', async () => {
   const { deps } = await deleteSets()
   const gone = await deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
-  const ending = { ...gone, volumeDeletion: { namespace: 'kafka', claims: [], command: null } }
+  // Kubernetes may take a while before it deletes even the StatefulSets.
+  const whole = await composeRun(openSimulation({ set: true })).deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
+  const ending = { ...whole, volumeDeletion: { namespace: 'kafka', claims: [], command: null } }
   let now = 0
   const runs: string[] = []
   await recoverUntilHealthy({

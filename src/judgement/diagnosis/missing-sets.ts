@@ -84,8 +84,9 @@ export const orphanedPodsRule: DiagnosisTableRule = {
 
 /** Whether the disk of a broker may still have its data, and a node needs to be created or bound, or soon will. */
 export const canStartOnKeptDisks = (now: Survey, gone: readonly string[] = []): boolean => {
-  const isBeingDeleted = isSetBeingDeleted(now) || now.volumeDeletion?.namespace != null
-  if (!hasFacts(now, 'members') || (listNodesToCreate(now).length === 0 && !isBeingDeleted)) return false
+  // While Kubernetes empties a namespace, its nodes show no steady picture. A claim that is left may have its data.
+  if (now.volumeDeletion?.namespace != null && now.volumeDeletion.claims?.length) return true
+  if (!hasFacts(now, 'members') || (listNodesToCreate(now).length === 0 && !isSetBeingDeleted(now))) return false
   const isGivenUp = (node: ClusterNode) =>
     gone.includes(node.name) ||
     (listKeptVolumeNames(node).length > 0 && listKeptVolumeNames(node).every((name) => gone.includes(name)))

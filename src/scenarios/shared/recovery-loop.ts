@@ -18,7 +18,7 @@ import { NOTHING_CHANGED_EXITS } from '../../engine/outcome.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import { mayCrashAgain } from '../../judgement/diagnosis/crashing-nodes.ts'
-import { canStartOnKeptDisks, isSetBeingDeleted } from '../../judgement/diagnosis/missing-sets.ts'
+import { isSetBeingDeleted } from '../../judgement/diagnosis/missing-sets.ts'
 import { listWaitingBrokers } from '../../judgement/plans/start-order.ts'
 import { isLostLastLeader } from '../../judgement/plans/unclean-election.ts'
 import { describeDifferingLists, mayTestRegistry } from '../../judgement/schema-registry.ts'
@@ -205,7 +205,7 @@ export const awaitsDeletion = ({ survey, action, openRun }: DiagnosedState): boo
   action === null &&
   openRun?.mayWork !== true &&
   !needsRetain(survey.volumeDeletion) &&
-  (isSetBeingDeleted(survey) || (survey.volumeDeletion?.namespace != null && canStartOnKeptDisks(survey)))
+  (isSetBeingDeleted(survey) || survey.volumeDeletion?.namespace != null)
 
 /** Diagnoses the cluster, and repeats that while it may settle and its state still changes. */
 const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopDeps<State>): Promise<State> => {

@@ -68,7 +68,7 @@ export const describeDeletion = (deletion: VolumeDeletion): string =>
 export const adviseAfterRetain = ({ namespace }: Pick<VolumeDeletion, 'namespace'>): Message =>
   namespace === null
     ? advise`a deleted claim goes when its pod ends, and the next pod gets an empty volume. So restart these pods only
-        one at a time, each while the other nodes have all its data. To go on with the kept volumes instead, scale their
+        one at a time, and only if other nodes have all its data. To go on with the kept volumes instead, scale their
         StatefulSet to 0, then run ${kdr('recover')}`
     : advise`wait until namespace ${namespace} has gone, and do not create it again. Then run ${kdr('recover')}`
 

@@ -92,7 +92,7 @@ afterAll(async () => {
 })
 
 it('checks in kdr doctor whether a Compose project could be rebuilt, and names a missing Dockerfile and a missing mounted file', async () => {
-  expect(await run(0, 'doctor')).toMatch(/planned the rebuild .* with 2 applications.*has everything it needs/)
+  expect(await run(0, 'doctor')).toMatch(/planned the rebuild .* would start 2 applications.*has everything it needs/)
   const copy = join(home, 'copy.json')
   writeFileSync(copy, readFileSync(shells.file, 'utf8').replace('proxy.conf:', 'forgotten.conf:'))
   useDeployment(copy)

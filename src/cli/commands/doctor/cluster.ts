@@ -261,7 +261,7 @@ export const checkTopicsVisible = ({ partitions }: Survey): DoctorFinding => {
   const { topics, size } = partitions.value
   return check.pass(
     toEvidence(1, 'list of topics'),
-    `${topics.length} topics, ${size} partitions; the list is complete, by ${partitions.by}`,
+    `${plural(topics.length, 'topic')}, ${plural(size, 'partition')}; the list is complete, by ${partitions.by}`,
   )
 }
 

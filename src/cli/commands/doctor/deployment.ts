@@ -49,7 +49,7 @@ const judgeRebuildPlan = async (
     )
 
   const detail = compact([
-    `kdr has planned the rebuild from ${source}, with ${plural(toStart.length, 'application')}`,
+    `kdr has planned the rebuild from ${source}, and would start ${plural(toStart.length, 'application')}`,
     ...describeLeftOut(applications),
     changes.length > 0 && `the cluster differs now in ${joinTruncated(changes.map(({ what }) => what))}`,
   ])

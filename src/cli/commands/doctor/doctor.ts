@@ -109,7 +109,7 @@ export const printDoctorReport = (
     .filter(({ required, result }) => !required && isFailedOrUnknown({ result }))
     .map(({ title }) => title)
   if (limited.length > 0)
-    terminal.out(...wrapText(`Not required, but missing: ${limited.join(', ')}.`, terminal.columns))
+    terminal.out(...wrapText(`Not required, but worth a look: ${limited.join(', ')}.`, terminal.columns))
 
   const hasBackup = findings.some(({ id, result }) => id === 'loss-backup' && result === 'PASS')
   const lacks = compact([

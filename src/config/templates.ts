@@ -230,7 +230,8 @@ clusters:
   #     single-broker: { rto: 10m, rpo: 0 }   # rpo: a number of records
   #     multi-broker: { rto: 1h, rpo: 5m }    # or a period, which any lost record misses
   #     complete-loss: { rto: 4h, rpo: 1h }   # rpo: a period
-  #     # Like single-broker: quorum (or zookeeper, controllers), schema-registry, disk-full, partitions, topic, offsets.
+  #     # Like single-broker: quorum (or zookeeper, controllers), schema-registry, disk-full, partitions, topic, offsets,
+  #     # missing-objects.
   #   # A run asks again for this long when it gets no answer. Flag: --stall-timeout.
   #   stallTimeout: 5m
   #   # kdr checks the cluster again this long after a verified recovery.

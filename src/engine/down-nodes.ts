@@ -38,7 +38,7 @@ const MAX_START_MS = hours(1)
 /** Kubernetes records whole seconds, and `unreadySince` is rounded up. */
 const CLOCK_STEP_MS = seconds(1)
 
-const hasProcess = ({ state }: ClusterNode): boolean => isKnownAs(state, 'running') || isKnownAs(state, 'paused')
+const isAlive = ({ state }: ClusterNode): boolean => isKnownAs(state, 'running') || isKnownAs(state, 'paused')
 
 /** Returns how long the last process lasted, or 0 if the platform does not say. */
 const measureLastProcess = ({ lastProcess }: ClusterNode) =>
@@ -49,7 +49,7 @@ const keepsCrashing = (node: ClusterNode, now: Instant): boolean => {
   if (!node.restarts.known || node.restarts.value === 0) return false
   if (node.hasBeenCrashing && node.lastProcess === undefined) return true
   const lasted = measureLastProcess(node)
-  if (!hasProcess(node)) return lasted < STEADY_RUN_MS
+  if (!isAlive(node)) return lasted < STEADY_RUN_MS
   const startedAt = valueForDisplay(node.startedAt, null)
   return startedAt !== null && lasted < STEADY_RUN_MS && now - startedAt < lasted + RELAPSE_MS
 }
@@ -61,13 +61,13 @@ const keepsCrashing = (node: ClusterNode, now: Instant): boolean => {
  */
 const findWorkingStart = (node: ClusterNode, now: Instant): Instant | null => {
   const { state, restarts, lastExit, signals, lastProcess } = node
-  const startedAt = hasProcess(node) ? valueForDisplay(node.startedAt, null) : null
+  const startedAt = isAlive(node) ? valueForDisplay(node.startedAt, null) : null
   if (startedAt !== null) {
     const isStarted = valueForDisplay(signals, []).some(({ kind }) => kind === 'started')
     const isPaused = isKnownAs(state, 'paused') && isKnownAs(restarts, 0)
     if (isPaused || now - startedAt >= (isStarted ? STEADY_RUN_MS : MAX_START_MS)) return startedAt
   }
-  if (!hasProcess(node) && findWitnessedStop(node) === undefined) return null
+  if (!isAlive(node) && findWitnessedStop(node) === undefined) return null
   const wasStopped = wasKilled(node) || CLEAN_EXIT_CODES.includes(valueForDisplay(lastExit, null)?.code ?? null)
   const hasWorked = measureLastProcess(node) >= STEADY_RUN_MS || (wasStopped && isKnownAs(restarts, 0))
   return hasWorked ? (lastProcess?.startedAt ?? null) : null
@@ -89,11 +89,11 @@ const formatTime = (time: Instant | null | undefined) => (time == null ? undefin
 
 const toDownNode = (node: ClusterNode, now: Instant): DownNode => {
   const { name, restarts, createdAt } = node
-  const since = hasProcess(node) ? valueForDisplay(node.startedAt, null) : findWitnessedStop(node)
+  const since = isAlive(node) ? valueForDisplay(node.startedAt, null) : findWitnessedStop(node)
   const lastSeconds = measureLastProcess(node) / 1000
   return {
     member: name,
-    hasProcess: hasProcess(node),
+    hasProcess: isAlive(node),
     since: formatTime(since) ?? null,
     ...omitUndefined({
       workedFrom: formatTime(findWorkingStart(node, now)),

@@ -858,6 +858,9 @@ export const countNodeExits = ({ platform }: TargetIdentity, node: ClusterNode):
   return node.restarts.value + Number(awaitsKubelet)
 }
 
+/** Whether the node is a ZooKeeper server or a controller. */
+export const isVoter = ({ roles }: Pick<ClusterNode, 'roles'>): boolean =>
+  roles.includes('controller') || roles.includes('zookeeper')
+
 /** Whether the node is a ZooKeeper server, or a controller that is no broker. */
-export const isQuorumOnly = ({ roles }: ClusterNode): boolean =>
-  !roles.includes('broker') && (roles.includes('controller') || roles.includes('zookeeper'))
+export const isQuorumOnly = (node: ClusterNode): boolean => isVoter(node) && !node.roles.includes('broker')

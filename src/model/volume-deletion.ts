@@ -61,7 +61,7 @@ const describeVolumes = ({ claims }: VolumeDeletion): string => {
 }
 
 /** Says what is being deleted, and what becomes of the volumes. */
-export const describeDeletion = (deletion: VolumeDeletion): string =>
+export const describeVolumeDeletion = (deletion: VolumeDeletion): string =>
   `${nameDeletion(deletion)}; ${describeVolumes(deletion)}`
 
 /** Says how to go on once no more volumes can be kept. */

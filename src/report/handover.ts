@@ -172,6 +172,9 @@ const listOpenWork = (request: HandoverRequest): readonly FollowUp[] => {
 }
 
 /** Describes the failure, the last two changes, and why the run ended, unless the `blocker` says that. */
+/** A repair is followed by a start and an election, and must still be named. */
+const HANDOVER_CHANGES = 4
+
 const describeHistory = (request: HandoverRequest, blocker: Handover['blocker']): readonly string[] => {
   const { lines, finished, unreadable } = request
   const cause = findIncidentCause(lines).text
@@ -182,7 +185,7 @@ const describeHistory = (request: HandoverRequest, blocker: Handover['blocker'])
     unreadable !== null && `The journal is corrupted: ${unreadable}`,
     cause,
     unreadable === null && !lines.filter(isLineType('step.intent')).some(changesCluster) && 'kdr has changed nothing',
-    ...done.slice(-2).map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
+    ...done.slice(-HANDOVER_CHANGES).map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
     finished === null && failed !== undefined && `Failed: ${describeStepFailure(lines, failed)}`,
     finished !== null && `The run ended${describeLastStep(lines, finished)}${why}`,
   ])
@@ -258,7 +261,7 @@ const computeElapsedSeconds = ({ finished, at }: HandoverRequest, started: Journ
   (hasVerifiedRecovery(finished) ? finished?.rtoSeconds : null) ?? secondsBetween(started.at, finished?.at ?? at)
 
 /** Returns the time in the run's verdict, or else the time up to now, or to the crash of its process. */
-const findIncidentTime = (request: HandoverRequest, state: Handover['state']): IncidentTime | null => {
+const measureIncidentSoFar = (request: HandoverRequest, state: Handover['state']): IncidentTime | null => {
   const { lines, finished, incidentRuns = [], at } = request
   if (finished !== null) return finished.verdict.incidentTime ?? null
   const seconds = secondsBetween(lines[0]?.at ?? at, state === 'working' ? at : (lines.at(-1)?.at ?? at))
@@ -293,7 +296,7 @@ export const buildHandover = (request: HandoverRequest): Handover => {
     startedAt: started?.at ?? null,
     elapsedSeconds: started === undefined ? null : computeElapsedSeconds(request, started),
     rtoTargetSeconds: started !== undefined && hasObjectives(getRunKind(started)) ? started.rtoTargetSeconds : null,
-    incidentTime: findIncidentTime(request, state),
+    incidentTime: measureIncidentSoFar(request, state),
     step: unreadable === null ? (findCurrentStep(lines) ?? null) : null,
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
     blocker,

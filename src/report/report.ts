@@ -103,7 +103,7 @@ const listJournalGaps = ({ torn, broken, unreadable, finished }: ReportRequest):
   ])
 
 /** Says how the incident's time compares with the target, unless the ending of a verified run says that. */
-const describeTarget = ({ verified, targetSeconds }: RtoUsage, time: IncidentTime | null): string | null => {
+const compareWithTimeTarget = ({ verified, targetSeconds }: RtoUsage, time: IncidentTime | null): string | null => {
   const target = `time target of ${formatSeconds(targetSeconds)}`
   if (time === null) return null
   if (time.seconds > targetSeconds)
@@ -199,7 +199,10 @@ const describeSequel = ({ lines, finished }: ReportRequest, others: readonly Rep
 }
 
 /** The first run that has found a cause saw the failure before any repair. The files are those of the reported run. */
-const findCause = (lines: ReportRequest['lines'], runs: readonly ReportRequest['lines'][]): IncidentReport['cause'] => {
+const findReportedCause = (
+  lines: ReportRequest['lines'],
+  runs: readonly ReportRequest['lines'][],
+): IncidentReport['cause'] => {
   const own = findIncidentCause(lines)
   const [first, ...later] = compact(runs.map((run) => findIncidentCause(run).text))
   const evidence = [...unique(later).flatMap((text) => (text === first ? [] : `Found later: ${text}`)), ...own.evidence]
@@ -240,7 +243,7 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     outcome: finished?.outcome ?? null,
     summary: compact([
       formatSummary(request, budget, kind, incidentTime),
-      budget !== null && finished !== null && describeTarget(budget, incidentTime),
+      budget !== null && finished !== null && compareWithTimeTarget(budget, incidentTime),
       kind === 'recovery' && loss !== null && request.unreadable === null && describeReportedLoss(loss, finished),
       describeSequel(request, others),
     ]).join(' '),
@@ -265,7 +268,7 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     ...(started?.scenario === 'topic' && {
       topics: listRecoveredTopics([...incidentRuns, lines].sort(compareByStart)),
     }),
-    cause: findCause(lines, runs),
+    cause: findReportedCause(lines, runs),
     why: finished?.why ?? null,
     // The number of a step means something only in the reported run.
     decisions: [

@@ -15,7 +15,7 @@ const LONG_RUN_MS = minutes(10)
 const CRASH_TAIL_LINES = 5000
 
 /** Whether the platform has restarted the node after an error of its own, or repeatedly after any unclean end. */
-const hasCrashed = ({ restartPolicy, restarts, lastExit, roles }: ClusterNode): boolean => {
+const wasRestartedAfterCrash = ({ restartPolicy, restarts, lastExit, roles }: ClusterNode): boolean => {
   if (restartPolicy === 'never' || roles.includes('service') || roles.includes('connect')) return false
   // Docker soon forgets how a process has ended.
   const code = lastExit.known ? lastExit.value?.code : null
@@ -53,7 +53,7 @@ const markNode = async (context: SurveyContext, node: ClusterNode): Promise<Clus
   const { crashHistories: histories = new Map<string, CrashHistory>(), settings, clock } = context
   const { stability = 0 } = settings
   const earlier = histories.get(node.name)
-  if (earlier === undefined && !hasCrashed(node)) return node
+  if (earlier === undefined && !wasRestartedAfterCrash(node)) return node
 
   const uid = valueOrSafeChoice(node.uid, null)
   const kept = earlier?.uid === uid ? earlier : { uid }
@@ -65,7 +65,7 @@ const markNode = async (context: SurveyContext, node: ClusterNode): Promise<Clus
   histories.set(node.name, history)
   if (clock.now() - Math.max(startedAt, history.servesSince ?? startedAt + UNLOGGED_START_MS) < stability)
     return { ...node, hasBeenCrashing: true, ...omitUndefined({ previousExit: history.previousExit }) }
-  if (history.servesSince !== undefined && !hasCrashed(node)) histories.delete(node.name)
+  if (history.servesSince !== undefined && !wasRestartedAfterCrash(node)) histories.delete(node.name)
   return node
 }
 

@@ -8,7 +8,12 @@ import type { FailureCause, RepairCheck } from '../../model/failure-causes.ts'
 import { isKnownAs, type Known, mapKnown, valueForDisplay } from '../../model/known.ts'
 import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
-import { adviseAfterRetain, adviseOnDeletion, adviseRetain, describeDeletion } from '../../model/volume-deletion.ts'
+import {
+  adviseAfterRetain,
+  adviseOnDeletion,
+  adviseRetain,
+  describeVolumeDeletion,
+} from '../../model/volume-deletion.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
 import { findVolumeSetting, mayHaveWrongPath } from '../starts/folder-settings.ts'
@@ -161,7 +166,7 @@ const askForPath = (node: ClusterNode, volume: NodeVolume): string => {
 /** Reports a disk that would be missing at the next start, or that the platform is about to delete. */
 export const classifyByVolume: FailureRule = ({ survey: { volumeDeletion: deletion }, node }) => {
   if (deletion?.namespace != null)
-    return buildFailure('volume', 'no', describeDeletion(deletion), adviseOnDeletion(deletion), node.state.by)
+    return buildFailure('volume', 'no', describeVolumeDeletion(deletion), adviseOnDeletion(deletion), node.state.by)
 
   const terminating = node.volumes.find(({ backing }) => backing?.phase === 'Terminating')?.backing
   if (terminating !== undefined && terminating !== null && node.restartPolicy === 'always') {
@@ -456,8 +461,6 @@ export const classifyCause = (
   return { ...buildFailure(kind, 'yes', line, instead, getLogSource(facts)), confirm: true }
 }
 
-const FILE_CHECK_NOTE = 'kdr checks all files before the start, and offers to move damaged ones aside'
-
 /** Reports a damaged file that the broker has logged. */
 const classifyByDamagedFile = (facts: FailureFacts, signals: readonly LogSignal[]): BrokerFailure | null => {
   const logged = findLoggedDamage(facts.survey, signals)
@@ -465,7 +468,7 @@ const classifyByDamagedFile = (facts: FailureFacts, signals: readonly LogSignal[
   const { cause, unmeasured } = logged.damage
   return unmeasured === true
     ? classifyCause(facts, { kind: 'damaged-file', advice: adviseByHand(logged.damage) ?? cause }, logged.line)
-    : buildFailure('damaged-file', 'yes', `${cause}: ${logged.line}`, FILE_CHECK_NOTE, getLogSource(facts))
+    : buildFailure('damaged-file', 'yes', `${cause}: ${logged.line}`, null, getLogSource(facts))
 }
 
 /** Reports the cause in the broker's log. A lack of memory is left to a later rule, since an empty disk matters more. */

@@ -22,7 +22,14 @@ import {
   valueForDisplay,
   valueOrSafeChoice,
 } from '../../model/known.ts'
-import { type ClusterNode, isNodeDown, type LogSignal, type ManualRepair, type NodeVolume } from '../../model/node.ts'
+import {
+  type ClusterNode,
+  isNodeDown,
+  isVoter,
+  type LogSignal,
+  type ManualRepair,
+  type NodeVolume,
+} from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
 import { isVoterActive } from '../../model/quorum.ts'
 import {
@@ -128,8 +135,6 @@ const isRecoveringLogs = (node: ClusterNode): boolean => {
   const kinds = node.signals.value.map((signal) => signal.kind)
   return kinds.lastIndexOf('log-recovery') > kinds.lastIndexOf('started')
 }
-
-const isVoter = ({ roles }: ClusterNode): boolean => roles.includes('zookeeper') || roles.includes('controller')
 
 /**
  * Whether the node cannot serve because of other nodes: a registry without its brokers, or any node without the quorum.

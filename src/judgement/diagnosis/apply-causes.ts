@@ -27,7 +27,7 @@ import { findMigrationLeftover } from '../quorum/migration.ts'
 import { findQuorumRepair } from '../quorum/repairs.ts'
 import { adviseOnEmptyFolders } from '../starts/folder-settings.ts'
 import {
-  adviseCreation,
+  adviseMissingObjects,
   describeMissingObjects,
   hasEmptyDisk,
   listMissingObjects,
@@ -97,7 +97,7 @@ const findMissingObjectCause: CauseFinder = ({ survey }, diagnosis) => {
   return {
     subject: nameObject(first),
     because: describeMissingObjects(missing),
-    cure: adviseCreation(inTurn),
+    cure: adviseMissingObjects(inTurn),
     ...(isFirst && { blocksRecovery: true, ...(canCreate && { recovery: creation }) }),
     ...(verdict === 'healthy' && { proves: { layer: 'brokers', verdict: 'at-risk', brokers: [] } }),
   }

@@ -6,7 +6,7 @@ import type { Message } from '../../model/advice.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { omitDigits, stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { isKnownAs, isKnownFalse, valueForDisplay } from '../../model/known.ts'
-import { type ClusterNode, isNodeDown, isScaleDownLeftover, MIN_LOOP_RESTARTS } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, isScaleDownLeftover, isVoter, MIN_LOOP_RESTARTS } from '../../model/node.ts'
 import { type Diagnosis, findBrokerById, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { classifyFailure, describeFullDisk } from '../brokers/classify-failure.ts'
@@ -112,8 +112,6 @@ const findSchedulingDelay = ({ waiting }: ClusterNode): DowntimeReason | null =>
   waiting.known && waiting.value?.reason === 'Scheduling'
     ? { kind: 'scheduling', because: `it is not scheduled yet: ${waiting.value.message}`, advice: null }
     : null
-
-const isVoter = ({ roles }: ClusterNode): boolean => roles.includes('controller') || roles.includes('zookeeper')
 
 /** Whether voters are down and the quorum is lost. Every broker then logs that it cannot reach the quorum. */
 const areVotersMissing = (now: Survey): boolean =>

@@ -5,14 +5,19 @@ import { compact } from '../../collections.ts'
 import { joinAdvice } from '../../model/advice.ts'
 import { NO_RECOVERY, PLAIN_RECOVER_WORDS } from '../../model/recovery.ts'
 import { type Diagnosis, type ProblemVerdict, type Survey, withDiagnosisReason } from '../../model/survey.ts'
-import { adviseOnDeletion, describeDeletion, needsRetain, type VolumeDeletion } from '../../model/volume-deletion.ts'
+import {
+  adviseOnDeletion,
+  describeVolumeDeletion,
+  needsRetain,
+  type VolumeDeletion,
+} from '../../model/volume-deletion.ts'
 import { evidenceFor } from '../findings.ts'
 
 const PODS_WARNING = 'do not delete or restart pods, and remove no finalizer: they are all that holds the volumes'
 
 /** Builds the diagnosis in which the deletion is the only problem. */
 const diagnoseDeletion = (verdict: ProblemVerdict, deletion: VolumeDeletion): Diagnosis => {
-  const because = describeDeletion(deletion)
+  const because = describeVolumeDeletion(deletion)
   const problem = { verdict, brokers: [], because, ...NO_RECOVERY, instead: adviseOnDeletion(deletion) }
   return {
     ...problem,
@@ -29,7 +34,7 @@ const diagnoseDeletion = (verdict: ProblemVerdict, deletion: VolumeDeletion): Di
 const addDeletedClaims = (diagnosis: Diagnosis, deletion: VolumeDeletion): Diagnosis => {
   if (diagnosis.verdict === 'healthy')
     return { ...diagnosis, ...diagnoseDeletion('at-risk', deletion), notSeen: diagnosis.notSeen }
-  const because = joinAdvice([describeDeletion(deletion), diagnosis.because], '. Also: ')
+  const because = joinAdvice([describeVolumeDeletion(deletion), diagnosis.because], '. Also: ')
   const instead = needsRetain(deletion) ? adviseOnDeletion(deletion) : diagnosis.instead
   return { ...withDiagnosisReason(diagnosis, because), instead }
 }

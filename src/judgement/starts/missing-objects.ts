@@ -12,9 +12,9 @@ export const MISSING_OBJECTS_SCENARIO = 'missing-objects'
 
 export const nameObject = ({ kind, name }: Pick<MissingObject, 'kind' | 'name'>): string => `${kind} ${name}`
 
-export const describeMissing = (object: MissingObject): string => `${nameObject(object)} does not exist`
+export const describeMissingObject = (object: MissingObject): string => `${nameObject(object)} does not exist`
 
-const isServing = (now: Survey, node: ClusterNode): boolean => {
+const servesDespiteMissingObjects = (now: Survey, node: ClusterNode): boolean => {
   if (!isKnownAs(node.state, 'running') || node.isUnready) return false
   if (!node.roles.includes('broker')) return hasQuorum(now)
   return listBrokersOnNodes(now, [node.name]).some((id) => isBrokerUp(now, id))
@@ -23,7 +23,7 @@ const isServing = (now: Survey, node: ClusterNode): boolean => {
 /** Lists the missing objects that keep this node from serving. */
 export const listBlockingObjects = (now: Survey, node: ClusterNode): readonly MissingObject[] => {
   const essential = node.missingObjects?.filter(({ isEssential }) => isEssential) ?? []
-  return essential.length === 0 || isServing(now, node) ? [] : essential
+  return essential.length === 0 || servesDespiteMissingObjects(now, node) ? [] : essential
 }
 
 /** A missing object with the nodes that need it. `keptDown` are those that do not serve without it. */
@@ -57,12 +57,12 @@ export const describeMissingObjects = (findings: readonly MissingObjectFinding[]
     .map(({ keptDown, ...object }) => {
       const names = joinTruncated(keptDown.map(({ name }) => name))
       const effect = keptDown.length === 0 ? EFFECT_BY_USE[object.use] : `${names} cannot work`
-      return `${describeMissing(object)}, so ${effect}`
+      return `${describeMissingObject(object)}, so ${effect}`
     })
     .join('; ')
 
 /** Advises how these objects come back. */
-export const adviseCreation = (objects: readonly MissingObject[]): Message => {
+export const adviseMissingObjects = (objects: readonly MissingObject[]): Message => {
   const names = joinTruncated(unique(objects.map(nameObject)))
   return objects.some(({ isInDeployment }) => isInDeployment)
     ? advise`create ${names} from the deployment: ${kdrNext('recover', MISSING_OBJECTS_SCENARIO)}`

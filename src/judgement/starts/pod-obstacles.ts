@@ -7,7 +7,7 @@ import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, hasOldRevision, type ManualRepair, type WaitingCode } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { findManualRepair, hasQuorum } from '../brokers/status.ts'
-import { adviseCreation, describeMissing, listBlockingObjects } from './missing-objects.ts'
+import { adviseMissingObjects, describeMissingObject, listBlockingObjects } from './missing-objects.ts'
 
 export interface StartObstacle {
   readonly kind:
@@ -97,8 +97,8 @@ export const findMissingObjectObstacle = (now: Survey, node: ClusterNode): Start
   if (objects[0] === undefined) return null
   return {
     kind: 'missing-object',
-    because: describeMissing(objects[0]),
-    cure: adviseCreation(objects),
+    because: describeMissingObject(objects[0]),
+    cure: adviseMissingObjects(objects),
     by: 'Kubernetes API',
   }
 }

@@ -42,7 +42,7 @@ import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from
 import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
 import { planOtherApplications } from '../../steps/rebuild/other-applications.ts'
 import { startOtherServices } from '../../steps/rebuild/other-services.ts'
-import { checkProtection } from '../../steps/rebuild/protection.ts'
+import { checkRebuiltProtection } from '../../steps/rebuild/protection.ts'
 import { planRegistryRebuild } from '../../steps/rebuild/registry.ts'
 import { checkStillStopped } from '../../steps/rebuild/still-stopped.ts'
 import { confirmEmptyStreamsState } from '../../steps/rebuild/streams-state.ts'
@@ -119,7 +119,7 @@ const wireKeptVolumes = (
       verifyRecovery(criteria),
       checkStability({ ...criteria, interval: stability }),
     ],
-    verifyApplications: checkProtection(openStore),
+    verifyApplications: checkRebuiltProtection(openStore),
   }
 }
 
@@ -390,7 +390,7 @@ const wireRebuildAndRestore = (
         problems,
       ),
       comparison.step,
-      ...checkProtection(openStore, { restore, note: restoreNote, formerId: rebuild?.backupOf ?? null }),
+      ...checkRebuiltProtection(openStore, { restore, note: restoreNote, formerId: rebuild?.backupOf ?? null }),
       showClientNeeds('at-end', stages, fenceInputs),
       requireGroupsOpen(stages),
       requireApplicationsBack(applications, problems),

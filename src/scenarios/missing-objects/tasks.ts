@@ -9,7 +9,7 @@ import { defineGuard } from '../../judgement/guards/define.ts'
 import { noEmptyDiskLeaderGuard } from '../../judgement/guards/partitions.ts'
 import { noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import {
-  adviseCreation,
+  adviseMissingObjects,
   describeMissingObjects,
   hasEmptyDisk,
   listMissingObjects,
@@ -51,9 +51,9 @@ const planCreation = (now: Survey): ObjectCreation => {
   }
 }
 
-const nameObjects = ({ objects }: ObjectCreation): string => objects.map(nameObject).join(', ')
+const nameCreatedObjects = ({ objects }: ObjectCreation): string => objects.map(nameObject).join(', ')
 
-const findMissingObjects = (ifNeeded: boolean) =>
+const decideMissingObjects = (ifNeeded: boolean) =>
   decideIncident<{ readonly because: string }>({
     id: 'find-missing-objects',
     title: 'Find the missing objects',
@@ -66,7 +66,7 @@ const findMissingObjects = (ifNeeded: boolean) =>
       const because = describeMissingObjects(missing)
       if (missing.some(({ isInDeployment }) => isInDeployment)) return { target: { because } }
       if (missing.length > 0)
-        return { blocked: `${because}. The deployment lacks it too`, hint: adviseCreation(missing) }
+        return { blocked: `${because}. The deployment lacks it too`, hint: adviseMissingObjects(missing) }
       return ifNeeded
         ? { target: { because: 'no object is missing any more, so kdr only verifies' } }
         : { blocked: 'kdr sees no missing object: there is nothing to recover', nothingToRecover: true }
@@ -108,7 +108,7 @@ const createObjects = (): Step =>
       return target.objects.length === 0 ? { nothing: 'no object of the deployment is missing' } : { target }
     },
     preview: (target) => ({
-      sentence: `create ${nameObjects(target)} from the deployment, and change nothing else`,
+      sentence: `create ${nameCreatedObjects(target)} from the deployment, and change nothing else`,
       changes: target.waiting.length === 0 ? [] : [`Kubernetes can then start ${joinTruncated(target.waiting)}`],
     }),
     act: async (world, { objects }, signal) => {
@@ -118,7 +118,7 @@ const createObjects = (): Step =>
       return null
     },
     expect: (now) => projectPart(now, 'members', (nodes) => nodes.map(({ missingObjects: _, ...node }) => node)),
-    summary: (_, target) => `created ${nameObjects(target)}`,
+    summary: (_, target) => `created ${nameCreatedObjects(target)}`,
   })
 
 /** The kubelet tries a failed mount again after at most 2 min. */
@@ -139,7 +139,7 @@ const areServersUp = (now: Survey): boolean =>
   listAllBrokerIds(now).every((id) => isBrokerUp(now, id))
 
 /** Whether Kubernetes is starting the node, or it has begun to run. A node in a crash loop needs its own recovery. */
-const isStarting = (now: Survey, node: ClusterNode): boolean =>
+const isComingUp = (now: Survey, node: ClusterNode): boolean =>
   findLastingObstacle(now, node) === null && !isKnownAs(node.state, 'paused') && !isWaitingFor(node, 'CrashLoopBackOff')
 
 interface NodeWait {
@@ -151,7 +151,7 @@ const checkNodesServe = (now: Survey, { since }: NodeWait): StepProgress => {
   if (areServersUp(now)) return { state: 'done', detail: 'every broker serves, with a quorum' }
   const failing = listFailingNodes(now)
   const detail = failing.length === 0 ? 'not every broker serves' : `not serving: ${joinTruncated(listNames(failing))}`
-  const isStuck = (node: ClusterNode) => !isStarting(now, node)
+  const isStuck = (node: ClusterNode) => !isComingUp(now, node)
   // Pods that do not exist yet may only be waiting for a stuck one.
   const isHopeless = failing.some(isStuck) && failing.every((node) => isStuck(node) || isWaitingFor(node, 'NotCreated'))
   const hasStoppedNode = valueForDisplay(now.members, []).some(
@@ -210,7 +210,7 @@ export const wireMissingObjects = (
   }
   const priorProblems = recordPriorProblems(criteria)
   return {
-    findObjects: findMissingObjects(ifNeeded).step,
+    findObjects: decideMissingObjects(ifNeeded).step,
     createObjects: createObjects(),
     waitForNodes: [nodes.step, priorProblems.step, disks.record('record-replicas').step],
     ...watchNodes(

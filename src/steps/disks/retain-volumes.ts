@@ -5,7 +5,7 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { isKnownFalse, toKnown } from '../../model/known.ts'
 import {
-  describeDeletion,
+  describeVolumeDeletion,
   listEndangeredVolumes,
   type RetainResult,
   type VolumeDeletion,
@@ -37,7 +37,7 @@ export const retainDeletedVolumes = (deletion: VolumeDeletion, receipt: Receipt<
     receipt,
     resolve: async ({ platform, clock, interruptSignal }) => {
       const hint = adviseRetainByHand(deletion)
-      if (deletion.claims === null) return { blocked: describeDeletion(deletion), hint }
+      if (deletion.claims === null) return { blocked: describeVolumeDeletion(deletion), hint }
       // Only a refusal counts. If the check is slow or fails, the change itself shows whether it is allowed.
       const signal = clock.deadline(PERMISSION_TIMEOUT_MS, interruptSignal)
       const permissions = await toKnown(platform.permissions('keep-volumes', signal), 'platform', interruptSignal)

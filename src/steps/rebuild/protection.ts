@@ -29,7 +29,7 @@ import { MISSING_SETS_STEP_ID } from './missing-sets.ts'
 /** kdr protect makes a backup every 10 s, and saves the state of an idle cluster every minute. */
 const PROTECT_WAIT_MS = seconds(75)
 const PROTECT_POLL_MS = seconds(3)
-const STORE_TIMEOUT_MS = seconds(30)
+const BACKUP_LIST_TIMEOUT_MS = seconds(30)
 
 /** Lends the backup store to `work`. */
 export type StoreUser = <T>(work: (store: BackupStore) => Promise<T>) => Promise<T>
@@ -53,7 +53,10 @@ const findReturnTime = (world: ReadWorld, now: Survey, isRestored: boolean): Ins
   return starts.length === 0 ? null : Math.max(...starts)
 }
 
-const describeBackups = ({ state, backup, protect }: BackupsAfterRebuild, createCommand: Message): Message => {
+const describeBackupsAfterRebuild = (
+  { state, backup, protect }: BackupsAfterRebuild,
+  createCommand: Message,
+): Message => {
   const name = nameCommand('protect')
   if (protect === 'running') return `${name} is running again; the newest backup is ${backup}`
   const seen = backup === null ? 'none seen since the recovery' : `the newest is ${backup}`
@@ -114,7 +117,7 @@ const checkBackupsContinue = ({ useStore, restored, isNeeded }: BackupCheck): St
       const read = async () => {
         if (!hasFacts(now, 'clusterId')) return unseen
         const ids = { clusterId: now.clusterId.value, formerId: restored ? restored.formerId : now.clusterId.value }
-        return callWithin(world.clock, STORE_TIMEOUT_MS, (signal) =>
+        return callWithin(world.clock, BACKUP_LIST_TIMEOUT_MS, (signal) =>
           useStore((store) => readBackupsSince(store, { ...ids, since, now: world.clock.now() }, signal)),
         ).catch(() => unseen)
       }
@@ -128,7 +131,7 @@ const checkBackupsContinue = ({ useStore, restored, isNeeded }: BackupCheck): St
       return { target: { state: backup === null ? withoutBackup : 'running', backup, protect } }
     },
     summary: (found) =>
-      describeBackups(found, restored ? formatBackupCommand(restored.restore) : kdr('backup', 'create')),
+      describeBackupsAfterRebuild(found, restored ? formatBackupCommand(restored.restore) : kdr('backup', 'create')),
     followUps: (found) =>
       compact([
         found.state === 'paused' &&
@@ -163,7 +166,7 @@ const listUnappliedObjects = (): Step =>
   })
 
 /** Builds the tasks with which a rebuild ends. */
-export const checkProtection = (openStore: StoreOpener, restored?: Restored): readonly Step[] => [
+export const checkRebuiltProtection = (openStore: StoreOpener, restored?: Restored): readonly Step[] => [
   listUnappliedObjects(),
   checkBackupsContinue({ useStore: async (work) => work((await openStore()).store), restored }),
 ]

@@ -74,7 +74,7 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
     const result = await rehearse(deps)
     expect(result).toMatchObject({ outcome: 'unverified', exit: 'ok' })
-    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'look-for-hanging' })
+    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-backups' })
     expect(simulation.world.effects.slice(before).filter(({ by }) => by === 'kdr')).toEqual([])
   })
 

@@ -52,7 +52,7 @@ describe.each(MODES)('the single-broker recovery in a %s cluster', (mode) => {
     const { deps, events } = composeRun(simulation)
     const result = await rehearse(deps)
     expect(result).toMatchObject({ outcome: 'unverified', exit: 'ok' })
-    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'look-for-hanging' })
+    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-backups' })
     expect(result.gates.map(({ effect }) => effect)).toEqual(['restart', 'change'])
     expect(simulation.world.effects.slice(before).filter(({ by }) => by === 'kdr')).toEqual([])
   })

@@ -91,7 +91,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
       const result = await rehearse(deps)
       expect(result, result.why).toMatchObject({ outcome: 'unverified', exit: 'ok' })
-      expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'look-for-hanging' })
+      expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-backups' })
       expect(result.gates.map(({ effect }) => effect)).toContain('delete')
       expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
     })

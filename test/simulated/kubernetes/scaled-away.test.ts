@@ -48,7 +48,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       const simulation = await scaledAway(mode)
       const { deps, events } = composeRun(simulation)
       expect(await rehearse(deps)).toMatchObject({ outcome: 'unverified', exit: 'ok' })
-      expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'look-for-hanging' })
+      expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-backups' })
       expect(done(simulation)).toEqual([])
     })
 

@@ -88,7 +88,7 @@ describe('restoring ZooKeeper from a snapshot', () => {
     const { deps, events } = composeRun(simulation, given)
     const result = await rehearse(deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'unverified', exit: 'ok' })
-    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'look-for-hanging' })
+    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-backups' })
     expect(acts(simulation)).toEqual([])
   })
 

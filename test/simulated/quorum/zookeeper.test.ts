@@ -69,7 +69,7 @@ describe.each(CASES)('the recovery of a lost quorum in a %s cluster after %s', (
     const result = await rehearse(deps)
     expect(result).toMatchObject({ outcome: 'unverified', exit: 'ok' })
     expect(events.filter(({ type }) => type === 'choice.previewed')).toHaveLength(1)
-    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'look-for-hanging' })
+    expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-backups' })
     expect(result.gates).toHaveLength(3)
     expect(doneBy(simulation)).toEqual([])
   })

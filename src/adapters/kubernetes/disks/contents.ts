@@ -167,7 +167,7 @@ export const readReplicasInPod = async (
 ): Promise<readonly ReplicaOnDisk[]> => {
   const { name, pod, container } = entry
   const unreadableError = (why: string): KdrError => dataUnreachableError(`cannot read the disks of ${name}: ${why}`)
-  if (pod?.status?.phase !== 'Running' || container === undefined)
+  if (getPodIncarnation(pod) === null || container === undefined)
     throw unreadableError('its pod does not run, and kdr has not mounted its volume claims yet')
   const paths = listDataMounts(entry).map(({ path }) => path)
   try {

@@ -44,7 +44,7 @@ import { askThroughOutages, type RebuildWait } from './waits.ts'
 
 const BINDING_TIMEOUT_MS = minutes(2)
 
-const nameObject = ({ kind, metadata }: KubeManifest): string => `${kind} ${metadata.name}`
+const nameManifest = ({ kind, metadata }: KubeManifest): string => `${kind} ${metadata.name}`
 const nameVolume = ({ metadata }: V1PersistentVolume): string => metadata?.name ?? ''
 const isHeldByOldClaim = ({ spec }: V1PersistentVolume): boolean => Boolean(spec?.claimRef?.uid)
 
@@ -77,7 +77,7 @@ const findObjectsToCreate = async (
     sets.length > 0 && !listVisibleObjects(snapshot.statefulSets).some((each) => isClusterWorkload(each, selectors))
   const needed = listNeededObjects(sets)
   const isNeeded = (each: KubeManifest) =>
-    each.metadata.namespace === client.namespace && needed.includes(nameObject(each))
+    each.metadata.namespace === client.namespace && needed.includes(nameManifest(each))
   const wanted = manifests.filter(
     (each) => each.kind !== 'Namespace' && (isNeeded(each) || (isAllGone && !isClusterManifest(each, context))),
   )
@@ -103,7 +103,7 @@ const findObjectsToCreate = async (
 }
 
 /** Builds the claim for a kept volume. Size and class are the volume's, which may have grown since it was declared. */
-const buildClaim = (volume: V1PersistentVolume, owner: V1StatefulSet | KubeManifest): KubeManifest => {
+const buildClaimForKeptVolume = (volume: V1PersistentVolume, owner: V1StatefulSet | KubeManifest): KubeManifest => {
   const name = getKeptClaimName(volume)
   const { metadata, spec } = owner as V1StatefulSet
   const template = spec?.volumeClaimTemplates?.find((each) =>
@@ -172,12 +172,12 @@ const findWork = async (
     sets,
     existing,
     volumes: chosen.map(([volume]) => volume),
-    claims: chosen.map(([volume, owner]) => buildClaim(volume, owner)),
+    claims: chosen.map(([volume, owner]) => buildClaimForKeptVolume(volume, owner)),
     givenUp: [...owners.keys()].filter((volume) => query.gone.includes(nameVolume(volume))),
   }
 }
 
-const describeVolume = (volume: V1PersistentVolume): string => {
+const describeKeptVolume = (volume: V1PersistentVolume): string => {
   const created = new Date(volume.metadata?.creationTimestamp ?? 0).getTime()
   return `${nameVolume(volume)} (created ${formatInstant(created)})`
 }
@@ -203,7 +203,7 @@ const findProblem = async (
   if (rivals.length > 0)
     return {
       why: rivals
-        .map(([claim, all]) => `${all.map(describeVolume).join(' and ')} fit volume claim ${claim}`)
+        .map(([claim, all]) => `${all.map(describeKeptVolume).join(' and ')} fit volume claim ${claim}`)
         .join('; '),
       hint: advise`name the volumes that are not to be used; kdr leaves them as they are:
         ${kdr('recover', '--gone', [...gone, 'VOLUME'].join())}`,
@@ -221,7 +221,7 @@ const findProblem = async (
       }
 }
 
-/** Returns what `createMissingSets` would do. Throws `bad-deployment`. */
+/** Returns what `applyMissingSets` would do. Throws `bad-deployment`. */
 export const planMissingSets = async (
   context: KubeRebuildContext,
   files: readonly string[],
@@ -237,7 +237,7 @@ export const planMissingSets = async (
   const planned = objects.map((manifest) => ({ manifest, change: null }))
 
   return {
-    creations: [...namespaces, ...objects].map(nameObject),
+    creations: [...namespaces, ...objects].map(nameManifest),
     bindings: volumes.map((volume) => ({ volume: nameVolume(volume), claim: getKeptClaimName(volume) })),
     givenUp: work.givenUp.map(nameVolume),
     bindCommand: toFree.length === 0 ? null : formatBindCommand(client, toFree),
@@ -246,11 +246,11 @@ export const planMissingSets = async (
     followUps: compact([
       ...adviseOnSkippedManifests(client, files, work.unread.filter(isOptional)).map(({ objects: _, ...toDo }) => toDo),
       leftOut.length > 0 && {
-        text: `kdr has not created ${leftOut.map(nameObject).join(', ')}: apply what you still need`,
+        text: `kdr has not created ${leftOut.map(nameManifest).join(', ')}: apply what you still need`,
         command: null,
       },
       unread.length > 0 && {
-        text: `kdr may not read ${unread.map(nameObject).join(', ')}: check that nothing of it is missing`,
+        text: `kdr may not read ${unread.map(nameManifest).join(', ')}: check that nothing of it is missing`,
         command: null,
       },
       ...(planHelmAdoptions(context, files, planned).followUps ?? []),
@@ -309,7 +309,7 @@ const waitForBindings = async (
  * Does what the top of this file describes, and returns the objects that kdr may not create and that the cluster's
  * nodes can do without. Throws `deployment-changed` if the volumes to bind are no longer the `approved` ones.
  */
-export const createMissingSets = async (
+export const applyMissingSets = async (
   context: KubeRebuildContext,
   files: readonly string[],
   { approved, ...request }: MissingSetsQuery & RebuildWait & { readonly approved: readonly string[] },
@@ -356,7 +356,10 @@ export const createMissingSets = async (
   const refused: string[] = []
   for (const manifest of work.objects) {
     const desired = sets.includes(manifest) ? withoutPods(manifest) : manifest
-    if (manifest.kind === 'PersistentVolumeClaim' && claims.some((each) => nameObject(each) === nameObject(manifest)))
+    if (
+      manifest.kind === 'PersistentVolumeClaim' &&
+      claims.some((each) => nameManifest(each) === nameManifest(manifest))
+    )
       continue
     if (work.objects.some(({ kind }) => kind === 'CustomResourceDefinition'))
       await waitForKindServed(client, manifest, request, signal)
@@ -364,7 +367,7 @@ export const createMissingSets = async (
       const isRefused =
         hasCode(error, 'forbidden', 'bad-deployment') || canSkipManifest(manifest, work.manifests, error)
       if (work.isNeeded(manifest) || !isRefused) throw error
-      refused.push(nameObject(manifest))
+      refused.push(nameManifest(manifest))
     })
   }
   return refused

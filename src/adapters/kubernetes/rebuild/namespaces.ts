@@ -89,7 +89,7 @@ export const waitForNamespaceDeletion = (
     signal,
   })
 
-const DELETION_POLL_INTERVAL_MS = seconds(3)
+const NAMESPACE_POLL_INTERVAL_MS = seconds(3)
 
 /**
  * Calls `wait`, but gives up with null once the cluster's namespace is being deleted: no pod can come then, and its
@@ -104,7 +104,7 @@ export const unlessNamespaceIsDeleted = async <T>(
   const either = AbortSignal.any([signal, ended.signal])
   const watch = async (): Promise<null> => {
     for (;;) {
-      await systemClock.sleep(DELETION_POLL_INTERVAL_MS, either)
+      await systemClock.sleep(NAMESPACE_POLL_INTERVAL_MS, either)
       const namespace = await toKnown(readNamespace(client, client.namespace, either), 'Namespace', either)
       if (namespace.known && isNamespaceLost(namespace.value)) return null
     }

@@ -19,7 +19,7 @@ import { listStrimziVolumes } from '../strimzi/volumes.ts'
 import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
 import { badDeploymentError, readKubeManifests } from './manifests.ts'
 import { createMissingObjects, findManifest } from './missing-objects.ts'
-import { createMissingSets, planMissingSets } from './missing-sets.ts'
+import { applyMissingSets, planMissingSets } from './missing-sets.ts'
 import { isNamespaceLost, readNamespace } from './namespaces.ts'
 import { findKubeObstacles } from './obstacles.ts'
 import { openKubeApplications } from './open-applications.ts'
@@ -129,7 +129,7 @@ export const openKubeRebuild = (
     writer: {
       ...applications.writer,
       createMissing: (objects, signal) => createMissingObjects(client, deployment, objects, signal),
-      createMissingSets: (request, signal) => createMissingSets(context, deployment, request, signal),
+      createMissingSets: (request, signal) => applyMissingSets(context, deployment, request, signal),
       deploy: (files, request, signal) =>
         source === null
           ? deployKubeCluster(context, inspector, files, request, signal)

@@ -7,7 +7,7 @@ import type { Survey } from '../../../model/survey.ts'
 import { SIGNAL_EXITS } from '../../../model/verdict.ts'
 import {
   adviseAfterRetain,
-  describeDeletion,
+  describeVolumeDeletion,
   needsRetain,
   type VolumeDeletion,
 } from '../../../model/volume-deletion.ts'
@@ -54,7 +54,7 @@ export const keepVolumes = async (
 ) => {
   const { terminal, options } = invocation
   if (!terminal.quiet && terminal.format !== 'ndjson')
-    printWrapped(terminal, `${capitalizeSentence(describeDeletion(deletion))}.`)
+    printWrapped(terminal, `${capitalizeSentence(describeVolumeDeletion(deletion))}.`)
   const access = options.dryRun ? 'read' : 'write'
   const world = await openWorldWithoutNodes(await resolveChosenCluster(invocation, access), access, invocation)
   const basis = { ...request, ...pick(options, ['dryRun']) }
@@ -75,7 +75,7 @@ export const keepVolumesFirst = async (
   if (!needsRetain(deletion)) {
     if (deletion.namespace === null || scenario.rebuilds) return recover()
     const hint = adviseAfterRetain(deletion)
-    throw new KdrError(describeDeletion(deletion), { code: 'namespace-deleted', exit: 'refused', hint })
+    throw new KdrError(describeVolumeDeletion(deletion), { code: 'namespace-deleted', exit: 'refused', hint })
   }
   if (deletion.namespace !== null)
     return (await keepVolumes(invocation, await openOperationPorts(invocation), deletion)).exit

@@ -55,7 +55,7 @@ it("kdr suggests a command to search for a node's previous Docker volume, and do
 
 it("kdr advises reattaching the previous volume if one broker's container has come back on a new, empty volume", async () => {
   const { node } = await readFromRemoteEngine(OLD_VOLUMES)
-  const failure = JSON.stringify(classifyByVolume({ node } as Parameters<typeof classifyByVolume>[0]))
+  const failure = JSON.stringify(classifyByVolume({ node, survey: {} } as Parameters<typeof classifyByVolume>[0]))
   expect(failure).toMatch(/attach the old volumes again.*start its container by hand/)
 })
 

@@ -171,10 +171,10 @@ const listOpenWork = (request: HandoverRequest): readonly FollowUp[] => {
   return [...urgent.filter(({ kind }) => !ofEnding.some((each) => each.kind === kind)), ...ofEnding]
 }
 
-/** Describes the failure, the last two changes, and why the run ended, unless the `blocker` says that. */
 /** A repair is followed by a start and an election, and must still be named. */
 const HANDOVER_CHANGES = 4
 
+/** Describes the failure, the last changes, and why the run ended, unless the `blocker` says that. */
 const describeHistory = (request: HandoverRequest, blocker: Handover['blocker']): readonly string[] => {
   const { lines, finished, unreadable } = request
   const cause = findIncidentCause(lines).text

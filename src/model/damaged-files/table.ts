@@ -527,7 +527,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
     id: 'zookeeper-data',
     mode: 'zookeeper',
     signature: /Unable to load database on disk/,
-    cause: 'a snapshot or a transaction log in version-2 is damaged',
+    cause: 'a snapshot, a transaction log or an epoch file in version-2 is damaged',
     condition: 'quorum',
     cure: 'the leader sends all data again',
     unmeasured: true,

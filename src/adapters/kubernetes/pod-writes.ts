@@ -40,10 +40,11 @@ const KILL_TIMEOUT_MS: Millis = 60_000
 const MAX_DELETE_ATTEMPTS = 5
 
 export const podChangedError = (ref: NodeRef, uid: string | null): KdrError =>
-  new KdrError(
-    `${ref.name} has changed since kdr checked it: it has ${uid === null ? 'stopped' : 'started again'}`,
-    { code: 'member-changed', exit: 'refused', hint: advise`Look again: ${kdrNext('diagnose')}` },
-  )
+  new KdrError(`${ref.name} has changed since kdr checked it: it has ${uid === null ? 'stopped' : 'started again'}`, {
+    code: 'member-changed',
+    exit: 'refused',
+    hint: advise`Look again: ${kdrNext('diagnose')}`,
+  })
 
 const computeGraceSeconds = (pod: V1Pod, grace: Millis): number =>
   Math.max(Math.ceil(Math.max(grace, GRACEFUL_STOP_MS) / 1000), pod.spec?.terminationGracePeriodSeconds ?? 0)

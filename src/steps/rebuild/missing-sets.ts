@@ -43,7 +43,14 @@ const resolveMissingSets = async (
   const { problem, ...work } = await callWithin(world.clock, PLAN_TIMEOUT_MS, (signal) => plan({ sets, gone }, signal))
   if (problem !== null) return { blocked: problem.why, hint: problem.hint }
   if (work.creations.length + work.bindings.length + work.givenUp.length === 0) return { nothing: 'nothing is missing' }
-  return { target: { ifRefused: [], ...work, sets, location: now.target.location ? formatLocation(now.target.location) : null } }
+  return {
+    target: {
+      ifRefused: [],
+      ...work,
+      sets,
+      location: now.target.location ? formatLocation(now.target.location) : null,
+    },
+  }
 }
 
 /** Predicts that the StatefulSets exist, and that each kept volume is bound, or else was given up. */

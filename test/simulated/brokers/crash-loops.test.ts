@@ -39,7 +39,13 @@ const openCrashLoop = async () => {
 /** Approves everything, but first waits for `pause` at the first question. */
 const answerAfter = (pause: () => Promise<void>): Approver => {
   let paused: Promise<void> | undefined
-  return { ask: (gate, signal) => (paused ??= pause()).then(() => createDrillApprover().ask(gate, signal)) }
+  return {
+    ask: async (gate, signal) => {
+      paused ??= pause()
+      await paused
+      return createDrillApprover().ask(gate, signal)
+    },
+  }
 }
 
 const timeRun = async ({ clock }: Simulation, { deps }: ComposedRun) => {

@@ -287,7 +287,9 @@ const noteOnLostNamespace = (
   if (ownNamespace === undefined)
     return 'note: the backups end if the namespace of Kafka is deleted; with --own-namespace kdr, they outlive it'
   const roles = kdr('readiness', 'install', 'roles', '--own-namespace', ownNamespace)
-  const use = settings.rebuild?.deployment.length ? 'add them to the deployment files' : 'apply them again after a rebuild'
+  const use = settings.rebuild?.deployment.length
+    ? 'add them to the deployment files'
+    : 'apply them again after a rebuild'
   return advise`note: the Roles of these pods do not outlive the namespace of Kafka, so ${use}. ${roles} prints them`
 }
 

@@ -310,7 +310,11 @@ const POLICY_TIMEOUT_MS = seconds(10)
  * if Kubernetes does not answer. The latter is only a note, because manifests can be printed without access to the
  * cluster.
  */
-const tryReadPolicy = async (invocation: PodInvocation, settings: ClusterSettings, mayBeMissing = false): Promise<NamespacePolicy | null> => {
+const tryReadPolicy = async (
+  invocation: PodInvocation,
+  settings: ClusterSettings,
+  mayBeMissing = false,
+): Promise<NamespacePolicy | null> => {
   const { env, interruption, terminal, options } = invocation
   if ([options.runAs, options.cpuLimit, options.mesh].every((flag) => flag !== undefined)) return null
   try {

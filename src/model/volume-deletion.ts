@@ -40,10 +40,12 @@ export const listEndangeredVolumes = ({ claims }: Pick<VolumeDeletion, 'claims'>
 export const needsRetain = (deletion: VolumeDeletion | undefined): boolean => deletion?.command != null
 
 /** Says what is being deleted, such as `namespace kafka is being deleted`. */
-export const nameDeletion = ({ namespace, claims }: VolumeDeletion): string => {
-  if (namespace !== null) return `namespace ${namespace} is being deleted`
+export const nameDeletion = ({ namespace, claims }: VolumeDeletion, tense: 'present' | 'past' = 'present'): string => {
+  const [one, several] = tense === 'past' ? ['was', 'were'] : ['is being', 'are being']
+  if (namespace !== null) return `namespace ${namespace} ${one} deleted`
   const names = (claims ?? []).map(({ claim }) => claim)
-  return `${names.length === 1 ? 'volume claim' : 'volume claims'} ${joinTruncated(names, 3)} ${names.length === 1 ? 'is' : 'are'} being deleted`
+  const listed = joinTruncated(names, 3)
+  return names.length === 1 ? `volume claim ${listed} ${one} deleted` : `volume claims ${listed} ${several} deleted`
 }
 
 const describeVolumes = ({ claims }: VolumeDeletion): string => {

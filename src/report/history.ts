@@ -31,6 +31,7 @@ import {
   hasVerifiedRecovery,
   type JournalLineOf,
 } from './journal-summary.ts'
+import { hasKeptVolumesFor } from './kept-volumes.ts'
 
 export interface RunSummary {
   readonly run: string
@@ -183,14 +184,16 @@ const listEarlierRuns = (summary: RunSummary): readonly string[] => [
   ...(summary.finished?.verdict.incident?.earlierRuns ?? []),
 ]
 
-/** Returns the journals of the other runs of this run's incident: those that it has joined, and those that joined it. */
+/**
+ * Returns the journals of the other runs of this run's incident: those that it has joined, those that joined it,
+ * and the one that kept its volumes.
+ */
 export const listOtherJournals = (own: RunSummary, all: readonly RunSummary[]): readonly RunSummary['lines'][] => {
   const joined = listEarlierRuns(own)
-  const isOther = (other: RunSummary) =>
-    other.run !== own.run &&
-    other.copyOf === null &&
-    (joined.includes(other.run) || listEarlierRuns(other).includes(own.run))
-  return all.filter(isOther).map(({ lines }) => lines)
+  const others = all.filter((other) => other.run !== own.run && other.copyOf === null)
+  const linked = others.filter((other) => joined.includes(other.run) || listEarlierRuns(other).includes(own.run))
+  const keeping = others.filter(({ lines }) => [own, ...linked].some((run) => hasKeptVolumesFor(lines, run.lines)))
+  return [...linked, ...keeping].map(({ lines }) => lines)
 }
 
 /** Reads the newest runs one by one, without the routine ones. */

@@ -7,6 +7,7 @@ import { isHarmlessEffect } from '../engine/step.ts'
 import { getGuardName } from '../model/guards.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { describeOpenedNames } from '../model/verdict.ts'
+import { nameDeletion } from '../model/volume-deletion.ts'
 import {
   capitalizeSentence,
   describeDrillScore,
@@ -26,6 +27,7 @@ import {
   type StepResultLine,
   secondsBetween,
 } from './journal-summary.ts'
+import { getRunDeletion } from './kept-volumes.ts'
 import { getStepNumber } from './numbered-steps.ts'
 import type { IncidentReport, PhaseTime, ReportDecision, RtoUsage, TimelineEntry } from './report-data.ts'
 
@@ -63,8 +65,10 @@ export const findIncidentCause = (lines: readonly JournalLine[]): IncidentReport
   const [cause, ...others] = DIAGNOSTIC_STEP_IDS.flatMap((step) => findFirstResult(lines, step) ?? [])
   const firstChangeSeq =
     lines.find((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))?.seq ?? Number.POSITIVE_INFINITY
+  const deletion = getRunDeletion(lines)
+  const text = deletion === null ? cause && getStepDetail(cause) : nameDeletion(deletion, 'past')
   return {
-    text: cause === undefined ? null : capitalizeSentence(getStepDetail(cause)),
+    text: text === undefined ? null : capitalizeSentence(text),
     evidence: others.map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
     files: lines.flatMap((line) => (line.type === 'evidence.kept' && line.seq < firstChangeSeq ? [line.file] : [])),
   }

@@ -549,11 +549,12 @@ export interface ClusterNode {
  */
 export const hasUninspectedDisks = (node: ClusterNode): boolean => {
   const isStopped = hasOldRevision(node) || (isKnownAs(node.state, 'stopped') && isKnownAs(node.uid, null))
-  return isStopped && node.volumes.length > 0 && node.volumes.every(isUninspectedVolume)
+  return isStopped && hasOnlyUnreadClaims(node)
 }
 
-const isUninspectedVolume = ({ state, backing }: NodeVolume): boolean =>
-  !state.known && (backing?.phase === 'Bound' || backing?.phase === KEPT_PHASE)
+export const hasOnlyUnreadClaims = ({ volumes }: ClusterNode): boolean =>
+  volumes.length > 0 &&
+  volumes.every(({ state, backing }) => !state.known && (backing?.phase === 'Bound' || backing?.phase === KEPT_PHASE))
 
 /** The phase of a volume claim that no longer exists, and whose volume a recovery binds again. */
 export const KEPT_PHASE = 'Kept'

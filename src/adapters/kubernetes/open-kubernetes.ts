@@ -311,11 +311,13 @@ const createKubeWriter = (
     exec,
     inspect: async (ref, { replicas }, signal) => {
       const { entry, claims } = await findWithClaims(ref.name, signal)
-      // kdr may mount the disks beside a pod that has ended. It must not while the pod is about to start, because that
-      // pod decides where the disks are attached.
-      const ended =
-        entry.pod === null || isKnownAs(getPodState(entry.pod, null), 'stopped') || isStuckOnOldRevision(entry)
-      if (!ended || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
+      // kdr may mount the disks beside a pod that has ended, or that waits on its Kubernetes node. It must not before the
+      // scheduler has placed the pod, because that decides where the disks are attached.
+      const { pod } = entry
+      const waits = pod?.status?.phase === 'Pending' && pod.spec?.nodeName !== undefined
+      const isIdle =
+        pod === null || waits || isKnownAs(getPodState(pod, null), 'stopped') || isStuckOnOldRevision(entry)
+      if (!isIdle || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
       if (claims === null)
         throw new KdrError(`kdr cannot read the disks of ${ref.name}: not all of its volume claims exist`, {
           code: 'disk-unreachable',

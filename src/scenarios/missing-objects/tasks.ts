@@ -2,31 +2,29 @@
 // afterwards, the run ends there, and leaves that node to its own recovery.
 
 import { joinTruncated, unique } from '../../collections.ts'
-import { type Decision, decide, type Guard, perform, type Step, type StepProgress } from '../../engine/step.ts'
+import { type Decision, decide, perform, type Step, type StepProgress } from '../../engine/step.ts'
 import { hasQuorum, isBrokerUp } from '../../judgement/brokers/status.ts'
-import { buildRefusal, listNames } from '../../judgement/findings.ts'
-import { defineGuard } from '../../judgement/guards/define.ts'
-import { noEmptyDiskLeaderGuard } from '../../judgement/guards/partitions.ts'
+import { listNames } from '../../judgement/findings.ts'
 import { noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
+import { checkWaitingDisk, unorderedStartGuards } from '../../judgement/guards/unordered-starts.ts'
 import {
   adviseMissingObjects,
   describeMissingObjects,
-  hasEmptyDisk,
   listMissingObjects,
   nameObject,
 } from '../../judgement/starts/missing-objects.ts'
 import { findLastingObstacle } from '../../judgement/starts/pod-obstacles.ts'
-import { isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { isWaitingFor } from '../../judgement/survey-views.ts'
 import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
-import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
-import { type ClusterNode, isNodeDown } from '../../model/node.ts'
+import { type ClusterNode, hasOnlyUnreadClaims, isNodeDown } from '../../model/node.ts'
 import type { PlatformObject } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import { createLossMeter } from '../../steps/checks/loss-meter.ts'
 import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
-import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
+import { buildDiskInspection } from '../../steps/disks/inspection.ts'
+import { createReplicaDisks, type ReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { waitForReplicasOfAllBrokers } from '../../steps/partitions/wait-for-isr.ts'
 import { decideIncident } from '../../steps/polling.ts'
 import { projectBrokerBack, projectPart, projectQuorumNodeUp } from '../../survey/projection.ts'
@@ -74,25 +72,23 @@ const decideMissingObjects = (ifNeeded: boolean) =>
     summary: ({ because }) => because,
   })
 
-/** Kubernetes starts the waiting pods in no safe order, so none of them may have an empty disk that could lead. */
-const noEmptyDiskStartsGuard = (): Guard<ObjectCreation> =>
-  defineGuard({
-    name: BLANK_DISK_GUARD,
-    needs: ['members'],
-    check: (now, { waiting }) =>
-      now.members.value
-        .filter((node) => waiting.includes(node.name) && hasEmptyDisk(node))
-        .map(({ name, roles }) => {
-          const [broker] = listBrokersOnNodes(now, [name])
-          if (hasQuorum(now) && broker !== undefined) return noEmptyDiskLeaderGuard().check(now, { broker })
-          if (hasQuorum(now) && !roles.includes('broker')) return null
-          const because = `${name} would start on an empty disk, and could take the place of the nodes that have the data`
-          const instead = `give ${name} its disk back, or scale its StatefulSet to 0, then run this again`
-          return buildRefusal(BLANK_DISK_GUARD, because, [name], instead)
-        }),
+const listWaitingNodes = (now: Survey): readonly ClusterNode[] =>
+  valueForDisplay(now.members, []).filter(({ name }) => planCreation(now).waiting.includes(name))
+
+/** A disk pod does not need the missing object. It starts only if the start of some waiting pod depends on a disk. */
+const inspectWaitingNodes = (): Step =>
+  buildDiskInspection({
+    id: 'look-at-waiting-claims',
+    title: 'Look at the disks of the waiting pods',
+    why: 'Kubernetes starts these pods as soon as the objects exist, and one of them could lead with an empty disk.',
+    select: (now) => {
+      const waiting = listWaitingNodes(now)
+      const unread = waiting.filter((node) => !isKnownAs(node.state, 'running') && hasOnlyUnreadClaims(node))
+      return waiting.some((node) => checkWaitingDisk(now, node).length > 0) ? unread : []
+    },
   })
 
-const createObjects = (): Step =>
+const createObjects = (disks: ReplicaDisks): Step =>
   perform<ObjectCreation, null>({
     id: 'create-needed-objects',
     title: 'Create the missing objects from the deployment',
@@ -100,7 +96,7 @@ const createObjects = (): Step =>
     effect: 'change',
     brief: true,
     budget: { expected: seconds(2) },
-    guards: [noToolManagesStatefulSetGuard(), noEmptyDiskStartsGuard()],
+    guards: [noToolManagesStatefulSetGuard(), ...unorderedStartGuards<ObjectCreation>(disks.facts)],
     resolve: async (world) => {
       const now = await world.survey()
       if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
@@ -211,8 +207,8 @@ export const wireMissingObjects = (
   const priorProblems = recordPriorProblems(criteria)
   return {
     findObjects: decideMissingObjects(ifNeeded).step,
-    createObjects: createObjects(),
-    waitForNodes: [nodes.step, priorProblems.step, disks.record('record-replicas').step],
+    createObjects: [inspectWaitingNodes(), disks.record('record-replicas').step, createObjects(disks)],
+    waitForNodes: [nodes.step, priorProblems.step, disks.record('compare-replicas').step],
     ...watchNodes(
       { brokers: () => [], priorProblems },
       {

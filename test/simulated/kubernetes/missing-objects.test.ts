@@ -6,6 +6,7 @@ import { startSimNode } from '../../../src/adapters/simulated/lifecycle.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
+import { unknown } from '../../../src/model/known.ts'
 import type { ClusterNode, MissingObject } from '../../../src/model/node.ts'
 import type { PlatformObject } from '../../../src/model/rebuild.ts'
 import type { Fault } from '../../../src/ports/faults.ts'
@@ -36,9 +37,12 @@ interface Incident {
   /** Selects the stopped nodes that wait for the object. Kubernetes starts them once it exists. */
   readonly waits?: (node: ClusterNode) => boolean
   readonly facts?: Partial<ClusterNode>
+  /** Whether kdr cannot read the disks of the waiting nodes. */
+  readonly hidesDisks?: boolean
 }
 
-const openIncident = async ({ object, mode = 'zookeeper', faults = [], waits = () => false, facts }: Incident) => {
+const openIncident = async (incident: Incident) => {
+  const { object, mode = 'zookeeper', faults = [], waits = () => false, facts, hidesDisks } = incident
   const simulation = openSimulation({ mode })
   for (const [fault, broker] of faults) await simulation.faults.inject(fault, broker ? { broker } : {}, NO_ABORT)
   await simulation.clock.sleep(seconds(30))
@@ -50,7 +54,11 @@ const openIncident = async ({ object, mode = 'zookeeper', faults = [], waits = (
 
   const describeNode = (node: ClusterNode): ClusterNode => {
     if (object === undefined || created.length > 0) return { ...node, ...facts }
-    if (waiting.includes(node.name)) return { ...node, ...facts, state: asKnown('pending'), missingObjects: [object] }
+    const volumes = node.volumes.map((each) =>
+      hidesDisks ? { ...each, state: unknown<never>('no pod', 'test') } : each,
+    )
+    if (waiting.includes(node.name))
+      return { ...node, ...facts, volumes, state: asKnown('pending'), missingObjects: [object] }
     return {
       ...node,
       ...facts,
@@ -167,6 +175,15 @@ it('lets no quorum start on empty disks', async () => {
   const { simulation, created } = await openIncident(incident)
   const { why } = await executeRun(composeRun(simulation, { scenario: await loadRunbook(missingObjectsScenario) }).deps)
   expect([why, created]).toEqual([expect.stringContaining('would start on an empty disk'), []])
+})
+
+it('lets no broker start on an unread disk if it could lead', async () => {
+  const { simulation, created } = await openIncident({
+    ...{ object: CONFIG_MAP, faults: [1, 2, 3].map((id) => ['stop-broker', id] as const), waits: () => true },
+    hidesDisks: true,
+  })
+  const result = await executeRun(composeRun(simulation, { scenario: await loadRunbook(missingObjectsScenario) }).deps)
+  expect([result.why, created]).toEqual([expect.stringContaining('would lead with an empty log'), []])
 })
 
 it('creates nothing in a dry run, or without the approval', async () => {

@@ -6,6 +6,7 @@ import type { ClusterNode } from '../model/node.ts'
 import { findBrokerNode, type Survey } from '../model/survey.ts'
 import { isBrokerWithoutNode } from './brokers/status.ts'
 import type { ReplicaFacts } from './loss/compare-replicas.ts'
+import { isWaitingFor } from './survey-views.ts'
 
 /** Names the first of these facts about `subject` that is unread, or returns null. */
 export const findUnread = (subject: string, facts: readonly (Known<unknown> | undefined)[]): UnreadFact | null => {
@@ -45,12 +46,14 @@ export const findUnreadQuorum = ({ coordination }: Survey): UnreadFact | null =>
 /** Names a fact without which the comparison of the replicas on the brokers' disks may miss a needed copy or election. */
 export const findUnreadForComparison = (now: Survey, { disks }: ReplicaFacts): UnreadFact | null => {
   if (!hasFacts(now, 'brokers')) return explainUnread(now, 'brokers')
+  // The name of a pod that was scaled away has no address.
+  const withPod = now.brokers.value.filter(({ id }) => !isWaitingFor(findBrokerNode(now, id), 'ScaledDown'))
   return (
     findUnread('every disk', [...disks.values()]) ??
     findUnreadQuorum(now) ??
     findUnread(
       'every broker',
-      now.brokers.value.map(({ reachable }) => reachable),
+      withPod.map(({ reachable }) => reachable),
     ) ??
     findUnreadBrokerNode(now, listAllBrokerIds(now), ({ id, uid, state, restarts, workload, owner, volumes }) => [
       id,

@@ -434,15 +434,15 @@ export const findUnknownStatus = (survey: Survey, ids: readonly number[]): Unrea
     : { unknown: `kdr cannot tell whether broker ${id} is up: ${getBrokerStatus(survey, id).because}` }
 }
 
-/** Names the first of these brokers that is registered and may run, but has missed an answer. Null if there is none. */
+/** Names the first of these brokers that is registered, but has missed an answer or awaits its metadata. */
 export const findMissedPing = (survey: Survey, ids: readonly number[]): UnreadFact | null => {
   const id = ids.find((each) => {
     const broker = findBrokerById(survey, each)
-    const isSilent =
-      broker !== undefined && isKnownTrue(broker.registered) && isUnknownBecause(broker.reachable, 'timeout')
+    if (broker === undefined || !isKnownTrue(broker.registered)) return false
+    const isSilent = isUnknownBecause(broker.reachable, 'timeout') || broker.uninformed === true
     return isSilent && ['starting', 'unknown'].includes(getBrokerStatus(survey, each).status)
   })
-  return id === undefined ? null : { unknown: `broker ${id} is registered, but has not answered` }
+  return id === undefined ? null : { unknown: `broker ${id} is registered, but does not serve yet` }
 }
 
 /**

@@ -435,8 +435,10 @@ const adviseUncleanOff = (now: BrokerSurvey, electable: readonly number[]): stri
   const isAnyBrokerUp = listAllBrokerIds(now).some((id) => isBrokerUp(now, id))
   const check = isAnyBrokerUp
     ? `set ${UNCLEAN_ELECTION_KEY}=false on these topics, then run this again`
-    : `make sure that ${UNCLEAN_ELECTION_KEY} is false in the configuration file of every ${getElectingRole(now)}`
-  return electable.length === 0 ? check : `start ${nameBrokers(electable)} first; or ${check}`
+    : `make sure that ${UNCLEAN_ELECTION_KEY} is false in the configuration file of every ${getElectingRole(now)}: a ` +
+      'forced start then loses nothing'
+  const inOrder = `start ${nameBrokers(electable)} first, unless kdr has found fewer records there`
+  return electable.length === 0 ? check : `${inOrder}; or ${check}`
 }
 
 /**

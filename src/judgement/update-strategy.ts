@@ -7,7 +7,10 @@ export const listLeftUpdateStrategies = ({ members }: Survey) => {
   return Array.from(new Map(left.map(({ statefulSet, command }) => [statefulSet, command])), ([name, command]) => ({
     name,
     text: `StatefulSet ${name} still has updateStrategy OnDelete, so no change of it reaches its pods`,
-    advice: 'Set it back while the cluster is healthy; Kubernetes then restarts the outdated pods one by one',
+    advice:
+      command === null
+        ? 'Set it back as a planned rollout, because Kubernetes then restarts the outdated pods'
+        : 'Set it back; no pod is outdated, so none restarts',
     command,
   }))
 }

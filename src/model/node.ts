@@ -447,7 +447,7 @@ export interface ClusterNode {
   readonly repair?: ManualRepair
   readonly missingObjects?: readonly MissingObject[]
   /** Set if a repair has left the update strategy of its StatefulSet at OnDelete. `command` takes that back. */
-  readonly leftOnDelete?: { readonly statefulSet: string; readonly command: string }
+  readonly leftOnDelete?: { readonly statefulSet: string; readonly command: string | null }
   readonly rollout?: NodeRollout | undefined
   /** Set if the pod cannot start, and all pods have its revision. The last rollout may or may not be the cause. */
   readonly finishedRollout?: NodeRollout | undefined

@@ -1,5 +1,6 @@
 // Drafts the lessons of a report: the contributing factors, the detection gaps, and what to do about them. An advice
 // appears only if the journals of the incident show the problem that it is about.
+import { MISSING_OBJECTS_SCENARIO } from '../judgement/starts/missing-objects.ts'
 import { compact, isPlainObject, sumBy, unique } from '../collections.ts'
 import { PLANNED_RUNBOOK_IDS } from '../engine/incident-time.ts'
 import type { JournalLine } from '../engine/journal.ts'
@@ -186,7 +187,8 @@ const listPreventionMeasures = (
   const name = isPairRunKind(scenario) ? 'failover' : nameRunScenario({ scenario: `${scenario}`, title })
   const drill = spellCommands(kdr('drill', name), selection)
   const practice = `Practise this recovery every month: ${drill} (${history} on this machine)`
-  const isUseful = kind === 'recovery' && verdict?.cause !== 'nothing-to-recover'
+  const hasDrill = kind === 'recovery' && scenario !== MISSING_OBJECTS_SCENARIO
+  const isUseful = hasDrill && verdict?.cause !== 'nothing-to-recover'
   return { infrastructure: [], automation: [], training: isUseful ? [practice] : [] }
 }
 

@@ -130,7 +130,7 @@ it("tells an update strategy that its advice has left from a team's own, and tak
   const before = await readStatefulSet()
 
   patch(buildPatchWithoutRollout(before, {}))
-  execSync((await read()).leftOnDelete?.command.replace(/^kubectl/, KUBECTL) ?? 'false')
+  execSync((await read()).leftOnDelete?.command?.replace(/^kubectl/, KUBECTL) ?? 'false')
   const after = await readStatefulSet()
   expect([after.spec?.updateStrategy, after.metadata?.annotations]).toEqual([before.spec?.updateStrategy, undefined])
 

@@ -78,7 +78,7 @@ export const noticeRepeatedLines = (survey: Survey, quoted: string) => {
 
 export const noticeUpdateStrategies = (survey: Survey) =>
   listLeftUpdateStrategies(survey).map(({ name, text, advice, command }) => ({
-    ...buildNotice('update-strategy', [name], text, `${advice}:`),
+    ...buildNotice('update-strategy', [name], text, command === null ? advice : `${advice}:`),
     command,
   }))
 

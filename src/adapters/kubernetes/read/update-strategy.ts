@@ -24,7 +24,8 @@ export const buildPatchWithoutRollout = (statefulSet: V1StatefulSet, template: o
 
 /**
  * Returns the command that takes OnDelete back. The manifest of the last `kubectl apply` says best what the team wants,
- * and also shows the advice of older releases, which left no annotation.
+ * and also shows the advice of older releases, which left no annotation. There is no command while a pod is outdated,
+ * because Kubernetes would restart such pods without waiting for their replicas.
  */
 export const findLeftUpdateStrategy = (
   statefulSet: V1StatefulSet | null,
@@ -35,6 +36,9 @@ export const findLeftUpdateStrategy = (
   const manifest: V1StatefulSet | null = getLastApplied(statefulSet)
   const noted = annotations?.[FORMER_PARTITION_ANNOTATION]
   if (manifest === null ? noted === undefined : isOnDelete(manifest)) return {}
+
+  const { replicas = 0, updatedReplicas = 0 } = statefulSet.status ?? {}
+  if (updatedReplicas < replicas) return { leftOnDelete: { statefulSet: name, command: null } }
 
   const rollingUpdate = manifest?.spec?.updateStrategy?.rollingUpdate ?? { partition: Number(noted) || 0 }
   const updateStrategy: V1StatefulSetUpdateStrategy = { type: 'RollingUpdate', rollingUpdate }

@@ -112,6 +112,8 @@ export interface UnusedVolume {
   readonly what: string
   /** `blank` and `gone` prove that it has no data. */
   readonly state: Known<'intact' | 'blank' | 'gone'>
+  /** On Kubernetes, the name of its former volume claim. */
+  readonly claim?: string
   /** The command that gives the volume back to its node. */
   readonly giveBack: string
   /**

@@ -132,8 +132,13 @@ const REBIND_ADVICE =
   '(docs/reference/strimzi.md has the steps)'
 
 /** On Kubernetes, a recovery binds all kept volumes. If no node is left, it needs the manifests to know whose they are. */
-const adviseOnUnusedVolume = (now: SurveyWith<'members'>, { name, giveBack }: UnusedVolume): Message => {
+const adviseOnUnusedVolume = (now: SurveyWith<'members'>, { name, claim, giveBack }: UnusedVolume): Message => {
   const nodes = listDataNodes(now)
+  const hasNewClaim = ({ operator, volumes }: ClusterNode) =>
+    !operator && volumes.some(({ backing }) => backing?.phase === 'Bound' && backing.claim === claim)
+  if (nodes.some(hasNewClaim))
+    return advise`volume claim ${claim ?? ''} has another volume by now. To go back to the old volumes, save what clients
+      have written since, scale the StatefulSets to 0, and delete their new volume claims. Then run ${kdr('recover')}`
   if (nodes.flatMap(listKeptVolumeNames).includes(name))
     return advise`start the cluster on its volumes: ${kdr('recover')}`
   return nodes.length === 0 && now.target.platform === 'kubernetes'

@@ -63,6 +63,17 @@ describe("the complete loss of a cluster's data", () => {
     })
   })
 
+  it('does not advise to free a kept volume whose claim has another one by now', () => {
+    const [claim, [name = '']] = ['data-kafka-0', NODES]
+    const backing = { claim, phase: 'Bound', volume: 'pv-8', reclaim: 'Delete', node: null }
+    const now = changeVolume(lostCluster(), name, { backing })
+    const kept = { name: 'pv-7', claim, what: 'Released', state: asKnown('intact' as const), giveBack: 'kubectl patch' }
+    expect(classifyCompleteLoss({ ...now, volumes: asKnown([kept]) }, NOBODY)).toMatchObject({
+      state: 'kept',
+      instead: expect.stringMatching(/^volume claim data-kafka-0 has another volume.*delete their new volume claims/s),
+    })
+  })
+
   it.each(NODES)('is not proven if %s has its data, or may have it', (name) => {
     const data = changeVolume(lostCluster(), name, { state: asKnown('intact') })
     expect(classifyCompleteLoss(stopped(data, name), { gone: [1, 2, 3], goneNodes: NODES })).toMatchObject({

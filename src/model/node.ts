@@ -651,7 +651,7 @@ export const KAFKA_SETTING_KEYS = [
 /**
  * `servers` is kdr's own key for all of server.1, server.2 and so on, which ZooKeeper's images take as one variable.
  */
-const ZOOKEEPER_SETTING_KEYS = ['servers']
+const ZOOKEEPER_SETTING_KEYS = ['servers', 'dynamicConfigFile']
 const REGISTRY_SETTING_KEYS = [
   'host.name',
   'listeners',

@@ -4,7 +4,7 @@
 import { unique } from '../collections.ts'
 import { type Millis, seconds } from '../units.ts'
 import { isKnownAs, isKnownTrue, type Known, known, unknown, valueOrSafeChoice } from './known.ts'
-import { type ClusterNode, findCommonSetting } from './node.ts'
+import { type ClusterNode, findCommonSetting, isScaleDownLeftover } from './node.ts'
 
 export const countMajority = (votes: number): number => Math.floor(votes / 2) + 1
 
@@ -100,15 +100,28 @@ export interface ZooKeeperServer {
    * clients, but has no vote.
    */
   readonly mode: Known<'leader' | 'follower' | 'observer' | 'standalone' | 'not-serving'>
+  /** Set if the server belongs to an ensemble, but runs standalone. Its mode is then `not-serving`. */
+  readonly isSplitOff?: true
   /** From `mntr` of the leader; null for other servers. */
   readonly syncedFollowers: Known<number | null>
   /** The last transaction that the server has, from `srvr`. */
   readonly zxid?: Known<bigint>
 }
 
+/** The result of comparing the servers' broker ids, controller and topic names. Servers are given by their names. */
+export interface ServerComparison {
+  readonly compared: readonly string[]
+  /** The servers that answer `srvr`, but whose znodes kdr could not read. */
+  readonly unread: readonly string[]
+  /** The items, such as `topic orders`, that are only `on` some of the compared servers. */
+  readonly differences: readonly { readonly on: readonly string[]; readonly items: readonly string[] }[]
+}
+
 export interface ZooKeeperView {
   readonly kind: 'zookeeper'
   readonly servers: readonly ZooKeeperServer[]
+  /** Omitted unless the survey has the aspect `zookeeper-trees`, and several servers answer. */
+  readonly comparison?: ServerComparison
   readonly quorum: Known<boolean>
   /**
    * The number of voting servers that make a quorum; unknown if votes have weights or groups, because a count then says
@@ -151,6 +164,34 @@ export interface ZooKeeperView {
 export const hasServerMode = ({ mode }: ZooKeeperServer, ...modes: readonly string[]): boolean =>
   mode.known && modes.includes(mode.value)
 
+/**
+ * Whether these servers are meant to work together. An address that is silent and belongs to no node may be another name
+ * of a single server, and a volume claim from a scale-down is no server.
+ */
+export const formsEnsemble = (servers: readonly ZooKeeperServer[], nodes: Known<readonly ClusterNode[]>): boolean => {
+  const existing = servers.filter(({ member, mode }) => {
+    const node = valueOrSafeChoice(nodes, []).find(({ name }) => name === member)
+    return node === undefined ? mode.known : !isScaleDownLeftover(node)
+  })
+  return unique(existing.map(({ member }) => member)).length > 1
+}
+
+export const listSplitOffServers = ({ servers }: Pick<ZooKeeperView, 'servers'>): readonly string[] =>
+  unique(servers.flatMap(({ member, isSplitOff }) => (isSplitOff ? member : [])))
+
+/** Lists the leader and the servers that have the same znodes, if they are a majority. Otherwise the list is empty. */
+export const listAgreeingMajority = ({ servers, comparison, majority, quorum }: ZooKeeperView): readonly string[] => {
+  const listCompared = (...modes: readonly string[]) =>
+    (comparison?.compared ?? []).filter((name) =>
+      servers.some((server) => server.member === name && hasServerMode(server, ...modes)),
+    )
+  const [leader] = listCompared('leader')
+  if (leader === undefined || !isKnownTrue(quorum) || majority?.known !== true) return []
+  const agrees = (name: string) => comparison?.differences.every(({ on }) => on.includes(name) === on.includes(leader))
+  const votes = listCompared('leader', 'follower').filter(agrees).length
+  return votes >= majority.value ? listCompared('leader', 'follower', 'observer').filter(agrees) : []
+}
+
 /** Returns the epoch of a zxid. That is its upper half, which counts elections. */
 const getZxidEpoch = (zxid: bigint): bigint => zxid >> 32n
 
@@ -175,6 +216,17 @@ export const isEnsembleInSync = ({ servers, quorum }: Pick<ZooKeeperView, 'serve
 const KRAFT_VOTER_PATTERN = /(?:^|,)\s*\d+@/g
 /** Matches one server of the form `host:2888:3888`, whichever separator the image uses between servers. */
 const ZOOKEEPER_SERVER_PATTERN = /[^\s,;=]+:\d+:\d+(:observer)?/g
+
+/** Matches a list that has only one server, and nothing that a start script could replace. */
+const SINGLE_SERVER_PATTERN = /^(?:server\.\d+=)?[\w.-]+:\d+:\d+(?::participant)?(?:;[\d.:]+)?$/
+
+/** Counts the servers in a ZooKeeper server's settings. Null if the list is unread, dynamic, or not understood. */
+export const countListedServers = ({ roles, configured }: ClusterNode): number | null => {
+  if (!roles.includes('zookeeper') || configured?.known !== true || configured.value['dynamicConfigFile']) return null
+  const list = configured.value['servers']?.trim() ?? ''
+  const { length } = [...list.matchAll(ZOOKEEPER_SERVER_PATTERN)]
+  return length > 1 || list === '' || SINGLE_SERVER_PATTERN.test(list) ? length : null
+}
 
 /**
  * Counts the voters in the configuration of the nodes. Returns null if the nodes differ or have no such setting. There

@@ -410,6 +410,8 @@ export type SurveyAspect =
   | 'restore-signs'
   /** Compares the metadata of each broker with that of the quorum and the other brokers. */
   | 'agreement'
+  /** Compares the znodes of the ZooKeeper servers with each other. Needs `coordination` in the same survey. */
+  | 'zookeeper-trees'
   /** Asks the coordinators of groups and transactions. Needs `brokers` and `partitions` in the same survey. */
   | 'coordinators'
   | 'refusal'
@@ -445,6 +447,7 @@ export const STANDARD_ASPECTS: readonly SurveyAspect[] = [
   'signals',
   'brokers',
   'coordination',
+  'zookeeper-trees',
   'partitions',
   'log-dirs',
   'reassigning',

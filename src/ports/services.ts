@@ -43,6 +43,10 @@ export interface ZooKeeperReader extends ZNodeReader {
     signal: AbortSignal,
     enough?: RegExp,
   ): Promise<ReadonlyMap<string, Known<string>>>
+  /** Reads from this one server, which is given as `host:port`. */
+  onServer(server: string): ZNodeReader
+  /** Makes later reads try these servers first. Returns whether the earlier reads may have gone to another one. */
+  preferServers(servers: readonly string[]): boolean
   /** Reads outside the chroot. Omitted if the whole ensemble belongs to this cluster. */
   readonly ensemble?: EnsembleReader
   close(): Promise<void>

@@ -47,7 +47,8 @@ import {
 import { checkZooKeeperConsistency } from './quorum-consistency.ts'
 import { type RequestWave, readAspect, readInWave, readKnown, type SurveyContext, unknownNotAsked } from './requests.ts'
 import { listSeenNodes } from './seen-nodes.ts'
-import { buildZooKeeperView, readZooKeeper, resolveZooKeeperAddresses } from './zookeeper.ts'
+import { resolveZooKeeperAddresses } from './zookeeper.ts'
+import { readEnsemble } from './zookeeper-comparison.ts'
 import type { ZooKeeperResponses } from './zookeeper-tree.ts'
 
 /**
@@ -155,8 +156,7 @@ const readCoordination = async (
   const clusterId = suppressUnhandledRejection(
     metadata.then((result) => valueOrSafeChoice(result, null)?.clusterId ?? previousClusterId),
   )
-  const zookeeper = await readZooKeeper(context, zk, addresses, context.timeLeft('first'), { members, clusterId })
-  const view = buildZooKeeperView(zookeeper, addresses, members)
+  const { zookeeper, view } = await readEnsemble(context, zk, addresses, { members, clusterId })
   const servedMetadata = isKnownTrue(view.quorum) ? valueOrSafeChoice(await metadata, null) : null
 
   return {

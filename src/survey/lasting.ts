@@ -16,6 +16,7 @@ export const keepLasting = async <T>(
   found: readonly T[],
   lookAgain: (suspects: readonly T[]) => Promise<readonly T[]>,
   signal: AbortSignal,
+  timeout = LASTING_MS,
 ): Promise<readonly T[]> => {
   let suspects = found
   const narrow = async (attempt: number) => {
@@ -24,5 +25,5 @@ export const keepLasting = async <T>(
     suspects = suspects.filter((each) => current.has(JSON.stringify(each)))
     return suspects
   }
-  return poll(clock, narrow, { until: ({ length }) => length === 0, every: seconds(0.5), timeout: LASTING_MS, signal })
+  return poll(clock, narrow, { until: ({ length }) => length === 0, every: seconds(0.5), timeout, signal })
 }

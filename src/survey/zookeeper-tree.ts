@@ -241,7 +241,7 @@ export const readSessionIds = async (zk: ZooKeeperReader, clusterId: string, sig
   return id === clusterId ? (brokers ?? []).map(Number) : null
 }
 
-const parseControllerId = (node: ZNode | null): number | null => {
+export const parseControllerId = (node: ZNode | null): number | null => {
   const id = node === null ? null : parseZnodeJson(node).brokerid
   return typeof id === 'number' && id >= 0 ? id : null
 }

@@ -18,6 +18,7 @@ import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../model/node
 import {
   countConfiguredVoters,
   countMajority,
+  formsEnsemble,
   hasServerMode,
   type ZooKeeperServer,
   type ZooKeeperView,
@@ -106,6 +107,21 @@ const buildZooKeeperServer = (
     zxid:
       zxid === undefined ? unknown(srvr.known ? 'srvr shows none' : srvr.why, srvr.by) : known(BigInt(zxid), srvr.by),
   }
+}
+
+/** Builds the servers at these addresses. In an ensemble, a standalone server does not serve: it has a tree of its own. */
+const buildZooKeeperServers = (
+  addresses: readonly string[],
+  replies: ZooKeeperResponses['fourLetterReplies'],
+  nodes: Known<readonly ClusterNode[]>,
+): readonly ZooKeeperServer[] => {
+  const servers = addresses.map((address) => buildZooKeeperServer(address, replies, nodes))
+  if (!formsEnsemble(servers, nodes)) return servers
+  return servers.map((server) =>
+    hasServerMode(server, 'standalone')
+      ? { ...server, mode: known('not-serving', server.mode.by), isSplitOff: true }
+      : server,
+  )
 }
 
 /** Lists the voting servers, from the ensemble's configuration, or else all that do not report to be observers. */
@@ -206,7 +222,14 @@ export const readZooKeeper = async (
   const request: ZooKeeperRequester = (what, read) =>
     readKnown(scope, timeout - (scope.clock.monotonic() - start), `${ZOOKEEPER_SOURCE} ${what}`, read)
   const { ensemble } = zk
-  const [replies, votes, tree] = await Promise.all([
+  const readZnodes = () =>
+    Promise.all([
+      request(CONFIG_ZNODE, async (signal) =>
+        parseEnsembleVotes((await (ensemble ?? zk).get(CONFIG_ZNODE, signal))?.data.toString('utf8') ?? ''),
+      ),
+      findAndReadClusterZnodes(request, zk, servers, hints),
+    ])
+  const [replies, znodes] = await Promise.all([
     request('srvr, mntr', async (signal) => {
       const [srvr, mntr] = await Promise.all([
         zk.fourLetterWord('srvr', servers, signal, LAST_NEEDED_LINE),
@@ -214,11 +237,14 @@ export const readZooKeeper = async (
       ])
       return { srvr, mntr }
     }),
-    request(CONFIG_ZNODE, async (signal) =>
-      parseEnsembleVotes((await (ensemble ?? zk).get(CONFIG_ZNODE, signal))?.data.toString('utf8') ?? ''),
-    ),
-    findAndReadClusterZnodes(request, zk, servers, hints),
+    readZnodes(),
   ])
+
+  // The znodes may have come from a standalone server.
+  const built = buildZooKeeperServers(servers, replies, hints.members)
+  const joined = servers.filter((_, at) => built[at] !== undefined && hasServerMode(built[at], 'leader', 'follower'))
+  const mustReadAgain = built.some(({ isSplitOff }) => isSplitOff) && joined.length > 0 && zk.preferServers(joined)
+  const [votes, tree] = mustReadAgain ? await readZnodes() : znodes
   return { fourLetterReplies: replies, votes, chroot: ensemble?.chroot ?? '', ...tree }
 }
 
@@ -228,15 +254,12 @@ export const buildZooKeeperView = (
   addresses: readonly string[],
   nodes: Known<readonly ClusterNode[]>,
 ): ZooKeeperView => {
-  const servers = addresses.map((address) => buildZooKeeperServer(address, responses.fourLetterReplies, nodes))
+  const servers = buildZooKeeperServers(addresses, responses.fourLetterReplies, nodes)
   const votes = responses.votes?.known === true ? responses.votes.value : null
   const configuredVoters = countConfiguredVoters(nodes, 'zookeeper')
-  const quorum = checkZooKeeperQuorum(
-    servers,
-    votes,
-    responses.votes ?? unknownNotAsked(CONFIG_ZNODE),
-    configuredVoters,
-  )
+  // A standalone server answers a synced read without any majority.
+  const syncedRead = servers.some(({ isSplitOff }) => isSplitOff) ? undefined : responses.votes
+  const quorum = checkZooKeeperQuorum(servers, votes, syncedRead ?? unknownNotAsked(CONFIG_ZNODE), configuredVoters)
 
   // Without a quorum the tree is not reliable: a single server may have old data.
   const requireQuorum = <T>(value: Known<T>): Known<T> =>

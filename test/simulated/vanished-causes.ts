@@ -426,6 +426,19 @@ const QUORUM_CAUSES: readonly VanishingCause[] = [
     },
   },
   {
+    name: 'a person repairs a ZooKeeper server with a history of its own',
+    steps: ['stop-odd-member', 'start-odd-member'],
+    open: async () => {
+      const simulation = openSimulation()
+      const server = simulation.state.ensemble.nodes[0] as SimNode
+      server.hasOwnHistory = true
+      return toIncident(simulation, { scenario: quorumRunbook }, () => {
+        server.hasOwnHistory = false
+        if (server.state === 'stopped') startSimNode(simulation.state, server)
+      })
+    },
+  },
+  {
     name: 'the damaged files of a crashing controller are repaired',
     steps: ['stop-crash-loop'],
     open: () => openCrashLoop('ctl2', 'quorum-state', { scenario: quorumRunbook }),

@@ -27,6 +27,7 @@ const ZOOKEEPER_VARIABLES: Readonly<Record<string, string>> = {
   dataDir: 'ZOO_DATA_DIR',
   dataLogDir: 'ZOO_DATA_LOG_DIR',
   clientPort: 'ZOOKEEPER_CLIENT_PORT',
+  dynamicConfigFile: 'ZOO_DYNAMICCONFIGFILE',
 }
 
 const getVariablePrefix = (properties: Properties): string => {

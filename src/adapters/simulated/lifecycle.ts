@@ -117,7 +117,9 @@ const startServing = (cluster: SimCluster, node: SimNode): void => {
 }
 
 const joinQuorum = (cluster: SimCluster, node: SimNode): void => {
-  node.voting = true
+  node.isStandalone = cluster.hooks.startsStandalone(node.name)
+  node.hasOwnHistory ||= node.isStandalone
+  node.voting = !node.isStandalone
   cluster.ensemble.reconcile()
   if (cluster.mode === 'kraft') logFailedElections(cluster, node)
 }

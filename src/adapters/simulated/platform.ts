@@ -300,6 +300,7 @@ export const createSimPlatformReader = (context: SimPortContext): PlatformReader
  */
 const moveDataAside = (node: SimNode): string => {
   node.disk = 'blank'
+  node.hasOwnHistory = false
   if (node.startupFault?.kind === 'torn-log') node.startupFault = null
   return 'version-2.kept-1'
 }

@@ -182,6 +182,10 @@ export interface SimNode {
   stoppedAt?: Instant
   /** When the node's machine was last booted. If it is omitted, the cluster's `poweredSince` holds. */
   poweredSince?: Instant
+  /** Whether the ZooKeeper server's process runs standalone. */
+  isStandalone?: boolean
+  /** Whether the ZooKeeper server has run standalone on its present data, and so has dropped the brokers' sessions. */
+  hasOwnHistory?: boolean
   /** Whether the broker's id is lost, so that neither its settings nor its disk show it. */
   idLost?: boolean
   /**
@@ -480,6 +484,10 @@ export const createSimHooks = () => ({
   files: {} as Readonly<Record<string, string>>,
   /** Further settings in the files of single nodes, by the name of the node. */
   nodeFiles: {} as Readonly<Record<string, Readonly<Record<string, string>>>>,
+  /** Whether this ZooKeeper server finds no list of servers at its start. */
+  startsStandalone: (_node: string): boolean => false,
+  /** Whether this ZooKeeper server lets kdr read no znodes. */
+  refusesSession: (_node: string): boolean => false,
   hasFailedDir: (_broker: number): boolean => false,
   /** Returns whether kdr is unable to read this broker's disk. */
   hidesDisk: (_broker: number): boolean => false,

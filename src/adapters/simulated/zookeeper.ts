@@ -10,7 +10,7 @@ import { adler32, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from 
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../../ports/services.ts'
 import { applyChroot } from '../zookeeper/open-zookeeper.ts'
-import { encodeJuteBytes, encodeJuteInt } from '../zookeeper/protocol.ts'
+import { encodeJuteBytes, encodeJuteInt, zkUnreachableError } from '../zookeeper/protocol.ts'
 import type { SimCluster } from './cluster.ts'
 import { excludeIds, reconcileCluster } from './controller.ts'
 import { requestEach, waitForClientTimeout } from './kafka-client.ts'
@@ -199,7 +199,7 @@ const ZOOKEEPER_VERSION = '3.6.4--d65253dcf68e9097c6e95a126463fd5fdeb4521c, buil
 
 const getServerMode = ({ ensemble }: SimCluster, node: SimNode): string => {
   if (node.observer) return 'observer'
-  if (ensemble.nodes.length === 1) return 'standalone'
+  if (ensemble.nodes.length === 1 || node.isStandalone) return 'standalone'
   return ensemble.leader === node.id ? 'leader' : 'follower'
 }
 
@@ -246,7 +246,7 @@ const answerFourLetterWord = async (
   if (!cluster.options.fourLetterWords.includes(word))
     return known(`${word} is not executed because it is not in the whitelist.\n`, by)
   if (word === 'ruok') return known('imok', by)
-  if (!cluster.ensemble.serves(node)) return known(NOT_SERVING_RESPONSE, by)
+  if (!cluster.ensemble.serves(node) && !node.isStandalone) return known(NOT_SERVING_RESPONSE, by)
   return known(word === 'srvr' ? formatSrvr(cluster, node) : formatMntr(cluster, node), by)
 }
 
@@ -315,8 +315,26 @@ export const createSimZooKeeperReader = ({ cluster, call }: SimPortContext): Zoo
     get: (path, signal) => read('get', path, signal, toZNode),
     children: (path, signal) => read('children', path, signal, (node) => listChildren(path, node)),
   }
+  const chrootReader = applyChroot(znodeReader, null)
   return {
-    ...applyChroot(znodeReader, null),
+    ...chrootReader,
+    // These reads take no time, so that they do not shift the random delays of all other calls.
+    onServer: (server) => {
+      const find = <T>(path: string, convert: (znode: SimZnode) => T): T | null => {
+        const node = cluster.ensemble.nodes.find(({ address }) => address === server)
+        if (node === undefined || !isNodeUp(node) || cluster.hooks.refusesSession(node.name))
+          throw zkUnreachableError(server, 'it closed the connection')
+        const znode =
+          node.hasOwnHistory && /\/(?:controller|brokers\/ids)$/.test(path) ? null : findZnode(cluster, path)
+        return znode && convert(znode)
+      }
+      const reader: ZNodeReader = {
+        get: async (path) => find(path, toZNode),
+        children: async (path) => find(path, (znode) => listChildren(path, znode)),
+      }
+      return applyChroot(reader, chrootReader.ensemble?.chroot ?? null)
+    },
+    preferServers: () => false,
     fourLetterWord: (word, servers, signal) =>
       call(`coordination.${word}`, signal, () =>
         requestEach(servers, (server) => answerFourLetterWord(cluster, word, server, signal)),

@@ -2,6 +2,7 @@
 // delete /controller to force an election. Most of what brokers write can be read without a login. Of the znodes that
 // kdr reads, only /config/brokers needs one, and only if zookeeper.set.acl is on.
 import type { Duplex } from 'node:stream'
+import { unique } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { CONTROLLER_ZNODE } from '../../model/formats/zookeeper-data.ts'
@@ -209,6 +210,14 @@ const createSharedSession = (settings: ZooKeeperSettings) => {
       const failed = current?.server
       if (failed !== undefined) serverOrder = [...serverOrder.filter((server) => server !== failed), failed]
     },
+    prefer: (servers: readonly string[]): boolean => {
+      serverOrder = unique([...servers, ...serverOrder])
+      if (current !== null && servers.includes(current.server)) return false
+      // The server answers the open requests before it closes the session.
+      void current?.session.close()
+      current = null
+      return true
+    },
     close: async () => {
       clearTimeout(idleTimer)
       await current?.session.close()
@@ -267,8 +276,20 @@ export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader & ZooKe
     children: (path, signal) => read((session) => session.children(path, signal), signal),
   }
   const chrootReader = applyChroot(rootReader, chroot)
+  const sessionsByServer = new Map<string, typeof shared>()
   return {
     ...chrootReader,
+    onServer: (server) => {
+      const own = sessionsByServer.getOrInsertComputed(server, () =>
+        createSharedSession({ ...settings, servers: [server] }),
+      )
+      const reader: ZNodeReader = {
+        get: async (path, signal) => (await own.get(signal)).get(path, signal),
+        children: async (path, signal) => (await own.get(signal)).children(path, signal),
+      }
+      return applyChroot(reader, chrootReader.ensemble?.chroot ?? null)
+    },
+    preferServers: shared.prefer,
     // The deletion is never retried: a second one could remove the new controller that was elected after the first.
     deleteController: async (signal) => {
       await (await shared.get(signal)).delete(`${chrootReader.ensemble?.chroot ?? ''}${CONTROLLER_ZNODE}`, signal)
@@ -280,6 +301,8 @@ export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader & ZooKe
       )
       return new Map(await Promise.all(answers))
     },
-    close: () => shared.close(),
+    close: async () => {
+      await Promise.all([shared, ...sessionsByServer.values()].map((each) => each.close()))
+    },
   }
 }

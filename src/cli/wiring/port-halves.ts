@@ -106,7 +106,7 @@ export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader 
 })
 
 export const pickZooKeeperReader = (zookeeper: ZooKeeperReader): ZooKeeperReader =>
-  pick(zookeeper, ['get', 'children', 'ensemble', 'fourLetterWord', 'close'])
+  pick(zookeeper, ['get', 'children', 'ensemble', 'onServer', 'preferServers', 'fourLetterWord', 'close'])
 
 export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>
   pick(platform, [

@@ -191,6 +191,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
     [
       'stop-member',
       'stop-follower',
+      'stop-odd-member',
       'stop-foreign-member',
       'stop-empty-member',
       'stop-controllers',
@@ -209,6 +210,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
       'start-member',
       'start-member-again',
       'start-follower',
+      'start-odd-member',
       'start-controllers',
     ],
     {

@@ -28,6 +28,7 @@ import {
   joinTruncatedIds,
   joinTruncatedNames,
   passCheck,
+  skipCheck,
   unknownCheck,
 } from '../findings.ts'
 import { findUnreadWorkload, getZooKeeperView } from '../survey-views.ts'
@@ -42,6 +43,7 @@ import {
   listScaledAwayVoters,
 } from './identity.ts'
 import { refuseDuringMigration } from './migration.ts'
+import { describeSplit, findEnsembleSplit, refuseSplitRepair } from './split.ts'
 
 /** Whether a disk has the metadata. `unknown` means that it could not be read, not that it is empty. */
 type QuorumDiskState = 'intact' | 'unknown' | 'blank'
@@ -236,15 +238,23 @@ const checkAllServe = ({ members: nodes, hasQuorum, synced }: QuorumStatus): Che
  */
 export const checkQuorumHealth = (now: Survey): readonly HealthCheck[] => {
   const status = getQuorumStatus(now)
-  const outcome = status.known ? checkAllServe(status.value) : unknownCheck(status.why)
-  return [
+  const split = describeSplit(now)
+  const ofNodes = status.known ? checkAllServe(status.value) : unknownCheck(status.why)
+  const unread = getZooKeeperView(now)?.comparison?.unread ?? []
+  return compact([
     {
       id: 'quorum-members',
       title: 'Every node of the quorum serves, in sync with one leader',
-      ...outcome,
+      ...(split === null ? ofNodes : failCheck(split)),
       source: status.by,
     },
-  ]
+    unread.length > 0 && {
+      id: 'zookeeper-trees',
+      title: 'The ZooKeeper servers have the same znodes',
+      ...skipCheck(`the znodes of ${joinTruncated(unread)}, which kdr could not read`),
+      source: status.by,
+    },
+  ])
 }
 
 // The rest of this file decides which recovery a quorum needs, by the disks that still have the cluster's metadata. The
@@ -420,8 +430,8 @@ export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): Ste
   const quorum = status.value
   if (!hasFacts(now, 'members', 'coordination')) return explainUnread(now, 'members', 'coordination')
   const view = now.coordination.value
-  const migration = refuseDuringMigration(now)
-  if (migration !== null) return migration
+  const refusal = refuseDuringMigration(now) ?? refuseSplitRepair(now)
+  if (refusal !== null) return refusal
 
   const foreign = hasMetadataCopy ? findForeignEnsemble(now) : null
   if (foreign !== null) return classifyForeignEnsemble(now, quorum, foreign)
@@ -445,8 +455,12 @@ export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): Ste
       hint: adviseDoctor(),
     }
 
-  const notServing = quorum.members.filter(({ serves }) => serves !== true)
+  // The odd servers of a split have a repair of their own, after those of the broken nodes.
+  const split = findEnsembleSplit(now)
+  const notServing = quorum.members.filter(({ name, serves }) => serves !== true && !split?.odd.includes(name))
   const broken = sortForStart(now, notServing)
+  if (split !== null)
+    return { target: { kind: 'zookeeper', case: QUORUM_CASES.nodeDown, because: split.because, broken } }
   if (!quorum.hasQuorum) {
     const lost = classifyLostQuorum(quorum)
     return { target: { kind: quorum.kind, ...lost, because: describeExpiredControllers(now) ?? lost.because, broken } }

@@ -12,6 +12,7 @@ import { isKnownAs, listKnownValues, valueForDisplay, valueOrSafeChoice } from '
 import type { ClusterNode, NodeVolume, WaitingCode } from '../../model/node.ts'
 import type { Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
+import { SERVER_LIST_ADVICE, wouldRunStandalone } from '../quorum/split.ts'
 import { listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
 import { findLastingObstacle, type StartObstacle } from './pod-obstacles.ts'
 import { findSharedIdObstacle } from './shared-id.ts'
@@ -126,13 +127,20 @@ const findMyidObstacle = (now: Survey, node: ClusterNode): StartObstacle | null 
   return { kind: 'no-identity', because: `${path} is missing`, cure, by: node.id.by }
 }
 
+const findStandaloneObstacle = (now: Survey, node: ClusterNode): StartObstacle | null => {
+  if (node.configured === undefined || !wouldRunStandalone(now, node)) return null
+  const { by } = node.configured
+  const because = `its settings (${by}) name no other server, so it would run standalone and split ZooKeeper`
+  return { kind: 'fatal-start-up', because, cure: `${SERVER_LIST_ADVICE}, then run this again`, by }
+}
+
 /** A recovery may replace a volume that keeps a pod from starting, so that is no reason to refuse it. */
 const findPodObstacle = (now: Survey, node: ClusterNode): StartObstacle | null => {
   const obstacle = findLastingObstacle(now, node)
   return obstacle?.kind === 'volume' ? null : obstacle
 }
 
-/** Returns why a node that does not run would exit at its start, or null if kdr sees no such reason. */
+/** Returns why a node that does not run would exit or do harm at its start, or null if kdr sees no such reason. */
 export const findStartObstacle = (now: Survey, node: ClusterNode): StartObstacle | null =>
   isKnownAs(node.state, 'stopped') || isKnownAs(node.state, 'pending')
     ? (findKraftObstacle(now, node) ??
@@ -141,5 +149,6 @@ export const findStartObstacle = (now: Survey, node: ClusterNode): StartObstacle
       findPodObstacle(now, node) ??
       findDiskObstacle(node) ??
       findSubfolderObstacle(node) ??
+      findStandaloneObstacle(now, node) ??
       findMyidObstacle(now, node))
     : null

@@ -104,7 +104,7 @@ const wireKeptVolumes = (
     before: () => null,
     thresholds,
     extraChecks: checkQuorumHealth,
-    extraAspects: ['contents'] as const,
+    extraAspects: ['contents', 'zookeeper-trees'] as const,
     loss,
   }
 

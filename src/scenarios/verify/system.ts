@@ -16,6 +16,7 @@ import {
   unknownCheck,
 } from '../../judgement/findings.ts'
 import { checkClusterHealth, checkNodeHealth } from '../../judgement/health.ts'
+import { describeSplit } from '../../judgement/quorum/split.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import { applySoftDeletes, getRegistryView } from '../../judgement/schema-registry.ts'
@@ -111,9 +112,10 @@ const requireEveryBroker = (now: Survey, check: HealthCheck): HealthCheck => {
   return { ...check, ...failCheck(`no canary record came back through ${nameBrokers(untestedBrokers)}`) }
 }
 
-/** Fails the quorum check if a node runs but takes no part in the quorum. The next failure would end the quorum. */
+/** Fails the quorum check for a split, or if a node runs but takes no part. The next failure would end the quorum. */
 const requireEveryVoter = (now: Survey, check: HealthCheck): HealthCheck => {
-  const quorum = getQuorumStatus(now)
+  const [quorum, split] = [getQuorumStatus(now), describeSplit(now)]
+  if (check.id === 'quorum' && split !== null) return { ...check, ...failCheck(split) }
   if (check.id !== 'quorum' || check.result !== 'PASS' || !quorum.known) return check
   const idle = quorum.value.members
     .filter(({ state, serves }) => state === 'running' && serves === false)

@@ -65,7 +65,7 @@ import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { DrilledScenario } from '../shared/scenario.ts'
-import { expiredControllersRule, leaderlessQuorumRule } from './leaderless.ts'
+import { expiredControllersRule, leaderlessQuorumRule, splitEnsembleRule } from './leaderless.ts'
 import { QUORUM_STEPS } from './steps.ts'
 
 /** Returns the cluster.id that ZooKeeper has, or else the one that the brokers report. */
@@ -410,6 +410,7 @@ export const zookeeperScenario: DrilledScenario = {
   ],
   diagnosis: {
     rules: [
+      splitEnsembleRule,
       clusterIdChangedRule,
       metadataLostRule,
       expiredControllersRule,

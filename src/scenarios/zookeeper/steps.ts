@@ -27,6 +27,7 @@ export const QUORUM_STEPS = [
   step('repair-quorum', 'Repair the quorum', RESTORE, (t) => [
     t.repairByCase,
     t.repairExitedNodes,
+    t.repairOddServers,
     t.replaceVoters,
     t.restartFollowers,
   ]),

@@ -30,6 +30,7 @@ import { compareLeaderEpochs, recordLeaderEpochs } from '../../steps/quorum/epoc
 import { captureQuorumEvidence } from '../../steps/quorum/evidence.ts'
 import { stopExpiredNodes } from '../../steps/quorum/expired-certificates.ts'
 import { identifyFailedQuorum } from '../../steps/quorum/failed-quorum.ts'
+import { repairOddServers } from '../../steps/quorum/odd-servers.ts'
 import { rebuildKraftQuorum } from '../../steps/quorum/rebuild-quorum.ts'
 import { waitForQuorum } from '../../steps/quorum/repair-node.ts'
 import { replaceStalledController } from '../../steps/quorum/replace-controller.ts'
@@ -72,6 +73,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
 
     repairByCase: { ...decisions.repairByCase, watch: QUORUM_DEAD_END_WATCH },
     repairExitedNodes: { ...repairExitedNodes(inputs), watch: QUORUM_DEAD_END_WATCH },
+    repairOddServers: repairOddServers(inputs),
     replaceVoters: replaceVotersOfLostDisks(inputs),
     restartFollowers: restartSwappedFollowers(inputs),
 
@@ -179,6 +181,7 @@ const declareQuorumDecisions = (
     loss: withStoredWitnesses(loss, disks, sources),
     thresholds,
     extraChecks: checkQuorumHealth,
+    extraAspects: ['zookeeper-trees'] as const,
   }
   const watchedNodes = {
     brokers: () => outage.valueOrNull()?.dead.map(({ broker }) => broker) ?? null,

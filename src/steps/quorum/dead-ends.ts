@@ -1,6 +1,7 @@
 // Ends the waits of a quorum's repair once its nodes run, but will not find each other.
 import type { FailureWatch, WatchedFailure } from '../../engine/step.ts'
 import { findLeaderlessQuorum, findMisaddressedNode } from '../../judgement/quorum/leaderless.ts'
+import { findSplitWithoutQuorum } from '../../judgement/quorum/split.ts'
 import type { Survey } from '../../model/survey.ts'
 import { seconds } from '../../units.ts'
 
@@ -8,7 +9,8 @@ import { seconds } from '../../units.ts'
 const ELECTION_GRACE_MS = seconds(30)
 
 export const findQuorumDeadEnd = (now: Survey, includesSingleNodes = true): WatchedFailure | null => {
-  const found = findLeaderlessQuorum(now) ?? (includesSingleNodes ? findMisaddressedNode(now) : null)
+  const found =
+    findSplitWithoutQuorum(now) ?? findLeaderlessQuorum(now) ?? (includesSingleNodes ? findMisaddressedNode(now) : null)
   return found && { fatalReason: found.because, repair: found.cure, grace: ELECTION_GRACE_MS }
 }
 

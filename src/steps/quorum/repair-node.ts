@@ -24,6 +24,7 @@ import { adviseOnAddressSwap, needsHeadStart } from '../../judgement/quorum/addr
 import { findBrokersClusterId, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { listEmptyServersAhead } from '../../judgement/quorum/pod-order.ts'
 import { findQuorumRepair, findVoterObstacle, refuseVoterStarts } from '../../judgement/quorum/repairs.ts'
+import { findSplitWithoutQuorum } from '../../judgement/quorum/split.ts'
 import {
   formatQuorumName,
   getQuorumStatus,
@@ -35,7 +36,7 @@ import {
 import { findVoterRepairQuestion, type RepairQuestion } from '../../judgement/starts/cures.ts'
 import { awaitNodes } from '../../judgement/starts/outlook.ts'
 import { formatManualRepair } from '../../judgement/starts/pod-obstacles.ts'
-import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { findLoggedDamage, getZooKeeperView, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
@@ -177,6 +178,10 @@ const checkFirstStart = (now: Survey, inputs: QuorumNodeInputs): StepProgress =>
 const describeVotelessNode = (name: string): string =>
   `${name} has no vote: an old scale-down left its volume claim behind`
 
+/** Whether a ZooKeeper server runs standalone. No wait and no plain restart helps it (see odd-servers.ts). */
+export const isSplitOff = (now: Survey, name: string): boolean =>
+  getZooKeeperView(now)?.servers.some((server) => server.member === name && server.isSplitOff) === true
+
 /** Returns the progress of a node that should take part in the quorum, or at least wait for the other nodes. */
 const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   const observed = observeNode(now, name)
@@ -188,6 +193,8 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
     const line = getLastLogSignal(observed.node)
     return { state: 'not-started', detail: `${name} does not run${line === undefined ? '' : `: ${line}`}` }
   }
+
+  if (isSplitOff(now, name)) return { state: 'done', detail: `${name} runs standalone`, warning: 'followed-up' }
 
   const { hasQuorum, members, majority } = quorum.value
   if (isQuorumNodeBack(quorum.value, name)) {
@@ -257,6 +264,8 @@ const findEnsembleObstacle = (
 ): StepResolution<never> | null => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known) return { unknown: `the quorum could not be read: ${quorum.why}` }
+  const split = findSplitWithoutQuorum(now)
+  if (split !== null) return { blocked: split.because, hint: split.cure }
 
   const { case: planned, broken } = failedQuorum.value()
   const empty = quorum.value.members.filter(({ disk }) => disk === 'blank')
@@ -351,11 +360,11 @@ const describeNodeStart = (target: QuorumStartTarget) => {
 
 /**
  * Builds the step that starts a node. Use the id `start-member-again` for a second start, after the node has exited and
- * was repaired, and `start-follower` for a controller that kdr has stopped although it worked.
+ * was repaired. `start-follower` and `start-odd-member` are for nodes that kdr has stopped although they worked.
  */
 export const startQuorumNode = (
   inputs: QuorumNodeInputs,
-  id: 'start-member' | 'start-member-again' | 'start-follower' = 'start-member',
+  id: 'start-member' | 'start-member-again' | 'start-follower' | 'start-odd-member' = 'start-member',
 ): Step => {
   /**
    * Whether this kdr process has tried to start the node. A failed start before a resume does not count, because the
@@ -493,6 +502,7 @@ const reconnectQuorumNode = (inputs: QuorumNodeInputs): Step =>
 /** Whether the node runs but takes no part in the quorum: it is frozen, or the quorum has left it behind. */
 const isOutOfQuorum = (now: Survey, node: ClusterNode): boolean => {
   if (getNodeState(node) === 'paused' || isSilentController(now, node)) return true
+  if (isSplitOff(now, node.name)) return false
   const quorum = getQuorumStatus(now)
   if (!quorum.known || quorum.value.hasQuorum !== true || getNodeState(node) !== 'running') return false
 

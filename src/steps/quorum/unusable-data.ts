@@ -4,6 +4,7 @@
 // `version-2` is the folder in which ZooKeeper keeps its snapshots and transaction logs.
 
 import { compact } from '../../collections.ts'
+import type { NoOptionalFields } from '../../engine/journal-values.ts'
 import {
   act,
   forEach,
@@ -253,26 +254,23 @@ const MOVE_DATA_ASIDE_ACTION: Pick<WriteStepSpec<{ readonly member: string }>, '
     withVolumesChanged(now, member, (volume) => ({ ...volume, state: known('blank', 'projected') })),
 }
 
-const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
-  act<CorruptDataTarget>({
-    id: 'set-data-aside',
-    title: 'Move the unreadable data of the node aside',
-    why:
-      'A node exits at every start if its transaction log is truncated. ' +
-      'The leader sends all data again to a node without data.',
+/** Builds a step that empties a stopped ZooKeeper server while the others have a quorum. `explain` gives the reason. */
+export const buildMoveAsideStep = <T extends QuorumGuardTarget>(
+  spec: Pick<WriteStepSpec<T>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & {
+    readonly explain: (target: T) => string
+  } & NoOptionalFields<T>,
+): Step =>
+  act<T>({
+    ...spec,
     effect: 'change',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(15) },
-    guards: [...quorumStartGuards(), quorumWithoutNodeGuard],
-    resolve: async (world) =>
-      nodeInputs.failedQuorum.value().kind === 'zookeeper'
-        ? resolveCorruptData(await surveyAfterElection(world, nodeInputs.member), nodeInputs)
-        : { nothing: 'the check of its files repairs a controller' },
-    preview: ({ member, line }) => ({
-      sentence: `move version-2 of ${member} aside, because ${member} cannot read it: ${line}`,
+    guards: [...quorumStartGuards(), quorumWithoutNodeGuard, ...spec.guards],
+    preview: (target) => ({
+      sentence: `move version-2 of ${target.member} aside, because ${spec.explain(target)}`,
       changes: [
         'nothing is deleted: the old version-2 stays as version-2.kept-1',
-        `${member} copies all data from the leader when it starts`,
+        `${target.member} copies all data from the leader when it starts`,
       ],
     }),
     ...MOVE_DATA_ASIDE_ACTION,
@@ -282,8 +280,23 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
         return { state: 'unknown', detail: `the disk of ${member} was not seen` }
       return quorumNode.disk === 'blank' || quorumNode.state !== 'stopped'
         ? { state: 'done', detail: `the old version-2 of ${member} is kept next to the new one` }
-        : { state: 'not-started', detail: `${member} still has the data that it cannot read` }
+        : { state: 'not-started', detail: `${member} still has its old data` }
     },
+  })
+
+const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
+  buildMoveAsideStep<CorruptDataTarget>({
+    id: 'set-data-aside',
+    title: 'Move the unreadable data of the node aside',
+    why:
+      'A node exits at every start if its transaction log is truncated. ' +
+      'The leader sends all data again to a node without data.',
+    guards: [],
+    resolve: async (world) =>
+      nodeInputs.failedQuorum.value().kind === 'zookeeper'
+        ? resolveCorruptData(await surveyAfterElection(world, nodeInputs.member), nodeInputs)
+        : { nothing: 'the check of its files repairs a controller' },
+    explain: ({ member, line }) => `${member} cannot read it: ${line}`,
   })
 
 /**
@@ -379,7 +392,7 @@ const foreignEnsembleGuard: Guard<NodeTarget> = defineGuard({
   },
 })
 
-const nodeStoppedGuard: Guard<NodeTarget> = defineGuard({
+export const nodeStoppedGuard: Guard<NodeTarget> = defineGuard({
   name: 'CLUSTER',
   needs: [],
   check: (now, { member }) => {

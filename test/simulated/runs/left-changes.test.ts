@@ -33,7 +33,7 @@ const REPAIRS = `
   replay-schemas replay-stranded reset-early-groups restart-operator restore-acls restore-broker-settings
   restore-client-settings restore-last-acls restore-quotas restore-schemas restore-unknown-configs
   restore-users seed-mirror seed-outgoing-mirror set-data-aside
-  set-groups set-offsets set-old-disks-aside start-empty start-on-kept-volumes start-other-services written-commit-groups
+  set-groups set-odd-data-aside set-offsets set-old-disks-aside start-empty start-on-kept-volumes start-other-services written-commit-groups
   written-delete-returned-filler written-restore-unknown-configs
 `
   .trim()

@@ -75,6 +75,8 @@ const zooKeeper = (
         root = found
       },
     },
+    onServer: () => all,
+    preferServers: () => false,
     close: async () => {},
   }
 }

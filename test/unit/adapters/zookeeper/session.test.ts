@@ -50,6 +50,23 @@ const zooKeeper = (answer: (xid: number, op: number, socket: Socket) => void) =>
 }
 const good = zooKeeper((xid, op, socket) => socket.write(reply(xid, 0, op === 4 ? DATA : '')))
 
+describe('servers with different znodes', () => {
+  const empty = zooKeeper((xid, op, socket) => socket.write(reply(xid, op === 4 ? -101 : 0)))
+
+  it('are read one by one, and through the preferred one', async () => {
+    const [odd, right] = [await serve(empty), await serve(good)]
+    const zk = reader([odd, right], 10_000)
+    expect(await zk.onServer(odd).get('/a', NO_ABORT)).toBeNull()
+    expect(await zk.onServer(right).get('/a', NO_ABORT)).not.toBeNull()
+    expect(zk.preferServers([odd])).toBe(true)
+    expect(await zk.get('/a', NO_ABORT)).toBeNull()
+    expect(zk.preferServers([right])).toBe(true)
+    expect(await zk.get('/a', NO_ABORT)).not.toBeNull()
+    expect(zk.preferServers([right])).toBe(false)
+    await zk.close()
+  })
+})
+
 describe('finding a usable ZooKeeper server', () => {
   it('skips a closed port, a server that closes the connection and a server that does not respond', async () => {
     const zk = reader(

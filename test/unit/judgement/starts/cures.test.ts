@@ -5,8 +5,8 @@ import { findLeaderlessQuorum, findMisaddressedNode } from '../../../../src/judg
 import { findStartObstacle } from '../../../../src/judgement/starts/obstacles.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { classifyKafkaDirs } from '../../../../src/model/disks.ts'
-import { unknownBecause } from '../../../../src/model/known.ts'
-import type { ClusterNode, PlatformKind } from '../../../../src/model/node.ts'
+import { mapKnown, unknownBecause } from '../../../../src/model/known.ts'
+import type { ClusterNode, NodeSettings, PlatformKind } from '../../../../src/model/node.ts'
 import { findNodeByName, type Survey } from '../../../../src/model/survey.ts'
 import {
   asKnown,
@@ -41,6 +41,14 @@ it.each([
   expect(findObstacle(changeNode(down, name, { waiting }), name)?.because).toBe('its port is in use')
 })
 
+const withoutNodes = (survey: Survey, ...names: readonly string[]): Survey => ({
+  ...survey,
+  members: mapKnown(survey.members, (all) => all.filter(({ name }) => !names.includes(name))),
+  coordination: mapKnown(survey.coordination, (view) =>
+    view.kind === 'kraft' ? view : { ...view, servers: view.servers.filter(({ member }) => !names.includes(member)) },
+  ),
+})
+
 describe('an empty ZooKeeper disk without myid', () => {
   const SERVERS = 'server.11=a:2888:3888 server.12=b:2888:3888 server.13=c:2888:3888'
   const build = (platform: PlatformKind, servers = SERVERS): Survey => {
@@ -59,7 +67,40 @@ describe('an empty ZooKeeper disk without myid', () => {
 
   it('is no obstacle in a container, whose image writes the file, nor for a standalone server', () => {
     expect(findObstacle(build('docker'), 'zk2')).toBeNull()
-    expect(findObstacle(build('process', ''), 'zk2')).toBeNull()
+    expect(findObstacle(withoutNodes(build('process', ''), 'zk1', 'zk3'), 'zk2')).toBeNull()
+  })
+})
+
+describe('a ZooKeeper server without a list of the others', () => {
+  const LIST = { servers: 'a:2888:3888;b:2888:3888;c:2888:3888' }
+  const build = (platform: PlatformKind, own: NodeSettings | null, ofPeers: NodeSettings = own ?? {}): Survey => {
+    const survey = changeNodes(makeHealthySurvey(), ['zk1', 'zk3'], { configured: asKnown(ofPeers) })
+    const node = { ...STOPPED, configured: own === null ? UNKNOWN_VALUE : asKnown(own) }
+    return { ...changeNode(survey, 'zk2', node), target: { ...survey.target, platform } }
+  }
+
+  it.each([
+    ['every file has lost the list', build('process', {})],
+    ['its file names only itself', build('hosts', { servers: 'server.2=b:2888:3888;2181' }, LIST)],
+    ['only the other containers have the variable', build('docker', {}, LIST)],
+  ])('may not start if %s', (_, survey) => {
+    expect(findObstacle(survey, 'zk2')).toMatchObject({
+      because: expect.stringContaining('would run standalone'),
+      cure: expect.stringContaining('server.N'),
+    })
+  })
+
+  it.each([
+    ['the list is dynamic', build('hosts', { dynamicConfigFile: '/etc/zoo.cfg.dynamic' }, LIST)],
+    ['its settings are unreadable', build('process', null, LIST)],
+    ['the image of every container generates the list', build('docker', {})],
+    ['the chart generates the list', build('kubernetes', {})],
+    ['the variable is a placeholder', build('kubernetes', { servers: '$(SERVERS)' }, LIST)],
+    ['the variable is a count', build('docker', { servers: '3' }, LIST)],
+    ['a script completes the list', build('docker', { servers: 'server.2=b:2888:3888 $OTHERS' }, LIST)],
+    ['it is the only server', withoutNodes(build('process', {}), 'zk1', 'zk3')],
+  ])('may start if %s', (_, survey) => {
+    expect(findObstacle(survey, 'zk2')).toBeNull()
   })
 })
 

@@ -26,6 +26,7 @@ import {
   manyZnodes,
   starvedBroker,
 } from './growth.ts'
+import { returningZooKeeper, stallingVolume } from './passing.ts'
 
 const UNUSED = toAddress(PORTS.unused(1))
 const advertise = (client: string, internal: string): string => `CLIENT://${client},INTERNAL://${internal}`
@@ -175,6 +176,8 @@ export const GROWTH = [
   leakToZooKeeper('zk-1'),
 ]
 
+export const PASSING = [returningZooKeeper('zk-1'), stallingVolume('zk-1'), stallingVolume('kraft-1')]
+
 const toRank = ({ shape, title }: Change): string => createHash('sha256').update(`${shape} ${title}`).digest('hex')
 
 /** Seed 1 is the first. A new change moves the seeds after it, so quote a seed together with its title. */
@@ -186,6 +189,7 @@ export const CHANGES: readonly Change[] = [
   TAKEN_PORTS,
   INCIDENTS,
   GROWTH,
+  PASSING,
 ]
   .flat()
   .sort((a, b) => (toRank(a) < toRank(b) ? -1 : 1))

@@ -152,6 +152,16 @@ def fill_customers():
         raise TimeoutError("no acknowledgement")
 
 
+def fill_countries():
+    """No client writes to this topic again."""
+    create_topic("countries", len(PARTITIONS))
+    producer = open_client(Producer, {})
+    for partition in [*PARTITIONS] * 5:
+        send(producer, "countries", partition)
+    if producer.flush(TIMEOUT):
+        raise TimeoutError("no acknowledgement")
+
+
 def grow_topic(partitions, megabytes):
     config = {"min.insync.replicas": "1", "segment.bytes": str(2**20)}
     topic = NewTopic("clicks", partitions, replica_assignment=[[1]] * partitions, config=config)
@@ -217,7 +227,10 @@ lagging, working = [], []
 if REQUEST["action"] == "configure":
     failed = attempt({"configure": (configure, *REQUEST["setting"])})
 elif REQUEST["action"] == "create-topics":
-    failed = attempt({name: (create_topic, name, len(PARTITIONS)) for name in ("orders", "payments")})
+    tasks = {name: (create_topic, name, len(PARTITIONS)) for name in ("orders", "payments")}
+    failed = attempt({**tasks, "countries": (fill_countries,)})
+elif REQUEST["action"] == "read-topics":
+    failed = attempt({name: (read_all, name) for name in REQUEST["topics"]})
 elif REQUEST["action"] == "fill-customers":
     failed = attempt({"fill": (fill_customers,)})
 elif REQUEST["action"] == "grow-topic":

@@ -16,6 +16,7 @@ export type ClientRequest = { readonly timeoutSeconds?: number } & (
   | { readonly action: 'grow-topic'; readonly partitions: number; readonly megabytes: number }
   /** Reads the records that are left once retention and compaction have run. */
   | { readonly action: 'read-kept'; readonly mayConfigure: boolean }
+  | { readonly action: 'read-topics'; readonly topics: readonly string[] }
   | { readonly action: 'work'; readonly waitsForReplicas: boolean; readonly only?: readonly string[] }
   | {
       readonly action: 'configure'

@@ -228,7 +228,7 @@ const waitForStarts = (nodes: readonly ProcessNode[], timeout: Millis): Promise<
   return pollUntilTrue(haveSettled, { every: 500, timeout })
 }
 
-const startNodes = async (nodes: readonly ProcessNode[], timeout: Millis): Promise<void> => {
+export const startNodes = async (nodes: readonly ProcessNode[], timeout: Millis): Promise<void> => {
   const start = (node: ProcessNode) =>
     startNodeProcess(node, { name: node.name, uid: null }, NO_ABORT).catch(onCode(null, 'start-failed'))
   await Promise.all(nodes.map(start))
@@ -236,7 +236,7 @@ const startNodes = async (nodes: readonly ProcessNode[], timeout: Millis): Promi
 }
 
 /** A node that has not ended after `grace` is killed. */
-const stopNodes = async (nodes: readonly ProcessNode[], grace: Millis): Promise<void> => {
+export const stopNodes = async (nodes: readonly ProcessNode[], grace: Millis): Promise<void> => {
   const stop = async (node: ProcessNode) => {
     const uid = (await readNodeProcess(node))?.uid ?? null
     await stopNodeProcess(node, { name: node.name, uid }, grace, NO_ABORT).catch(onCode(null, 'member-changed'))

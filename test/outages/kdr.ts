@@ -7,6 +7,7 @@ import { CLUSTER_NAME, type PlayedCluster } from './played-cluster.ts'
 
 /** It ends a command that keeps journalling without getting anywhere. */
 const COMMAND_TIMEOUT_MS = minutes(10)
+const STOP_GRACE_MS = seconds(30)
 const GRANTS = ['--non-interactive', '--allow', 'restart,change,stop,delete', '--confirm', CLUSTER_NAME]
 
 export interface Play<Cluster extends PlayedCluster = PlayedCluster> {
@@ -19,6 +20,8 @@ export interface Play<Cluster extends PlayedCluster = PlayedCluster> {
   readonly patience: Millis
   /** Whether the team's monitoring looks at the outage before the operator does. */
   readonly isMonitored: boolean
+  /** The monitoring has a machine of its own, which reaches only the brokers. */
+  readonly lacksZooKeeper?: boolean
   log(text: string): void
 }
 
@@ -37,7 +40,7 @@ const countDeadlines = (cluster: PlayedCluster): number =>
     .flatMap((file) => readFileSync(file, 'utf8').split('\n'))
     .filter((line) => line.includes('"type":"step.failed"') && line.includes('"kind":"deadline"')).length
 
-/** `signal` interrupts a program that runs without an end. Any other has a timeout. */
+/** `signal` ends a program as its scheduler would. A program without one has a timeout. */
 const runProgram = (play: Play, title: string, [program = '', ...args]: string[], signal?: AbortSignal) =>
   new Promise<Output>((resolve) => {
     const { cluster, patience, log } = play
@@ -56,7 +59,10 @@ const runProgram = (play: Play, title: string, [program = '', ...args]: string[]
       // As with Ctrl-C, the second signal ends a step that the first has let finish.
       if (!signal && Date.now() - Math.max(began, ...changes) > patience) child.kill()
     }, seconds(5))
-    signal?.addEventListener('abort', () => child.kill('SIGKILL'))
+    signal?.addEventListener('abort', () => {
+      child.kill()
+      setTimeout(() => child.kill('SIGKILL'), STOP_GRACE_MS).unref()
+    })
     child.stdin?.end()
   })
 

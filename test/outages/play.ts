@@ -2,9 +2,10 @@
 import { compact } from '../../src/collections.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { IncidentLedger } from '../chaos/ledger.ts'
+import { AFTER_SIGN_MS, FIRST_RETRY_MS, judgeAftermath } from './aftermath.ts'
 import { type ClientAnswer, runClients } from './clients.ts'
 import { changesCluster, type Play, runKdr, runShellLine } from './kdr.ts'
-import { startMonitoring } from './monitoring.ts'
+import { type Monitoring, startMonitoring } from './monitoring.ts'
 import { CLUSTER_NAME, type MadeChange, type PlayedChange, type PlayedCluster } from './played-cluster.ts'
 import { listPrintedCommands, namesLoss, type PrintedCommand } from './printed-commands.ts'
 
@@ -236,57 +237,99 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
   return { ...state, isCutShort: false, story, harms }
 }
 
-/** Makes the change, and lets the team look at the outage. Returns it, and a client that has failed only since. */
-const breakAndLook = async <Cluster extends PlayedCluster>(
+/** The monitoring starts before a live change. Otherwise it starts when it is first needed. */
+type GetMonitoring = () => Promise<Monitoring>
+
+const expectWhole = async (judge: Judge, when: string): Promise<void> => {
+  const broken = await judge.listBroken()
+  if (broken.length > 0) throw new Error(`broken ${when} the change: ${broken.join('; ')}`)
+}
+
+/** The team looks at the outage, and then an operator ends it. */
+const playRepair = async <Cluster extends PlayedCluster>(
   change: PlayedChange<Cluster>,
   play: Play<Cluster>,
   judge: Judge,
-) => {
-  const { cluster } = play
-  await change.prepare?.(cluster)
-  if (change.isLive) {
-    await cluster.start(minutes(5))
-    const broken = await judge.listBroken()
-    if (broken.length > 0) throw new Error(`broken before the change: ${broken.join('; ')}`)
+  getMonitoring: GetMonitoring,
+): Promise<PlayResult> => {
+  const made = await change.make(play.cluster)
+  if (!change.isLive) await play.cluster.start(START_TIMEOUT_MS)
+  const outage = [...(await judge.listBroken()), ...((await made.runWrongClient?.()) ?? [])]
+  judge.handOver()
+  if (outage.length === 0) return { outcome: 'harmless', failures: [], outage, story: [] }
+  if (play.isMonitored && judge.listWorking().length > 0) {
+    await (await getMonitoring()).look()
+    const victim = change.isErratic ? undefined : await judge.findNewFailure()
+    if (victim !== undefined)
+      return { outcome: 'wrong', failures: [`looking has stopped a client (${victim})`], outage, story: [] }
   }
-  let monitoring = change.isLive && play.isMonitored ? await startMonitoring(play) : undefined
-  try {
-    await monitoring?.waitForBackup()
-    play.log('the change is made')
-    const made = await change.make(cluster)
-    if (!change.isLive) await cluster.start(START_TIMEOUT_MS)
-    const outage = [...(await judge.listBroken()), ...((await made.runWrongClient?.()) ?? [])]
-    judge.handOver()
-    if (!play.isMonitored || outage.length === 0 || judge.listWorking().length === 0) return { made, outage }
 
-    monitoring ??= await startMonitoring(play)
-    await monitoring.look()
-    return { made, outage, victim: change.isErratic ? undefined : await judge.findNewFailure() }
+  // The broker's log shows only recent refusals.
+  await made.runWrongClient?.()
+  const { isWhole, isUndone, hasActed, saidHealthy, isCutShort, story, harms } = await followAdvice(play, judge, made)
+  const lost = judge.countLost()
+  // The last round of the clients has written records and created a topic, so every sign of the end is there.
+  const after = isWhole && play.isMonitored ? await judgeAftermath(await getMonitoring(), AFTER_SIGN_MS) : undefined
+  const failures = compact([
+    saidHealthy && 'healthy while a client fails',
+    !isWhole && !isCutShort && (isUndone ? 'Next does not heal after the undo' : 'neither healed nor named'),
+    lost > 0 && `${lost} records lost that a disk had`,
+    ...harms,
+    ...(after?.failures ?? []),
+  ])
+  const told = { failures, outage, story: compact([...story, after?.story]) }
+  if (failures.length > 0) return { outcome: 'wrong', ...told }
+  return { outcome: hasActed ? 'right' : 'harmless', ...told }
+}
+
+/** Only the scheduled jobs meet the outage. Afterwards the clients only write, which changes no metadata. */
+const playPassingOutage = async <Cluster extends PlayedCluster>(
+  change: PlayedChange<Cluster>,
+  play: Play<Cluster>,
+  judge: Judge,
+  monitoring: Monitoring,
+): Promise<PlayResult> => {
+  const began = Date.now()
+  const made = await change.make(play.cluster)
+  try {
+    await monitoring.runBackupJobs()
   } finally {
-    await monitoring?.stop()
+    await made.undo()
   }
+  play.log('the outage has passed')
+  const write = { action: 'work', waitsForReplicas: false, only: ['write'], timeoutSeconds: 60 } as const
+  const [failure] = (await runClients(play.cluster, write)).failed
+  if (failure !== undefined) throw new Error(`broken after the change: ${failure}`)
+
+  const seesSign = change.passingSign === 'growth' || !play.lacksZooKeeper
+  const untilNextTry = seesSign ? 0 : Math.max(0, began + FIRST_RETRY_MS - Date.now())
+  const { failures, story } = await judgeAftermath(monitoring, untilNextTry + AFTER_SIGN_MS)
+  await expectWhole(judge, 'after')
+  return { outcome: failures.length > 0 ? 'wrong' : 'right', failures, outage: [], story: [story] }
 }
 
 export const playChange = async <Cluster extends PlayedCluster>(
   change: PlayedChange<Cluster>,
   play: Play<Cluster>,
 ): Promise<PlayResult> => {
+  if (change.passingSign !== undefined && !play.isMonitored) throw new Error('only the monitoring meets this outage')
   const judge = openJudge(play)
-  const { made, outage, victim } = await breakAndLook(change, play, judge)
-  if (outage.length === 0) return { outcome: 'harmless', failures: [], outage, story: [] }
-  if (victim !== undefined)
-    return { outcome: 'wrong', failures: [`looking has stopped a client (${victim})`], outage, story: [] }
-
-  // The broker's log shows only recent refusals.
-  await made.runWrongClient?.()
-  const { isWhole, isUndone, hasActed, saidHealthy, isCutShort, story, harms } = await followAdvice(play, judge, made)
-  const lost = judge.countLost()
-  const failures = compact([
-    saidHealthy && 'healthy while a client fails',
-    !isWhole && !isCutShort && (isUndone ? 'Next does not heal after the undo' : 'neither healed nor named'),
-    lost > 0 && `${lost} records lost that a disk had`,
-    ...harms,
-  ])
-  if (failures.length > 0) return { outcome: 'wrong', failures, outage, story }
-  return { outcome: hasActed ? 'right' : 'harmless', failures, outage, story }
+  let monitoring: Monitoring | undefined
+  const getMonitoring = async () => {
+    monitoring ??= await startMonitoring(play)
+    return monitoring
+  }
+  await change.prepare?.(play.cluster)
+  try {
+    if (change.isLive) {
+      await play.cluster.start(minutes(5))
+      await expectWhole(judge, 'before')
+      if (play.isMonitored) await (await getMonitoring()).waitForFirstBackup()
+    }
+    play.log('the change is made')
+    if (change.passingSign === undefined) return await playRepair(change, play, judge, getMonitoring)
+    return await playPassingOutage(change, play, judge, await getMonitoring())
+  } finally {
+    await monitoring?.stop()
+  }
 }

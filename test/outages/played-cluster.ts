@@ -50,7 +50,7 @@ export interface MadeChange {
   runWrongClient?(): Promise<readonly string[]>
   /** What the platform does next, whatever kdr has done. It happens after the first recovery. */
   goOn?(): Promise<void>
-  /** It starts and restarts no process. */
+  /** It starts and restarts no process, unless the outage is a passing one. */
   undo(): unknown
   /** Restarts the node whose settings were changed, because it keeps the wrong ones. False: it does not run. */
   restart?(): Promise<boolean>
@@ -62,6 +62,11 @@ export interface PlayedChange<Cluster> {
   readonly isLive?: boolean
   /** Clients fail by chance under it, so one that has worked and then fails is not blamed on kdr's looking. */
   readonly isErratic?: boolean
+  /**
+   * Set for a passing outage, which ends before an operator looks. It names the only sign of that end: a session with
+   * ZooKeeper, or a log that grows.
+   */
+  readonly passingSign?: 'session' | 'growth'
   /** Sets up what a live change needs, before the nodes start. */
   prepare?(cluster: Cluster): unknown
   make(cluster: Cluster): MadeChange | Promise<MadeChange>

@@ -6,7 +6,7 @@ import { parseArgs } from 'node:util'
 import { compact } from '../../src/collections.ts'
 import { errorMessage } from '../../src/errors.ts'
 import { seconds } from '../../src/units.ts'
-import { CHANGES, CONTROLS, GROWTH } from './catalogue.ts'
+import { CHANGES, CONTROLS, GROWTH, PASSING } from './catalogue.ts'
 import type { Change } from './changes.ts'
 import { claimSweepPorts, copyCluster } from './cluster.ts'
 import type { Incident } from './kubernetes/changes.ts'
@@ -22,6 +22,7 @@ const { values: options, positionals } = parseArgs({
     kdr: { type: 'string', default: path.join(import.meta.dirname, '../..') },
     out: { type: 'string', default: '.cache/outages' },
     unmonitored: { type: 'boolean' },
+    'without-zookeeper': { type: 'boolean' },
     jobs: { type: 'string', default: '1' },
     patience: { type: 'string', default: '150' },
     timeout: { type: 'string' },
@@ -63,7 +64,8 @@ const playOn = async <Cluster extends PlayedCluster>(
   const cluster = await createCluster(realpathSync(mkdtempSync(path.join(tmpdir(), 'kdr-outage-'))))
   try {
     const flags = options.timeout === undefined ? [] : ['--timeout', options.timeout]
-    const result = await playChange(change, { cluster, checkout: options.kdr, flags, patience, isMonitored, log })
+    const monitoring = { isMonitored, lacksZooKeeper: options['without-zookeeper'] ?? false }
+    const result = await playChange(change, { cluster, checkout: options.kdr, flags, patience, ...monitoring, log })
     log(formatResult(result))
     return result
   } finally {
@@ -93,6 +95,11 @@ const selectIncident = ([name, incident]: readonly [string, Incident]): Selected
   play: () => playOn(name, { ...incident, isLive: true }, (folder) => planPodCluster(incident.shape, folder), false),
 })
 
+const GROUPS = new Map([
+  ['growth', GROWTH],
+  ['passing', PASSING],
+])
+
 /** `word` is a seed, a range such as 1-40, a group, an incident, or the name of a shape, which selects its control. */
 const select = (word: string): readonly Selected[] => {
   if (word === 'kubernetes') return Object.entries(INCIDENTS).map(selectIncident)
@@ -101,7 +108,8 @@ const select = (word: string): readonly Selected[] => {
   if (incident !== undefined) return [selectIncident([word, incident])]
   const control = CONTROLS.find(({ shape }) => shape === word)
   if (control !== undefined) return [selectChange(word, control)]
-  if (word === 'growth') return GROWTH.map((change) => selectChange(String(CHANGES.indexOf(change) + 1), change))
+  const group = GROUPS.get(word)
+  if (group !== undefined) return group.map((change) => selectChange(String(CHANGES.indexOf(change) + 1), change))
   const [first = 0, last = first] = word.split('-').map(Number)
   if (!(first >= 1 && last >= first && last <= CHANGES.length))
     throw new Error(`"${word}" is no seed or range from 1 to ${CHANGES.length}, and none of --list kubernetes`)

@@ -1,19 +1,24 @@
-// The ordinary life of real brokers beside kdr protect: no backup pauses, no alarm lasts, and kdr recover changes
-// nothing. At the end, a power cut takes a few records. The tests share one cluster, and run in their order.
-import type { ChildProcess } from 'node:child_process'
-import { appendFileSync, existsSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+// The ordinary life of real brokers beside kdr protect: no backup pauses, no alarm lasts, kdr notices nothing in the
+// logs, and kdr recover changes nothing. At the end, a power cut takes a few records. The life is played without and
+// with ACLs. The tests of each share one cluster, and run in their order.
+import { type ChildProcess, execFile } from 'node:child_process'
+import { appendFileSync, existsSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { killNodeProcess } from '../../src/adapters/process/control.ts'
-import { type ProcessNode, readProcessState } from '../../src/adapters/process/state-file.ts'
+import { type ProcessNode, readProcessState, writeProcessState } from '../../src/adapters/process/state-file.ts'
 import { getLabStateFile } from '../../src/lab/labs.ts'
+import { addLoginListener, renderLabProperties } from '../../src/lab/properties.ts'
 import { minutes } from '../../src/units.ts'
 import { openRealTransactions } from '../chaos/real-transactions.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
-import { areAllInSync, getSandboxLabs, type KdrResult } from '../real/harness.ts'
+import { PLAIN_MODULE } from '../lab/secured-node.ts'
+import { areAllInSync, findFreePorts, getSandboxLabs, type KdrResult } from '../real/harness.ts'
 import { expectExit, flattenOutput, grantRecovery, RESTORE_GRANTS } from '../real/kdr-run.ts'
 import { openCombinedTestLab, type ProcessTestLab } from '../real/process-lab.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
+import { parseAcl } from '../simulated/authorizer.ts'
 
 const NAME = 'ordinary'
 const WAIT_MS = minutes(4)
@@ -22,13 +27,31 @@ const LASTING = ['orders', 'payments', 'signups', 'visits']
 const SCRATCH = Array.from({ length: 5 }, (_, at) => `scratch-${at}`)
 const ALARM_PATTERN = /^kdr_protect_(?:reset_open|lost_records|failing|inconsistent)\{.*\} [1-9].*/gm
 
+const allow = (user: string, operations: string, ...resources: readonly string[]) =>
+  operations.split(' ').flatMap((operation) => resources.map((each) => `ALLOW User:${user} ${operation} ${each}`))
+/** kdr has what docs/reference/permissions.md asks for, and the application `shop` has what it needs. */
+const ACLS = [
+  ...allow('kdr', 'DESCRIBE DESCRIBE_CONFIGS', 'CLUSTER', 'TOPIC *', 'GROUP *'),
+  ...allow('kdr', 'DESCRIBE', 'TRANSACTIONAL_ID *'),
+  ...allow('kdr', 'ALTER ALTER_CONFIGS CLUSTER_ACTION', 'CLUSTER'),
+  ...allow('kdr', 'READ ALTER_CONFIGS', 'TOPIC *'),
+  ...allow('kdr', 'CREATE WRITE DELETE', 'TOPIC __kdr_canary_*', 'TOPIC copy.*', 'TOPIC accepted.*'),
+  ...allow('kdr', 'READ', 'GROUP shop'),
+  ...allow('shop', 'READ WRITE', 'TOPIC orders'),
+  ...allow('shop', 'READ', 'GROUP shop'),
+]
+
 let lab: ProcessTestLab
 let nodes: readonly ProcessNode[]
+/** With ACLs, kdr knows the cluster from its configuration, under another name than the lab's. */
+let cluster: string
 let address: string
+/** Empty without ACLs. */
+let loginAddresses: readonly string[]
 const protect: { child?: ChildProcess; ended?: Promise<KdrResult>; log: string } = { log: '' }
 
 const inHome = (...path: readonly string[]) => join(lab.sandbox.home, ...path)
-const toArguments = (line: string) => [...line.split(' '), ...lab.flags, '--config', inHome('kdr.yaml')]
+const toArguments = (line: string) => [...line.split(' '), '--cluster', cluster, '--config', inHome('kdr.yaml')]
 const run = async (code: number, line: string, ...more: readonly string[]) =>
   expectExit(await lab.sandbox.kdr([...toArguments(line), ...more]), code, `kdr ${line}`)
 const readProtect = async (path: string) => (await fetch(`http://${address}/${path}`)).text()
@@ -76,32 +99,75 @@ const expectNoAlarm = async () => {
   await expectBackup()
   const readAlarms = async () => (await readProtect('metrics')).match(ALARM_PATTERN)
   await expect.poll(readAlarms, { timeout: WAIT_MS, interval: 1000 }).toBeNull()
-  await run(0, 'diagnose --check')
+  const { noticed } = JSON.parse((await run(0, 'diagnose --check --output json')).out)
+  // How full the disk is depends on this machine.
+  expect.soft(noticed.filter(({ kind }: { kind: string }) => kind !== 'disk-usage')).toEqual([])
+}
+
+/** The application lists the topics, writes a record, and reads in its group. */
+const runShop = async () => {
+  const login = ['security.protocol=SASL_PLAINTEXT', 'sasl.mechanism=PLAIN', 'sasl.username=shop', 'sasl.password=shop']
+  const settings = [...login, 'enable.idempotence=true', 'auto.offset.reset=earliest'].flatMap((each) => ['-X', each])
+  for (const args of ['-L', '-P -t orders', '-e -G shop orders']) {
+    const connection = ['-q', '-b', `${loginAddresses}`, '-m', '30', ...settings]
+    const call = promisify(execFile)('kcat', [...connection, ...args.split(' ')], { timeout: WAIT_MS })
+    call.child.stdin?.end(args.startsWith('-P') ? 'order\n' : undefined)
+    await call
+  }
 }
 
 const expectNothingToRecover = async () => {
   const before = await lab.snapshot()
-  const { out } = await run(0, 'recover --output json', ...grantRecovery(NAME, 'delete'))
+  const { out } = await run(0, 'recover --output json', ...grantRecovery(cluster, 'delete'))
   expect(JSON.parse(out)).toMatchObject({ end: 'healthy', runs: [], diagnosis: { storedData: null } })
   expect(await lab.snapshot()).toEqual(before)
 }
 
 const expectOrdinaryDay = async () => {
   await write(LASTING, 10)
+  if (loginAddresses.length > 0) await runShop()
   await expectNoAlarm()
   await expectNothingToRecover()
   expect(existsSync(inHome('store', 'resets'))).toBe(false)
 }
 
-beforeAll(async () => {
+/** Restarts the nodes with an authorizer. Returns kdr's settings for the listener at which it is no super user. */
+const enforceAcls = async (stateFile: string) => {
+  const addresses = (await findFreePorts(nodes.length)).map((port) => `127.0.0.1:${port}`)
+  for (const [at, node] of nodes.entries()) {
+    await killNodeProcess(node, newDeadline())
+    const lines = readFileSync(node.file, 'utf8').matchAll(/^([\w.]+)=(.*)/gm)
+    const properties = Object.fromEntries(Array.from(lines, ([, key, value]) => [key, value]))
+    const logins = `${PLAIN_MODULE} required user_kdr="kdr" user_shop="shop";`
+    const secured = addLoginListener(properties, addresses[at] ?? '')
+    writeFileSync(node.file, renderLabProperties({ ...secured, 'listener.name.apps.plain.sasl.jaas.config': logins }))
+  }
+  await start(...nodes)
+  await lab.clients.kafka.createAcls(ACLS.map(parseAcl), newDeadline())
+  loginAddresses = addresses
+
+  const state = inHome('state.json')
+  const withLogins = nodes.map((node, at) => ({ ...node, listeners: addresses.slice(at, at + 1) }))
+  writeProcessState(state, { ...readProcessState(stateFile), nodes: withLogins })
+  writeFileSync(inHome('password'), 'kdr')
+  const sasl = { mechanism: 'plain', username: 'kdr', password: { file: inHome('password') } }
+  return { platform: { process: { state } }, kafka: { bootstrap: addresses, sasl } }
+}
+
+const setUp = async (hasAcls: boolean) => {
   lab = await openCombinedTestLab(NAME)
   await lab.ledger.stop()
-  nodes = readProcessState(getLabStateFile(join(getSandboxLabs(lab.sandbox), NAME))).nodes
+  const stateFile = getLabStateFile(join(getSandboxLabs(lab.sandbox), NAME))
+  nodes = readProcessState(stateFile).nodes
+  loginAddresses = []
+  cluster = hasAcls ? 'secured' : NAME
+  const clusters = hasAcls ? { [cluster]: await enforceAcls(stateFile) } : undefined
   await createTopics([...LASTING, ...SCRATCH])
   await write([...LASTING, ...SCRATCH], 100)
 
-  writeFileSync(inHome('kdr.yaml'), `backup: { store: ${inHome('store')} }\n`)
+  writeFileSync(inHome('kdr.yaml'), JSON.stringify({ clusters, backup: { store: inHome('store') } }))
   address = await findClosedAddress()
+  protect.log = ''
   protect.ended = lab.sandbox.kdr(toArguments(`protect --every 2s --listen ${address}`), {
     started: (child) => {
       protect.child = child
@@ -112,15 +178,17 @@ beforeAll(async () => {
     },
   })
   await expectBackup()
-}, minutes(10))
+}
 
-afterAll(async () => {
-  protect.child?.kill('SIGKILL')
-  await protect.ended
-  await lab?.close()
-})
+describe.for(['without', 'with'])('a cluster %s ACLs beside kdr protect', { timeout: minutes(10) }, (acls) => {
+  beforeAll(() => setUp(acls === 'with'), minutes(10))
 
-describe('a cluster beside kdr protect', { timeout: minutes(10) }, () => {
+  afterAll(async () => {
+    protect.child?.kill('SIGKILL')
+    await protect.ended
+    await lab?.close()
+  })
+
   it('lives through a rolling restart', async () => {
     for (const node of nodes) {
       appendFileSync(node.file, 'log.retention.check.interval.ms=1000\nlog.cleaner.backoff.ms=500\n')
@@ -217,7 +285,7 @@ describe('a cluster beside kdr protect', { timeout: minutes(10) }, () => {
 
     await expect
       .poll(() => readProtect('metrics'), { timeout: WAIT_MS, interval: 1000 })
-      .toContain(`kdr_protect_lost_records{cluster="${NAME}"} 12`)
+      .toContain(`kdr_protect_lost_records{cluster="${cluster}"} 12`)
     expect(flattenOutput(await run(1, 'diagnose --check'))).toContain('Lost: up to 12 backed-up records')
     await expectNothingToRecover()
     const topics = LASTING.flatMap((topic) => ['--topic', topic])

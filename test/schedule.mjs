@@ -51,6 +51,8 @@ export const SCHEDULE = [
     when: 'ci',
     tier: 'slow',
     files: [
+      // It plays outages of 8 h, minute by minute.
+      'unit/adapters/kafka/blocking/long-outages',
       // They start kdr or other programs many times.
       'unit/cli/(edge|foreign-text|silent|odd-past|help|run/team-runs|wiring/select-cluster|*/policies)',
       'unit/cli/commands/(backup/backup|backup/verify/in-cluster|backup-drill|unreachable|escalate|show|clusters)',

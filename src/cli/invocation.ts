@@ -29,8 +29,11 @@ export interface Invocation<Options = CommonOptions> {
    * suggests then keep naming the cluster that the operator asked about.
    */
   readonly isOtherCluster?: boolean
-  /** True if a schedule repeats the command every minute. It then sends fewer requests that can block a broker. */
-  readonly isMinutelyJob?: boolean
+  /**
+   * What the command is to the gate for reads that can block a broker. It decides whether the command repeats a read
+   * that got no answer. Without it, the command only inspects the cluster.
+   */
+  readonly gateRole?: 'minutely' | 'backup' | 'recovery' | undefined
   /**
    * True if the command rebuilds a lost cluster. kdr then logs in to Kafka with `rebuildLogin` of the configuration,
    * unless a flag gives another login.

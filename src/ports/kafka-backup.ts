@@ -169,6 +169,8 @@ export interface KafkaBackupReader {
   features(signal: AbortSignal): Promise<Known<ClusterFeatures>>
   /** Bytes of each partition (`orders-3`) on disk, from brokers that answer. Omitted where it is not known. */
   readonly sizes?: (signal: AbortSignal) => Promise<ReadonlyMap<string, number>>
+  /** Notes which replicas share a disk, so that later backups can go on beside a stalled one. It never rejects. */
+  readonly learnDisks?: (signal: AbortSignal) => Promise<void>
   /** Counts the connections on which brokers have answered so far. It rises when a broker is back after a restart. */
   readonly countConnections?: () => number
   /** Groups of every broker that answers, so the list may be incomplete. */

@@ -6,6 +6,7 @@ import type { ClusterCapabilities } from '../model/capabilities.ts'
 import type { AclBinding, ClientQuota, GroupDescription } from '../model/contents.ts'
 import type { CoordinatorKind } from '../model/coordinators.ts'
 import type { Known } from '../model/known.ts'
+import type { OwedAnswer } from '../model/owed-answers.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from '../model/partitions.ts'
 import type { QuorumVoter } from '../model/quorum.ts'
 import type { GroupInfo, LogDir } from '../model/survey.ts'
@@ -222,6 +223,11 @@ export interface KafkaReader {
     signal: AbortSignal,
     options?: { readonly withPartitions: boolean },
   ): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>>
+  /**
+   * The reads that brokers have left unanswered, also those of earlier commands. With `waits`, a broker that may only be
+   * slow first gets the time to answer. Omitted where no read can block.
+   */
+  owedAnswers?(waits: boolean, signal: AbortSignal): Promise<readonly OwedAnswer[]>
   /**
    * DescribeQuorum; null: the cluster does not use KRaft. Asks the brokers (`controllers` null) or these controllers
    * (`host:port` or `PLAINTEXT://host:port`), which answer on their own listener even if no broker is up.

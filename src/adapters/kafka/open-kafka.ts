@@ -3,7 +3,13 @@
 
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
-import { describeLogDirs, pingBrokers, readAllBrokerFacts, readPartitionSizes } from './admin/brokers.ts'
+import {
+  describeLogDirs,
+  learnDiskLayouts,
+  pingBrokers,
+  readAllBrokerFacts,
+  readPartitionSizes,
+} from './admin/brokers.ts'
 import { noneIfLacking, readCapabilities } from './admin/capabilities.ts'
 import {
   alterClientSettings,
@@ -111,6 +117,8 @@ export const openKafka = (
     partialMetadata: (topics, signal) => readPartialMetadata(cluster, topics, signal),
     brokerMetadata: (endpoint, topics, signal) => readBrokerMetadata(cluster, endpoint, topics, signal),
     logDirs: (brokers, signal, options) => describeLogDirs(cluster, brokers, signal, options?.withPartitions),
+    owedAnswers: async (waits, signal) =>
+      (await Promise.all(cluster.listGateTargets().map((at) => cluster.gate.listOwed(at, waits, signal)))).flat(),
     quorum: (controllers, signal) => readKraftQuorum(cluster, controllers, signal),
     metadataOffset: (endpoint, signal) => readMetadataOffset(cluster, endpoint, signal),
     controllerMetadata: (controllers, signal) => metadataLog.view(controllers, signal),
@@ -163,6 +171,7 @@ export const openKafka = (
     brokerSettings: (signal) =>
       noneIfLacking(cluster, 'brokerSettings', readDynamicBrokerConfigs(cluster, signal), signal),
     sizes: (signal) => readPartitionSizes(cluster, signal),
+    learnDisks: (signal) => learnDiskLayouts(cluster, signal),
     countConnections: () => cluster.connections,
     groupOffsets: (groups, signal) => fetchGroupOffsets(cluster, groups, signal),
     runningGroups: (signal) => listRunningGroups(cluster, signal),

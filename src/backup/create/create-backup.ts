@@ -387,6 +387,7 @@ export const createBackup = (
     const result = await retry(ports.clock, (attempt) => attemptBackup(context, supervisor, attempt), schedule)
     await extendChainLock(context, result)
     if (supervisor === undefined) await updateStoreIndex(store, [result.name], context.signal)
+    await ports.backup.learnDisks?.(context.signal)
     return result
   }
   return supervisor === undefined ? withStoreLock(store, { holder: options.holder }, context.signal, create) : create()

@@ -74,5 +74,5 @@ export const openOperationPorts = async (
   const approving = { terminal: invocation.terminal, options: settings.flags ?? invocation.options }
   parseForcedGuards(approving)
   parseGrants(approving)
-  return buildPorts(invocation, settings, await openLocalState(invocation.env))
+  return buildPorts({ ...invocation, gateRole: 'recovery' }, settings, await openLocalState(invocation.env))
 }

@@ -62,6 +62,7 @@ export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
     'partialMetadata',
     'brokerMetadata',
     'logDirs',
+    'owedAnswers',
     'configs',
     'topicConfigsOnNode',
     'reassigning',
@@ -101,6 +102,7 @@ export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader 
     'fetchRaw',
     'fetchTogether',
     'sizes',
+    'learnDisks',
     'countConnections',
   ]),
 })

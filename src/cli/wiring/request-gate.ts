@@ -2,8 +2,10 @@
 // ZooKeeper.
 import { join } from 'node:path'
 import { openFolderLedger } from '../../adapters/kafka/blocking/debts.ts'
+import { DiskLayouts } from '../../adapters/kafka/blocking/disk-layouts.ts'
 import { type BrokerSessions, RequestGate } from '../../adapters/kafka/blocking/gate.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
+import { openStateFiles } from '../../adapters/system/run-store.ts'
 import { resolveStateDir } from '../../config/load.ts'
 import { parseZooKeeperConnect } from '../../model/formats/zookeeper-data.ts'
 import { isKnownAs, isKnownFalse, valueOrSafeChoice } from '../../model/known.ts'
@@ -64,7 +66,7 @@ const readAdvertisedSessions = async (access: GateAccess, connect: string, clust
   return valueOrSafeChoice(await readSessionsOnce(access, reader, clusterId).finally(() => reader.close()), null)
 }
 
-export const openRequestGate = ({ env, interruption, isMinutelyJob = false }: Invocation, access: GateAccess) => {
+export const openRequestGate = ({ env, interruption, gateRole }: Invocation, access: GateAccess) => {
   const readSessions = async (clusterId: string, findConnect: () => Promise<string | null>) => {
     const ensemble = access.getEnsemble()
     if (ensemble !== null) return readEnsembleSessions(access, ensemble, clusterId)
@@ -73,7 +75,9 @@ export const openRequestGate = ({ env, interruption, isMinutelyJob = false }: In
   }
   return new RequestGate({
     ledger: openFolderLedger(join(resolveStateDir(env), 'owed-answers')),
-    isMinutelyJob,
+    layouts: new DiskLayouts(openStateFiles(join(resolveStateDir(env), 'disk-layouts'))),
+    role: gateRole ?? 'inspection',
+    startedAt: performance.timeOrigin,
     interruption: interruption.signal,
     readSessions: (clusterId, findConnect) => readSessions(clusterId, findConnect).catch(() => null),
   })

@@ -190,6 +190,15 @@ export const readPartitionSizes = async (
   return sizes
 }
 
+/** Lets the gate note which replicas share a disk. A broker that does not tell keeps its old layout. */
+export const learnDiskLayouts = async (cluster: ClusterClient, signal: AbortSignal): Promise<void> => {
+  const read = async (endpoint: string) => {
+    const { dirs } = await cluster.request(endpoint, 'disk', DescribeLogDirs, 'all', signal)
+    return dirs.map((dir) => [dir.path, listReplicaSizes(dir).map(({ name }) => name)] as const)
+  }
+  await Promise.all(cluster.listGateTargets().map((at) => cluster.gate.learnLayout(at, () => read(at.endpoint))))
+}
+
 const [PRODUCE_API_KEY, FETCH_API_KEY, LIST_OFFSETS_API_KEY] = [0, 1, 2]
 
 /**

@@ -17,27 +17,44 @@ const debtSchema = v.object({
   endpoint: v.string(),
   /** The id of the broker at `endpoint`. Behind a bootstrap address, it may be any of these. */
   brokers: v.pipe(v.array(v.number()), v.readonly()),
-  kind: v.picklist(BLOCKING_KINDS),
+  /** The kinds of 0.11.0 that are no longer known all needed a disk. */
+  kind: v.fallback(v.picklist(BLOCKING_KINDS), 'disk'),
   request: v.string(),
   subject: v.optional(v.string()),
   sentAt: v.number(),
-  /** The process that waits for the answer. Null after it has closed its client. */
+  /** Set if an operator's command has sent the request, and not one of the jobs that kdr prints. */
+  isOperators: v.optional(v.boolean()),
+  /** The process that waits for the answer. Null once no answer can reach it. */
   waiter: v.nullable(v.object({ host: v.string(), pid: v.number(), start: v.nullable(v.string()) })),
-  /**
-   * Set once the answer is overdue, although the broker answers other requests: see `evidence.ts`. `suspects` are
-   * partitions on the stalled disk. After a fetch from several, only one of them need be.
-   */
-  marks: v.optional(v.object({ metadata: markSchema, ends: markSchema, suspects: v.array(v.string()) })),
+  /** Set once the answer is overdue, although the broker answers other requests: see `evidence.ts`. */
+  marks: v.optional(
+    v.object({
+      metadata: markSchema,
+      ends: markSchema,
+      /** The partitions that the request has named. It waits for one of them. */
+      suspects: v.pipe(v.array(v.string()), v.readonly()),
+      outOfSync: v.optional(v.array(v.string())),
+      hasOneDisk: v.optional(v.boolean()),
+      threads: v.optional(v.number()),
+    }),
+  ),
+  /** When evidence that can mislead has ended the debt. It holds no read back then, but its thread still counts. */
+  lapsedAt: v.optional(v.number()),
 })
 
 export type Debt = v.InferOutput<typeof debtSchema>
 export type DebtMarks = NonNullable<Debt['marks']>
+export type OverdueDebt = Debt & { readonly marks: DebtMarks }
 
 export interface DebtLedger {
+  /** Says what an operator deletes to make kdr forget the debts, such as `the folder /state/kdr/owed-answers`. */
+  readonly place: string
   list(): readonly Debt[]
   write(debt: Debt): void
   remove(debt: Debt): void
 }
+
+export const isDebtOverdue = (debt: Debt): debt is OverdueDebt => debt.marks !== undefined
 
 let thisProcess: Debt['waiter'] = null
 
@@ -62,6 +79,7 @@ export const hasLiveWaiter = (debt: Debt): boolean => {
 export const openMemoryLedger = (): DebtLedger => {
   const debts = new Map<string, Debt>()
   return {
+    place: 'this process',
     list: () => [...debts.values()],
     write: (debt) => void debts.set(debt.id, debt),
     remove: ({ id }) => void debts.delete(id),
@@ -75,16 +93,18 @@ const unremoved = new Set<string>()
 
 export const openFolderLedger = (folder: string): DebtLedger => {
   const files = openStateFiles<unknown>(folder)
-  const readFiles = (): readonly unknown[] => {
+  const readFiles = (): readonly Debt[] => {
     try {
-      return files.list().map(files.read)
+      const parsed = files.list().map((name) => v.safeParse(debtSchema, files.read(name)))
+      return parsed.flatMap(({ success, output }) => (success ? output : []))
     } catch {
       return []
     }
   }
   return {
+    place: `the folder ${folder}`,
     list: () => {
-      const all = [...readFiles().filter((debt) => v.is(debtSchema, debt)), ...unwritten.list()]
+      const all = [...readFiles(), ...unwritten.list()]
       return [...new Map(all.map((debt) => [debt.id, debt])).values()].filter(({ id }) => !unremoved.has(id))
     },
     // The file is not synced, because most debts last for a millisecond.

@@ -1,45 +1,61 @@
-// The one place that decides whether kdr may send a request that can block a broker's thread (see `requests.ts`).
+// The one place that decides whether kdr may send a read that can block a broker's thread (see `requests.ts`).
 //
-// 1. A request that needs ZooKeeper is held back if kdr sees the quorum lost.
-// 2. A minutely job sends such a request only if it sees the broker's session there, and sends no routine lookup
-//    by time. In a pod, it cannot remember a debt until its next run.
-// 3. Any other request is a debt of the broker until it is answered (see `debts.ts`). Its sender keeps listening after
-//    the timeout. While it does, kdr sends no other request of that kind, except one more fetch.
-// 4. A sender may end before a slow broker answers. So the next process asks once more, and waits longer before it
-//    ends. With two blocked threads, kdr stops asking.
-// 5. Only evidence settles a debt: the answer, the broker's session in ZooKeeper, or what `evidence.ts` reads.
-//
-// The debts of the kind `zookeeper` count for the whole cluster, and the others for one broker. Beside a stalled
-// disk, kdr goes on fetching from the logs that grow.
+// 1. A read that needs ZooKeeper is held back if kdr sees the quorum lost. A minutely job sends one only if it sees the
+//    broker's session there, and sends no routine lookup by time: it would end before it hears a late answer.
+// 2. All processes with the same ledger take turns at a broker, so that the first hang costs one thread. Only fetches
+//    go side by side.
+// 3. The sender of a late read keeps listening (`late-answers.ts`), and `rule.ts` says what its debt holds back.
 import { randomUUID } from 'node:crypto'
-import { hasCode, KdrError } from '../../../errors.ts'
+import { KdrError } from '../../../errors.ts'
+import type { OwedAnswer } from '../../../model/owed-answers.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import { createSerialQueue, raceAbort } from '../../../ports/async.ts'
-import { type Millis, minutes, seconds } from '../../../units.ts'
+import type { TopicPartition } from '../../../ports/kafka.ts'
+import { hours, type Instant, type Millis, minutes, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import { isPendingAfter, type LateAnswer } from '../connection/timeouts.ts'
-import { type Debt, type DebtLedger, getDebtAge, getThisProcess, hasLiveWaiter, openMemoryLedger } from './debts.ts'
+import { DEBUGGING_REPLICA_ID, Fetch, LATEST_TIMESTAMP, ListOffsets, READ_UNCOMMITTED } from '../messages/records.ts'
 import {
-  hasMetadataChanged,
-  hasStallEnded,
-  needsOnlySoundLogs,
-  readBrokerSetting,
-  readBrokerState,
-} from './evidence.ts'
-import { awaitLateAnswer } from './late-answers.ts'
-import { type AskBroker, type BlockingRequest, listRepeatedFetches } from './requests.ts'
+  type Debt,
+  type DebtLedger,
+  getDebtAge,
+  getThisProcess,
+  hasLiveWaiter,
+  isDebtOverdue,
+  type OverdueDebt,
+  openMemoryLedger,
+} from './debts.ts'
+import { DiskLayouts } from './disk-layouts.ts'
+import { judgeRestart, readBrokerSetting, readBrokerState, viewStall } from './evidence.ts'
+import { awaitLateAnswer, MIN_ANSWER_WAIT_MS, SLOW_ANSWER_MS } from './late-answers.ts'
+import type { AskBroker, BlockingRequest } from './requests.ts'
+import {
+  applyAnswer,
+  type BrokerDebts,
+  describeNextTry,
+  findNextTry,
+  type GateRole,
+  hasEvidenceMisled,
+  isDebtHeard,
+  isOperatorRole,
+  listHoldingDebts,
+  mayAskAgain,
+} from './rule.ts'
 
 /** The ids of the brokers that have a session in ZooKeeper. It is null if kdr cannot tell. */
 export type BrokerSessions = readonly number[] | 'quorum-lost' | null
 
 interface GateSettings {
   readonly ledger: DebtLedger
-  readonly isMinutelyJob?: boolean
+  readonly layouts: DiskLayouts
+  readonly role: GateRole
+  /** When the command began. It may open several gates, and still asks only once. */
+  readonly startedAt: Instant
   /**
    * Asks ZooKeeper, and never rejects. If kdr knows no server, it calls `findConnect` for the broker's own
    * `zookeeper.connect`.
    */
-  readonly readSessions?: (clusterId: string, findConnect: () => Promise<string | null>) => Promise<BrokerSessions>
+  readonly readSessions: (clusterId: string, findConnect: () => Promise<string | null>) => Promise<BrokerSessions>
   /** After an interrupt, kdr does not wait for a slow broker before it ends. */
   readonly interruption: AbortSignal
 }
@@ -55,221 +71,301 @@ export interface GateTarget extends Pick<Debt, 'cluster' | 'endpoint' | 'brokers
   finishFirst(work: Promise<unknown>): void
 }
 
-/** The most debts of each kind. An overdue lookup blocks a second thread, with which kdr finds the stalled log. */
-const MAX_DEBTS = { zookeeper: 2, lookup: 1, fetch: 2, 'log-dirs': 2 } as const
-/** A broker closes a connection on which it has not answered for this long (connections.max.idle.ms). */
-const IDLE_CONNECTION_MS = minutes(10)
+/** Sends a request. If it stops waiting for the answer, it must leave its connection open, and pass it to `onLate`. */
+type SendBlocking<A> = (onLate: (late: LateAnswer) => void) => Promise<A>
+
 /** How long a request waits for a look at ZooKeeper that it can do without. */
 const OPTIONAL_LOOK_MS = seconds(1)
 /** ZooKeeper still lists a broker for 18 s after it is cut off (zookeeper.session.timeout.ms). */
 const SESSION_TIMEOUT_MS = seconds(20)
-const LATE_LOOKUP_MS = seconds(1)
+/** A process that has taken its turn for this long is suspended. */
+const MAX_TURN_MS = minutes(5)
+/** How long kdr remembers a lapsed debt. The next backup shows before then whether the evidence has misled. */
+const LAPSED_DEBT_MS = hours(1)
 const EVIDENCE_CACHE_MS = seconds(1)
 const LEDGER_POLL_MS: Millis = 20
+/** Into how many requests kdr divides a lookup in logs whose directories it does not know. */
+const UNPLACED_LOOKUP_PARTS = 16
 
-const heldBackError = ({ name }: BlockingRequest, reason: string) =>
-  new KdrError(`kdr has not sent ${name}, because ${reason}`, { code: 'broker-silent' })
+/** The gate has not sent the request, so the failure says nothing new about the broker. */
+export class HeldBackError extends KdrError {
+  constructor(message: string) {
+    super(message, { code: 'broker-silent' })
+  }
+}
 
-const owedAnswerError = ({ endpoint, request, kind }: Debt) =>
-  new KdrError(
-    `${endpoint} has not answered an earlier ${request} yet: ` +
-      `check whether ${kind === 'zookeeper' ? 'ZooKeeper is down' : 'one of its disks stalls'}`,
-    { code: 'broker-silent' },
-  )
+const describeDebt = ({ endpoint, request, kind }: Debt): string =>
+  `${endpoint} has not answered an earlier ${request} yet: ` +
+  `check whether ${kind === 'zookeeper' ? 'ZooKeeper is down' : 'one of its disks stalls'}`
 
-const isDebtOverdue = ({ marks }: Debt): boolean => marks !== undefined
-
-const isDiskRead = ({ kind }: Debt): boolean => kind === 'fetch' || kind === 'log-dirs'
+const isDebtLate = (debt: Debt): boolean => getDebtAge(debt) >= MIN_ANSWER_WAIT_MS
 
 const isAmong = ({ brokers }: Pick<Debt, 'brokers'>, ids: BrokerSessions): boolean =>
   Array.isArray(ids) && brokers.every((id) => ids.includes(id))
-
-/** Whether a process still listens for an answer that is overdue, or that this process expects from the same broker. */
-const isAwaited = (debt: Debt, endpoint: string): boolean =>
-  (isDebtOverdue(debt) || (debt.waiter?.pid === process.pid && debt.endpoint === endpoint)) && hasLiveWaiter(debt)
-
-/** Whether another request should wait for the answer. It waits as long for it as it would for its own. */
-const mayBeAnsweredSoon = (debt: Debt, { timeout }: GateTarget): boolean =>
-  debt.waiter !== null && getDebtAge(debt) < 2 * timeout
 
 export class RequestGate {
   readonly #settings: GateSettings
   readonly #ledger: DebtLedger
   readonly #queues = new Map<string, ReturnType<typeof createSerialQueue>>()
-  /** When a request of each queue last failed for lack of an answer. */
-  readonly #silences = new Map<string, { readonly at: Millis; readonly error: unknown }>()
   readonly #evidence = new Map<string, Promise<unknown>>()
   /** Whether the last look at ZooKeeper has shown nothing. The next request does not wait for another one then. */
   #isZooKeeperUnseen = false
 
-  constructor(settings: GateSettings = { ledger: openMemoryLedger(), interruption: new AbortController().signal }) {
-    this.#settings = settings
-    this.#ledger = settings.ledger
+  /** By default, the gate knows only its own debts, and cannot see ZooKeeper. */
+  constructor(settings: Partial<GateSettings> = {}) {
+    this.#settings = {
+      ledger: openMemoryLedger(),
+      layouts: new DiskLayouts(),
+      role: 'backup',
+      startedAt: Date.now(),
+      readSessions: async () => null,
+      interruption: new AbortController().signal,
+      ...settings,
+    }
+    this.#ledger = this.#settings.ledger
   }
 
-  /**
-   * Calls `send` if the request may be sent, and otherwise throws `broker-silent`. If `send` stops waiting for the
-   * answer, it must leave its connection open, and pass it to `onLate`.
-   */
-  async send<A>(
-    target: GateTarget,
-    request: BlockingRequest,
-    signal: AbortSignal,
-    send: (onLate: (late: LateAnswer) => void) => Promise<A>,
-  ): Promise<A> {
-    if (request.isRoutineLookup && this.#settings.isMinutelyJob)
-      throw heldBackError(request, 'a job that runs every minute looks up no offset by time')
-    const [key, deadline] = [`${request.kind} ${target.endpoint}`, performance.now() + target.timeout]
-
+  /** Calls `send` if the request may be sent, and otherwise throws a `HeldBackError`. */
+  async send<A>(target: GateTarget, request: BlockingRequest, signal: AbortSignal, send: SendBlocking<A>): Promise<A> {
+    if (request.isRoutineLookup && this.#settings.role === 'minutely')
+      throw new HeldBackError(`kdr has not sent ${request.name}, because a minutely job looks up no offset by time`)
     const admitAndSend = async (): Promise<A> => {
-      const silence = this.#silences.get(key)
-      // The request has used up its time behind one that the broker has not answered.
-      if (silence !== undefined && performance.now() > deadline && silence.at > deadline - target.timeout)
-        throw silence.error
-      const { debt, earlier } = await this.#admit(target, request, signal)
-      const settle = () => {
-        for (const each of earlier) this.#settle(each, request)
-      }
-
-      let isLate = false
-      const sending = send((late) => {
-        isLate = true
-        const lastTry = earlier.length + 1 >= MAX_DEBTS[request.kind] ? this.#settings.interruption : null
-        const listening = awaitLateAnswer({ ...target, ledger: this.#ledger, lastTry }, request, debt, late)
-        target.finishFirst(listening.then((isAnswered) => isAnswered && settle()))
-      })
-      // A fetch may wait for records, which must not delay the end of a command.
-      if (request.kind !== 'fetch') target.finishFirst(sending)
-      try {
-        const answer = await sending
-        settle()
-        return answer
-      } catch (error) {
-        if (hasCode(error, 'broker-silent')) this.#silences.set(key, { at: performance.now(), error })
-        throw error
-      } finally {
-        if (!isLate) this.#ledger.remove(debt)
-      }
+      signal.throwIfAborted()
+      const sessions =
+        request.kind === 'zookeeper' ? await raceAbort(this.#checkSession(target, request), signal) : null
+      const review = () => raceAbort(this.#review(target, request.kind, sessions), signal)
+      return this.#exchange(target, request, await this.#admit(target, request, signal, review), send)
     }
 
-    if (request.kind === 'fetch') return admitAndSend()
+    if (request.name === Fetch.name) return admitAndSend()
+    const key = `${request.kind === 'zookeeper'} ${target.endpoint}`
     const queue = this.#queues.get(key) ?? createSerialQueue()
     this.#queues.set(key, queue)
     return raceAbort(queue(admitAndSend), signal)
   }
 
-  /** Removes a debt if its request was repeated and answered. A fetch from several logs may be repeated log by log. */
-  #settle({ id }: Debt, answered: BlockingRequest): void {
-    const debt = this.#ledger.list().find((each) => each.id === id)
-    if (debt?.marks === undefined) return
-    const repeated = debt.kind === 'fetch' ? listRepeatedFetches(debt.subject, answered.subject) : []
-    const suspects = debt.marks.suspects.filter((name) => !repeated.includes(name))
-    if (debt.subject === answered.subject || (repeated.length > 0 && suspects.length === 0)) this.#ledger.remove(debt)
-    else if (repeated.length > 0) this.#ledger.write({ ...debt, marks: { ...debt.marks, suspects } })
+  /** Divides the partitions of a read among requests, so that a hang shows the stalled disk and spares the others. */
+  divide<Row extends TopicPartition>(target: GateTarget, kind: Debt['kind'], rows: readonly Row[]): readonly Row[][] {
+    const layout = this.#settings.layouts.get(target)
+    const suspects = new Set(this.#listDebts(target, kind).flatMap(({ marks }) => marks?.suspects ?? []))
+    const parts = Map.groupBy(rows, (row, at) => {
+      const name = formatPartition(row)
+      const unplaced = kind === 'disk' ? Math.floor((at * UNPLACED_LOOKUP_PARTS) / rows.length) : 0
+      return `${suspects.has(name)} ${layout.get(name) ?? unplaced}`
+    })
+    return [...parts.values()]
   }
 
-  /** Waits until the request may be sent, and records its debt. `earlier` has the overdue debts that it may settle. */
-  async #admit(target: GateTarget, request: BlockingRequest, signal: AbortSignal) {
-    signal.throwIfAborted()
-    const sessions = request.kind === 'zookeeper' ? await raceAbort(this.#checkSession(target, request), signal) : null
-    if (request.kind === 'fetch') await this.#checkStalledLogs(target, request, signal)
-    const maxDebts = MAX_DEBTS[request.kind]
-    for (;;) {
-      const seen = this.#listDebts(target, request)
-      const debts = await raceAbort(this.#keepOpenDebts(target, request, seen, sessions), signal)
-      const earlier = debts.filter(isDebtOverdue)
-      const { cluster, endpoint, brokers } = target
+  /** Renews what kdr knows of the broker's directories, if that is old. `read` also serves as the next try of a debt. */
+  async learnLayout(target: GateTarget, read: Parameters<DiskLayouts['renew']>[1]): Promise<void> {
+    const { layouts } = this.#settings
+    if (layouts.isOld(target) || this.#listOverdue(target, 'disk').open.length > 0) await layouts.renew(target, read)
+  }
+
+  /** Lists what the broker owes after all evidence. With `waits`, a slow broker first gets the time to answer. */
+  async listOwed(target: GateTarget, waits: boolean, signal: AbortSignal): Promise<readonly OwedAnswer[]> {
+    const mayBeSlow = (debt: Debt) => isDebtLate(debt) && getDebtAge(debt) < SLOW_ANSWER_MS && hasLiveWaiter(debt)
+    while (waits && this.#listDebts(target, 'disk').some(mayBeSlow)) await systemClock.sleep(LEDGER_POLL_MS, signal)
+
+    const review = async (kind: 'zookeeper' | 'disk') => {
+      const needsSessions = kind === 'zookeeper' && this.#listOverdue(target, kind).all.length > 0
+      const debts = await this.#review(target, kind, needsSessions ? await this.#readSessions(target, true) : null)
+      return debts.open
+        .filter((debt) => isAmong(target, debt.brokers) && !mayBeSlow(debt))
+        .map((debt) => ({
+          broker: target.brokers[0] as number,
+          needs: kind,
+          request: debt.request,
+          partitions: debt.marks.suspects,
+          sentAt: debt.sentAt,
+          isWaiting: isDebtHeard(debt),
+          isAtLimit: findNextTry(debts) === null,
+          nextTry: describeNextTry(debts, this.#ledger.place),
+        }))
+    }
+    return (await raceAbort(Promise.all([review('zookeeper'), review('disk')]), signal)).flat()
+  }
+
+  /** Waits for the request's turn, and returns its debt. A fetch takes turns only if it is a try. */
+  async #admit(target: GateTarget, request: BlockingRequest, signal: AbortSignal, review: () => Promise<BrokerDebts>) {
+    const { role, startedAt } = this.#settings
+    const { cluster, endpoint, brokers, timeout } = target
+    const { kind, name, subject } = request
+    const sender = { isOperators: isOperatorRole(role), waiter: getThisProcess() }
+    for (; ; await systemClock.sleep(Math.random() * LEDGER_POLL_MS, signal)) {
+      const known = new Set(this.#listOverdue(target, kind).all.map(({ id }) => id))
+      const debts = await review()
+      const holding = listHoldingDebts(debts, request, role)
       const debt: Debt = {
         id: randomUUID(),
         cluster,
         endpoint,
         brokers,
-        kind: request.kind,
-        request: request.name,
-        subject: request.subject,
+        kind,
+        request: name,
+        subject,
+        ...sender,
         sentAt: Date.now(),
-        waiter: getThisProcess(),
       }
-      // A backup needs many fetches at once, so they count only after one has been late.
-      if (request.kind === 'fetch' && debts.length === 0) return { debt, earlier }
+      const isNew = ({ id }: Debt) => id !== debt.id && !known.has(id)
 
-      if (debts.length < maxDebts && (request.kind === 'fetch' || !debts.some((each) => isAwaited(each, endpoint)))) {
-        // Write first and count afterwards, so that two processes cannot both take the last place.
+      let obstacles: readonly Debt[] = holding
+      if (holding.length === 0 && name === Fetch.name)
+        obstacles = this.#listDebts(target, kind).filter((each) => isNew(each) && isDebtLate(each))
+      else if (holding.length === 0 || mayAskAgain(debts, role, startedAt)) {
+        // Write first and look afterwards, so that two processes cannot both take the turn.
         this.#ledger.write(debt)
-        const added = this.#listDebts(target, request).filter(({ id }) => !seen.some((each) => each.id === id))
-        if (debts.length + added.length <= maxDebts) return { debt, earlier }
-        this.#ledger.remove(debt)
-      } else if (!debts.some((each) => mayBeAnsweredSoon(each, target))) throw owedAnswerError(debts[0] as Debt)
-      await systemClock.sleep(Math.random() * LEDGER_POLL_MS, signal)
+        obstacles = this.#listDebts(target, kind).filter(isNew)
+        if (obstacles.length > 0) this.#ledger.remove(debt)
+      }
+      if (obstacles[0] === undefined) return debt
+
+      // The request waits as long for another one's answer as it would for its own.
+      const mayEndSoon = (each: Debt) => each.waiter !== null && getDebtAge(each) < 2 * timeout
+      if (obstacles.some(mayEndSoon)) continue
+      const nextTry =
+        obstacles === holding ? describeNextTry(debts, this.#ledger.place) : 'kdr asks again after the answer'
+      throw new HeldBackError(`${describeDebt(obstacles[0])}. ${nextTry}`)
     }
   }
 
-  /** Throws for a fetch from a log that a lookup has found stalled. It waits while a late lookup searches for that log. */
-  async #checkStalledLogs(target: GateTarget, { partitions = [] }: BlockingRequest, signal: AbortSignal) {
-    const lookup = { kind: 'lookup', name: '' } as const
-    const listLookups = () => this.#listDebts(target, lookup).filter(({ kind }) => kind === 'lookup')
-    const isSearching = (debt: Debt) => !isDebtOverdue(debt) && getDebtAge(debt) > LATE_LOOKUP_MS && hasLiveWaiter(debt)
-    while (listLookups().some(isSearching)) await systemClock.sleep(LEDGER_POLL_MS, signal)
-    const names = partitions.map(formatPartition)
-    const stalled = listLookups().filter(({ marks }) => marks?.suspects.some((name) => names.includes(name)))
-    const [debt] = await raceAbort(this.#keepOpenDebts(target, lookup, stalled, null), signal)
-    if (debt !== undefined) throw owedAnswerError(debt)
+  /** Sends an admitted request, and records what its answer or its silence shows. */
+  async #exchange<A>(target: GateTarget, request: BlockingRequest, debt: Debt, send: SendBlocking<A>): Promise<A> {
+    const settle = () => {
+      const debts = this.#listOverdue(target, request.kind)
+      for (const earlier of debts.all) {
+        const left = earlier.sentAt < debt.sentAt ? applyAnswer(debts, earlier, request) : earlier
+        if (left === null) this.#ledger.remove(earlier)
+        else if (left !== earlier) this.#ledger.write(left)
+      }
+    }
+
+    let isLate = false
+    const sending = send((late) => {
+      isLate = true
+      const listener = { ...this.#settings, ...target, noteEnds: () => this.#review(target, request.kind, null) }
+      target.finishFirst(awaitLateAnswer(listener, request, debt, late).then((isAnswered) => isAnswered && settle()))
+    })
+    // A fetch may wait for records, which must not delay the end of a command.
+    if (request.name !== Fetch.name) target.finishFirst(sending)
+    try {
+      const answer = await sending
+      settle()
+      return answer
+    } finally {
+      if (!isLate) this.#ledger.remove(debt)
+    }
   }
 
-  #listDebts({ cluster, endpoint }: GateTarget, { kind }: BlockingRequest): readonly Debt[] {
-    const all = this.#ledger
-      .list()
-      .filter((debt) => debt.cluster === cluster && (kind === 'zookeeper' || debt.endpoint === endpoint))
-    // kdr can best do without lookups, so they also yield to other requests that wait for a disk. One such debt
-    // without a listener may be left from a slow answer.
-    const others = kind === 'lookup' ? all.filter((debt) => isDiskRead(debt) && isDebtOverdue(debt)) : []
-    return [...all.filter((debt) => debt.kind === kind), ...(others.length > 1 ? others : others.filter(hasLiveWaiter))]
+  /** Lists the debts of the cluster's ZooKeeper, or of the broker's disks. It drops the turns of killed processes. */
+  #listDebts({ cluster, endpoint, brokers }: GateTarget, kind: Debt['kind']): readonly Debt[] {
+    return this.#ledger.list().filter((debt) => {
+      if (debt.cluster !== cluster || (debt.kind === 'zookeeper') !== (kind === 'zookeeper')) return false
+      if (!isDebtOverdue(debt) && (!hasLiveWaiter(debt) || getDebtAge(debt) > MAX_TURN_MS)) {
+        this.#ledger.remove(debt)
+        return false
+      }
+      return kind === 'zookeeper' || debt.endpoint === endpoint || `${debt.brokers}` === `${brokers}`
+    })
+  }
+
+  #listOverdue(target: GateTarget, kind: Debt['kind']): BrokerDebts {
+    const all = this.#listDebts(target, kind).filter(isDebtOverdue)
+    return { all, open: all.filter(({ lapsedAt }) => lapsedAt === undefined) }
   }
 
   /** Reads the sessions in ZooKeeper, and throws if they forbid the request. */
-  async #checkSession(target: GateTarget, request: BlockingRequest): Promise<BrokerSessions> {
-    const { isMinutelyJob = false } = this.#settings
-    const hasDebts = this.#listDebts(target, request).some(isDebtOverdue)
-    const reading = this.#share('sessions', () => this.#readSessions(target, hasDebts))
+  async #checkSession(target: GateTarget, { kind, name }: BlockingRequest): Promise<BrokerSessions> {
+    const isMinutely = this.#settings.role === 'minutely'
+    const hasDebts = this.#listOverdue(target, kind).open.length > 0
+    const reading = this.#readSessions(target, hasDebts)
     // Without a debt, a silent ZooKeeper must leave time for the request: it may be silent only for kdr.
-    const isOptional = !isMinutelyJob && !hasDebts
+    const isOptional = !isMinutely && !hasDebts
     const isSkipped = isOptional && (await isPendingAfter(reading, this.#isZooKeeperUnseen ? 0 : OPTIONAL_LOOK_MS))
     const sessions = isSkipped ? null : await reading
     this.#isZooKeeperUnseen = sessions === null
 
-    if (sessions === 'quorum-lost') throw heldBackError(request, 'ZooKeeper has lost its quorum')
-    if (isMinutelyJob && !isAmong(target, sessions)) throw heldBackError(request, 'it cannot see that ZooKeeper works')
+    if (sessions === 'quorum-lost')
+      throw new HeldBackError(
+        `kdr has not sent ${name}, because ZooKeeper has lost its quorum; it asks once that is back`,
+      )
+    if (isMinutely && !isAmong(target, sessions))
+      throw new HeldBackError(`kdr has not sent ${name}, because it cannot see that ZooKeeper works`)
     return sessions
   }
 
-  async #readSessions(target: GateTarget, hasDebts: boolean): Promise<BrokerSessions> {
+  #readSessions(target: GateTarget, hasDebts: boolean): Promise<BrokerSessions> {
     // Only to settle a debt does kdr connect to servers that neither the operator nor the platform has named.
     const findConnect = async () => (hasDebts ? readBrokerSetting(target.ask, target, 'zookeeper.connect') : null)
-    return (await this.#settings.readSessions?.(target.cluster, findConnect)) ?? null
+    return this.#share('sessions', () => this.#settings.readSessions(target.cluster, findConnect))
   }
 
-  /** Removes the debts that evidence settles, and returns those of the others that count against the request. */
-  async #keepOpenDebts(target: GateTarget, request: BlockingRequest, debts: readonly Debt[], sessions: BrokerSessions) {
-    const judge = async (debt: Debt): Promise<'settled' | 'unrelated' | 'open'> => {
-      // The sender was killed before its request was overdue.
-      if (debt.marks === undefined) return hasLiveWaiter(debt) ? 'open' : 'settled'
-      if (isAmong(debt, sessions) && getDebtAge(debt) > SESSION_TIMEOUT_MS) return 'settled'
-      // Another broker, which has dropped out of the cluster.
-      if (debt.endpoint !== target.endpoint && !isAmong(debt, sessions ?? target.listed)) return 'unrelated'
+  /** Ends the debts for which there is evidence, and returns the others. */
+  async #review(target: GateTarget, kind: Debt['kind'], sessions: BrokerSessions): Promise<BrokerDebts> {
+    const { all, open } = this.#listOverdue(target, kind)
+    if (open.length > 0)
+      return kind === 'zookeeper' ? this.#reviewZooKeeper(target, sessions) : this.#reviewDisks(target)
+    const isForgotten = all.every(({ lapsedAt = 0 }) => Date.now() - lapsedAt > LAPSED_DEBT_MS)
+    if (isForgotten) for (const debt of all) this.#ledger.remove(debt)
+    return { all, open }
+  }
 
-      const state = await this.#share(debt.id, () => readBrokerState(target.ask, debt).catch(() => null))
-      if (state === null) return 'open'
-      if (hasMetadataChanged(debt.marks, state)) return 'settled'
-      // A log can grow in the page cache while its disk stalls. So growth counts only if no answer can arrive.
-      const mayBeAnswered = hasLiveWaiter(debt) && getDebtAge(debt) < IDLE_CONNECTION_MS
-      if (!mayBeAnswered && hasStallEnded(debt.kind, debt.marks, state)) return 'settled'
-      // For the same reason, kdr stops trusting growth once it has cost another thread.
-      const trustsGrowth = request.kind === 'fetch' && debts.filter(isDebtOverdue).length <= MAX_DEBTS.fetch
-      return trustsGrowth && needsOnlySoundLogs(request, debt.marks, state) ? 'unrelated' : 'open'
+  async #reviewZooKeeper(target: GateTarget, sessions: BrokerSessions): Promise<BrokerDebts> {
+    // Another broker, which has dropped out of the cluster.
+    const hasLeft = (debt: Debt) => debt.endpoint !== target.endpoint && !isAmong(debt, sessions ?? target.listed)
+    const hasEnded = async (debt: OverdueDebt) => {
+      if (isAmong(debt, sessions) && getDebtAge(debt) > SESSION_TIMEOUT_MS) return true
+      if (hasLeft(debt)) return false
+      const state = await this.#share(debt.endpoint, () => readBrokerState(target.ask, debt).catch(() => null))
+      return state !== null && state.hash !== debt.marks.metadata['hash']
     }
-    const verdicts = await Promise.all(debts.map(judge))
-    for (const debt of debts.filter((_, at) => verdicts[at] === 'settled')) this.#ledger.remove(debt)
-    return debts.filter((_, at) => verdicts[at] === 'open')
+    for (const debt of this.#listOverdue(target, 'zookeeper').all) if (await hasEnded(debt)) this.#ledger.remove(debt)
+    const { all, open } = this.#listOverdue(target, 'zookeeper')
+    return { all, open: open.filter((debt) => !hasLeft(debt)) }
+  }
+
+  async #reviewDisks(target: GateTarget): Promise<BrokerDebts> {
+    const ids = this.#listOverdue(target, 'disk').all.map(({ id }) => id)
+    const now = await this.#share(`${ids}`, () => this.#readLogs(target).catch(() => null))
+    const debts = this.#listOverdue(target, 'disk')
+    const open = debts.all.flatMap((debt) => {
+      const stall = viewStall(debt, this.#settings.layouts.get(target), ids.includes(debt.id) ? now : null)
+      const restart = now && ids.includes(debt.id) && judgeRestart(debt.marks, now)
+      // A log can grow in the page cache while its disk stalls. So growth counts only if no answer can arrive.
+      const hasEnded = (stall.hasEnded || restart === 'likely') && !isDebtHeard(debt) && !hasEvidenceMisled(debts, debt)
+
+      if (restart === 'sure') this.#ledger.remove(debt)
+      else if (debt.lapsedAt !== undefined) return []
+      else if (hasEnded) this.#ledger.write({ ...debt, lapsedAt: Date.now() })
+      else {
+        // At the limit, a new debt can get the ends only from the earlier ones.
+        const earlier = debts.open.map(({ marks }) => marks.ends)
+        const ends = Object.assign({}, ...earlier, now?.ends, debt.marks.ends)
+        const hasNewEnds = Object.keys(ends).length > Object.keys(debt.marks.ends).length
+        if (hasNewEnds) this.#ledger.write({ ...debt, marks: { ...debt.marks, ends } })
+        return { ...debt, stall }
+      }
+      return []
+    })
+    return { all: this.#listOverdue(target, 'disk').all, open }
+  }
+
+  /** Reads the broker's state, and the ends of its logs. That read can block too, so the same rule applies to it. */
+  async #readLogs(target: GateTarget) {
+    const state = await readBrokerState(target.ask, target)
+    const fields = { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: LATEST_TIMESTAMP }
+    const review = async () => this.#listOverdue(target, 'partition')
+    const ends: Record<string, string> = {}
+    for (const partitions of this.divide(target, 'partition', [...state.hosted.values()])) {
+      const request = { kind: 'partition', name: ListOffsets.name, partitions } as const
+      if (listHoldingDebts(await review(), request, this.#settings.role).length > 0) continue
+      const ask = (onLate: (late: LateAnswer) => void) =>
+        target.ask(target.endpoint, ListOffsets, { ...fields, partitions }, onLate)
+      const debt = await this.#admit(target, request, this.#settings.interruption, review)
+      for (const row of await this.#exchange(target, request, debt, ask))
+        if (row.error === 0) ends[formatPartition(row)] = String(row.offset)
+    }
+    return { ...state, ends }
   }
 
   /** Lets all requests share one read of evidence, until a moment after it has ended. */

@@ -13,7 +13,7 @@ import { PLAINTEXT_PREFIX } from '../../../model/quorum.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import { type GateTarget, RequestGate } from '../blocking/gate.ts'
-import { type BlockingRequest, findBlockingRequest } from '../blocking/requests.ts'
+import { findBlockingRequest } from '../blocking/requests.ts'
 import {
   findLeaderRow,
   LEADER_COLUMN,
@@ -79,10 +79,12 @@ export const findLeaderRoutes = (
  * A lane is one of several connections to the same broker. A broker answers the requests of one connection in order. So
  * each kind of request that may have to wait (for the controller, ZooKeeper, a disk, a group coordinator or records)
  * has its own lane. So have the requests that create or delete topics, whose quota can block a connection for minutes.
- * A request that can block a thread takes the lane of its kind, whichever lane its caller names.
+ * A read that can block a thread takes the lane `zookeeper` or `logs`, unless it is a fetch or about topics.
  */
 export type RequestLane =
-  | BlockingRequest['kind']
+  | 'zookeeper'
+  | 'logs'
+  | 'fetch'
   | 'evidence'
   | 'read'
   | 'configs'
@@ -155,7 +157,7 @@ export class ClusterClient {
   #cachedMetadata: SourcedMetadata | null = null
   #lostConnections = 0
   readonly #closed = new AbortController()
-  readonly #gate: RequestGate
+  readonly gate: RequestGate
   /** The cluster as the freshest Metadata has shown it. */
   #listed: Pick<MetadataResponse, 'clusterId' | 'brokers'> = { clusterId: null, brokers: [] }
   /** The blocking requests whose outcome must be recorded before the client closes. */
@@ -171,7 +173,7 @@ export class ClusterClient {
     capabilities: CapabilityCache = { selfRun: true },
     gate = new RequestGate(),
   ) {
-    this.#gate = gate
+    this.gate = gate
     this.capabilities = capabilities
     this.#bootstrap = bootstrap
     this.#settings = settings
@@ -237,54 +239,53 @@ export class ClusterClient {
     signal: AbortSignal,
     extraTimeout = 0,
   ): Promise<A> {
-    const send = async (on: RequestLane, onLate?: (late: LateAnswer) => void) => {
+    const connect = async (on: RequestLane) => {
       // Wait before the link is chosen, because the broker may close an idle connection meanwhile.
       const throttle = this.#getThrottle(endpoint, on)
       if (throttle.remaining > 0) await throttle.wait(message.name, signal)
-      return this.link(endpoint, on).request(message, request, signal, extraTimeout + this.#getSizeTimeout(), onLate)
+      return this.link(endpoint, on)
     }
+    const send = async (on: RequestLane, onLate?: (late: LateAnswer) => void) =>
+      (await connect(on)).request(message, request, signal, extraTimeout + this.#getSizeTimeout(), onLate)
 
     const blocking = findBlockingRequest(message, request)
     if (blocking === null || (blocking.kind === 'zookeeper' && !(await this.#usesZooKeeper(endpoint, signal))))
       return send(lane)
-    return this.sendBlocking(endpoint, blocking, signal, (onLate) =>
-      send(lane === 'topics' ? lane : blocking.kind, (late) =>
-        // A fetch that its caller has given up is normally just waiting for records.
-        blocking.kind === 'fetch' && signal.aborted ? late.hangUp() : onLate(late),
-      ),
+    const laneOfKind = blocking.kind === 'zookeeper' ? 'zookeeper' : 'logs'
+    const on = lane === 'topics' || lane === 'fetch' ? lane : laneOfKind
+    // A request must not spend its turn on connecting, or each would wait for a silent broker after the other.
+    await (await connect(on)).versions(signal)
+    return this.gate.send(this.toGateTarget(endpoint), blocking, signal, (onLate) =>
+      // A fetch that its caller has given up is normally just waiting for records.
+      send(on, (late) => (on === 'fetch' && signal.aborted ? late.hangUp() : onLate(late))),
     )
   }
 
-  /** Passes a request through the gate. `send` sends it, on any connection to the endpoint. */
-  sendBlocking<A>(
-    endpoint: string,
-    request: BlockingRequest,
-    signal: AbortSignal,
-    send: (onLate: (late: LateAnswer) => void) => Promise<A>,
-  ): Promise<A> {
+  /** Describes a broker and this client to the gate. */
+  toGateTarget(endpoint: string): GateTarget {
     const { clusterId, brokers } = this.#listed
     const listed = brokers.map(({ id }) => id)
     const broker = brokers.find((each) => formatBrokerEndpoint(each) === endpoint)
-    const target: GateTarget = {
+    const extraTimeout = EVIDENCE_EXTRA_MS + this.#getSizeTimeout()
+    return {
       cluster: clusterId ?? '',
       endpoint,
       brokers: broker === undefined ? listed : [broker.id],
       listed,
       timeout: this.#settings.requestTimeout + this.#getSizeTimeout(),
-      ask: async (at, message, body) =>
-        this.link(at, 'evidence').request(
-          message,
-          body,
-          this.#closed.signal,
-          EVIDENCE_EXTRA_MS + this.#getSizeTimeout(),
-        ),
+      ask: async (at, message, body, onLate) =>
+        this.link(at, 'evidence').request(message, body, this.#closed.signal, extraTimeout, onLate),
       closing: this.#closing,
       finishFirst: (work) => {
         const finished: Promise<unknown> = Promise.allSettled([work]).then(() => this.#unfinished.delete(finished))
         this.#unfinished.add(finished)
       },
     }
-    return this.#gate.send(target, request, signal, send)
+  }
+
+  /** Describes the brokers of the latest Metadata to the gate. It sends no request. */
+  listGateTargets(): readonly GateTarget[] {
+    return this.#listed.brokers.map((broker) => this.toGateTarget(formatBrokerEndpoint(broker)))
   }
 
   #getSizeTimeout(): number {

@@ -11,6 +11,8 @@ import type { TopicPartition } from '../../../ports/kafka.ts'
 import { poll } from '../../../ports/retry.ts'
 import { type Millis, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
+import { HeldBackError } from '../blocking/gate.ts'
+import { findBlockingRequest } from '../blocking/requests.ts'
 import { FindCoordinator, OffsetFetch } from '../messages/groups.ts'
 import {
   COORDINATOR_NOT_AVAILABLE,
@@ -87,8 +89,8 @@ const indexRowsByTopic = (rows: readonly TopicPartition[]): ReadonlyMap<string, 
 }
 
 /**
- * Sends each broker one request with its own rows, all at once, and returns one response for each row. If a broker
- * fails, only its rows have a reason instead of an answer.
+ * Asks all brokers at once, each for its own rows, and returns one response for each row. If a broker fails, or the
+ * gate holds back the rows of one of its disks, only these have a reason instead of an answer.
  */
 export const requestByRoute = async <Row extends TopicPartition, Q, A extends TopicPartition>(
   cluster: ClusterClient,
@@ -104,15 +106,18 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
   const failures = new Map<string, { readonly why: string; readonly code: UnknownCode | undefined }>()
   await Promise.all(
     rowsByEndpoint.map(async ([endpoint, brokerRows]) => {
-      try {
-        for (const answer of await cluster.request(endpoint, 'read', message, buildRequest(brokerRows), signal)) {
-          const rowIndex = rowIndexes.get(answer.topic)?.get(answer.partition)
-          if (rowIndex !== undefined) answers[rowIndex] = answer
+      const kind = findBlockingRequest(message, buildRequest(brokerRows))?.kind
+      for (const part of kind ? cluster.gate.divide(cluster.toGateTarget(endpoint), kind, brokerRows) : [brokerRows])
+        try {
+          for (const answer of await cluster.request(endpoint, 'read', message, buildRequest(part), signal)) {
+            const rowIndex = rowIndexes.get(answer.topic)?.get(answer.partition)
+            if (rowIndex !== undefined) answers[rowIndex] = answer
+          }
+        } catch (error) {
+          signal.throwIfAborted()
+          failures.set(endpoint, { why: errorMessage(error), code: toUnknownCode(error) })
+          if (!(error instanceof HeldBackError)) return
         }
-      } catch (error) {
-        signal.throwIfAborted()
-        failures.set(endpoint, { why: errorMessage(error), code: toUnknownCode(error) })
-      }
     }),
   )
 

@@ -28,6 +28,8 @@ import { decodeResponse, encodeRequestBody, type WireMessage } from '../protocol
 import { RawLeaderCache, type RawLeaderLookup } from './raw-leaders.ts'
 
 const CONNECTIONS_PER_BROKER = 2
+/** How long an answer to a fetch shows that the broker's disks work. */
+const FETCH_FLOW_MS: Millis = 1000
 /**
  * The size of the pool of reusable response buffers (slabs). It is what a backup buffers at once, plus a quarter,
  * because a response of just over 4 MiB takes a slab of 5 MiB. A smaller pool would drop slabs whenever the disk has
@@ -113,6 +115,7 @@ export class RawFetcher {
   readonly #leaders: RawLeaderCache
   readonly #slabs = new SlabPool(SLAB_POOL_BYTES)
   readonly #links = new Map<string, RawLink[]>()
+  readonly #flowsUntil = new Map<string, Millis>()
   /**
    * For each partition, the follower to fetch from, and until when. A null endpoint means that only the leader may be
    * asked.
@@ -166,7 +169,7 @@ export class RawFetcher {
     })
   }
 
-  /** Sends one request to each broker, and returns the partitions that have brought batches. */
+  /** Sends one request for each disk of each broker, and returns the partitions that have brought batches. */
   async fetchTogether(
     rows: readonly (TopicPartition & { readonly offset: bigint })[],
     { maxBytes, rack }: Pick<RawFetchOptions, 'maxBytes' | 'rack'>,
@@ -195,9 +198,11 @@ export class RawFetcher {
       release()
     }
     // The fetch of a single partition meets the same failure, and then retries and reports it.
-    await Promise.allSettled(
-      [...Map.groupBy(routed, (row) => `${row.endpoint} ${row.rack}`).values()].map(fetchFromBroker),
-    )
+    const fetchByDisk = async (group: typeof routed): Promise<void> => {
+      const target = this.#cluster.toGateTarget(group[0]?.endpoint ?? '')
+      for (const part of this.#cluster.gate.divide(target, 'partition', group)) await fetchFromBroker(part)
+    }
+    await Promise.allSettled([...Map.groupBy(routed, (row) => `${row.endpoint} ${row.rack}`).values()].map(fetchByDisk))
     signal.throwIfAborted()
     return results
   }
@@ -332,13 +337,14 @@ export class RawFetcher {
     rows: readonly FetchRow[],
     signal: AbortSignal,
   ): Promise<PooledFetchResponse<Answer>> {
-    const { link, bytes, release } = await this.#cluster.sendBlocking(
-      endpoint,
+    const { link, bytes, release } = await this.#cluster.gate.send(
+      this.#cluster.toGateTarget(endpoint),
       describeFetch(rows),
       signal,
       async (onLate) => {
         const [chosen, body] = [this.#link(endpoint), encodeRequestBody(message, request)]
         const frame = await chosen.request(message, [body], this.#idleTimeoutMs + request.maxWait, signal, onLate)
+        this.#flowsUntil.set(endpoint, performance.now() + FETCH_FLOW_MS)
         return { link: chosen, ...frame }
       },
     )
@@ -357,16 +363,20 @@ export class RawFetcher {
   }
 
   /**
-   * Returns the connection with the fewest open requests. If all are busy and the limit allows it, it opens a new one.
+   * Returns the connection with the fewest open requests. If all are busy, it opens a new one up to the limit, but only
+   * while the broker answers fetches: on a stalled disk, each connection would block a thread.
    */
   #link(endpoint: string): RawLink {
     const links = (this.#links.get(endpoint) ?? []).filter((link) => !link.broken)
-    const leastBusy = links.reduce<RawLink | undefined>(
-      (least, link) => (least === undefined || link.pendingRequests < least.pendingRequests ? link : least),
-      undefined,
-    )
-    if (leastBusy !== undefined && (leastBusy.pendingRequests === 0 || links.length >= CONNECTIONS_PER_BROKER))
-      return leastBusy
+    const isFlowing = performance.now() < (this.#flowsUntil.get(endpoint) ?? 0)
+    const limit = isFlowing ? CONNECTIONS_PER_BROKER : 1
+    const leastBusy = links
+      .slice(0, limit)
+      .reduce<RawLink | undefined>(
+        (least, link) => (least === undefined || link.pendingRequests < least.pendingRequests ? link : least),
+        undefined,
+      )
+    if (leastBusy !== undefined && (leastBusy.pendingRequests === 0 || links.length >= limit)) return leastBusy
     const link = new RawLink(endpoint, this.#settings, this.#slabs, this.#idleTimeoutMs)
     this.#links.set(endpoint, [...links, link])
     return link

@@ -2,7 +2,6 @@
 // elections and reassignments. In KRaft, any broker forwards a request for the controller; in ZooKeeper mode only the
 // controller accepts it (other brokers answer NOT_CONTROLLER).
 import { pick } from '../../../collections.ts'
-import type { TopicPartition } from '../../../ports/kafka.ts'
 import {
   arrayOf,
   bool,
@@ -155,10 +154,9 @@ const defineDescribeLogDirs = (version: number) => {
     name: 'DescribeLogDirs',
     key: 35,
     version,
-    request: listRequest(structs({ topic: str, partitions: i32s })).from((of: 'all' | 'none' | TopicPartition) => {
-      if (typeof of === 'string') return of === 'all' ? null : []
-      return [{ topic: of.topic, partitions: [of.partition] }]
-    }),
+    request: listRequest(structs({ topic: str, partitions: i32s })).from((of: 'all' | 'none') =>
+      of === 'all' ? null : [],
+    ),
     response: throttled(untagged({ code: error, dirs: arrayOf(dir) })).map(({ code, dirs }) => ({
       error: code ?? (dirs.length === 0 ? CLUSTER_AUTHORIZATION_FAILED : 0),
       dirs,

@@ -292,7 +292,7 @@ const runSaveSurvey = async (invocation: AssessInvocation): Promise<ExitName> =>
   const { save, overwrite = false } = invocation.options
   const file = typeof save === 'string' ? save : undefined
   const chosenStore = file === undefined ? chooseBackupStore(invocation) : null
-  const world = await openWorld({ ...invocation, isMinutelyJob: true }, 'read')
+  const world = await openWorld({ ...invocation, gateRole: 'minutely' }, 'read')
   const busy = openBusyLine(invocation.terminal, await loadTextStyle(invocation.terminal))
   const store = chosenStore === null ? null : await openBackupStore(chosenStore, { create: true })
 

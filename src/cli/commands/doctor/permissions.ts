@@ -63,6 +63,7 @@ const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> 
   // Reads the controllers' metadata log, as brokers do.
   controllerMetadata: [['CLUSTER_ACTION', 'cluster']],
   offsets: [['DESCRIBE', 'topics']],
+  owedAnswers: [['DESCRIBE', 'topics']],
   endOfEpoch: [['DESCRIBE', 'topics']],
   reassigning: [['DESCRIBE', 'cluster']],
   configs: [

@@ -341,7 +341,9 @@ export const run = async (invocation: ProtectInvocation): Promise<ExitName> => {
   const problem = deletions === null ? null : (await inspectStateFolder(env)).problem()
   if (problem !== null) throw problem
   try {
-    await withWorld(invocation, 'read', (world) => protectWorld(invocation, chosen, world, deletions))
+    await withWorld({ ...invocation, gateRole: 'backup' }, 'read', (world) =>
+      protectWorld(invocation, chosen, world, deletions),
+    )
   } finally {
     deletions?.close()
   }

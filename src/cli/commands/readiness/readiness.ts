@@ -263,10 +263,10 @@ const gatherBackupDrills = async (
  * Takes the survey. Where kdr cannot see ZooKeeper, the metrics do not ask for the settings of topics. The brokers' own
  * rates then show whether a throttle can be in effect.
  */
-const surveyForReadiness = async ({ isMinutelyJob, interruption }: Invocation, world: World): Promise<Survey> => {
+const surveyForReadiness = async ({ gateRole, interruption }: Invocation, world: World): Promise<Survey> => {
   const { signal } = interruption
   const survey = await surveyForDiagnosis(world, signal, [...DIAGNOSIS_ASPECTS, 'throttles'])
-  if (!isMinutelyJob || survey.throttles.known || survey.partitions.known) return survey
+  if (gateRole !== 'minutely' || survey.throttles.known || survey.partitions.known) return survey
   const throttles = await readUnlessInterrupted(signal, 'DescribeConfigs', async () => {
     const { kafka, clock } = world.ports
     const deadline = clock.deadline(world.surveyTimeout, signal)
@@ -298,7 +298,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     readDrillFacts(invocation),
     readUnlessInterrupted(signal, 'configuration', () =>
       // A mirror's copies can only be compared through lookups by time, so the metrics need them too.
-      withPairOfCluster({ ...invocation, isMinutelyJob: false }, world.name, async (opened) =>
+      withPairOfCluster({ ...invocation, gateRole: undefined }, world.name, async (opened) =>
         markAbandonedMove(diagnosisPorts, await readPairFacts(opened, world.surveyTimeout, signal)),
       ),
     ),
@@ -473,7 +473,7 @@ export const run = async (invocation: ReadinessInvocation): Promise<ExitName> =>
   const { file, serve, format } = invocation.options
   if (file !== undefined && serve !== undefined)
     throw usageError('--file and --serve contradict each other', 'use one of them')
-  if (format === 'prometheus') return publishMetrics({ ...invocation, isMinutelyJob: true })
+  if (format === 'prometheus') return publishMetrics({ ...invocation, gateRole: 'minutely' })
   if (file !== undefined)
     throw usageError(
       '--file is for metrics',

@@ -111,7 +111,7 @@ export const toDiagnosedState = (view: DiagnosisView): ViewedState => {
 const diagnoseReopenedCluster = async (session: LoopSession, writeTest?: WriteTest): Promise<ViewedState> => {
   const { invocation, style, slowView } = session
   const runs = await watchRunHistory(invocation, { quick: true })
-  const view = await withWorld(invocation, 'read', (world) => {
+  const view = await withWorld({ ...invocation, gateRole: 'recovery' }, 'read', (world) => {
     const busy = openBusyLine(invocation.terminal, style)
     busy.update(`diagnosing ${world.name}`)
     const request = {

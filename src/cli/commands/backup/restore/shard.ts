@@ -127,7 +127,7 @@ export const runRestoreShard = async (
     throw usageError(`shard ${shard.shard} only loads records`, `use the first shard for that: --shard 1/${shard.of}`)
 
   const store = await openBackupStore(chosen, { create: false })
-  const world = await openWorld(invocation, 'write')
+  const world = await openWorld({ ...invocation, gateRole: 'recovery' }, 'write')
   const { clock } = world.ports
   let lastUpdate: ProgressUpdate | null = null
   const line = openStatusLine(terminal, await loadTextStyle(terminal), () =>

@@ -11,8 +11,9 @@ import {
   describeFetch,
   findBlockingRequest,
 } from '../../../../../src/adapters/kafka/blocking/requests.ts'
+import type { GateRole } from '../../../../../src/adapters/kafka/blocking/rule.ts'
 import { DescribeConfigs } from '../../../../../src/adapters/kafka/messages/configs.ts'
-import { Fetch, ListOffsets } from '../../../../../src/adapters/kafka/messages/records.ts'
+import { Fetch, ListOffsets, OffsetForLeaderEpoch } from '../../../../../src/adapters/kafka/messages/records.ts'
 import { DescribeClientQuotas } from '../../../../../src/adapters/kafka/messages/security.ts'
 import type { RequestOf } from '../../../../../src/adapters/kafka/protocol/message.ts'
 import { errorMessage, KdrError } from '../../../../../src/errors.ts'
@@ -26,17 +27,17 @@ afterEach(() => void vi.useRealTimers())
 const TIMEOUT_MS = seconds(2)
 const OWED = expect.stringContaining('has not answered an earlier')
 
-const listOffsets = (timestamp: bigint) =>
+const listOffsets = (timestamp: bigint, partitions = [0, 1, 2]) =>
   findBlockingRequest(ListOffsets, {
     replica: -1,
     isolation: 0,
     timestamp,
-    partitions: [0, 1, 2].map((partition) => ({ topic: 'orders', partition })),
+    partitions: partitions.map((partition) => ({ topic: 'orders', partition })),
   })
 const fetchOf = (partition: number) =>
   findBlockingRequest(Fetch, { topic: 'orders', partition, offset: 0n, maxBytes: 1, maxWait: 0 }) as BlockingRequest
 const QUOTAS = findBlockingRequest(DescribeClientQuotas, null) as BlockingRequest
-const LOOKUP = listOffsets(-3n) as BlockingRequest
+const LOOKUP = listOffsets(-3n, [1]) as BlockingRequest
 
 const finish = async <T>(work: Promise<T>): Promise<T> => {
   let isDone = false
@@ -66,14 +67,12 @@ const openBroker = (folder = createTestFolder('owed')) => {
     const rows = broker.ends.map((offset, partition) => ({ topic: 'orders', partition, offset, error: 0 }))
     const partitions = rows.map((row) => ({ ...row, leader: 1, leaderEpoch: broker.epoch, replicas: [1], isr: [1] }))
     if (name === 'Metadata') return { controllerId: 1, brokers: [{ id: 1 }], topics: [{ name: 'orders', partitions }] }
-    if (request.timestamp === -1n) return rows
-    if (broker.delay !== 0 && request.partitions[0]?.partition === 1) throw silence
-    return []
+    return request.timestamp === -1n ? rows : []
   }) as AskBroker
 
-  const openCommand = (isMinutelyJob = false) => {
+  const openCommand = (role: GateRole = 'backup') => {
     const readSessions = async () => broker.sessions
-    const gate = new RequestGate({ ledger, isMinutelyJob, readSessions, interruption: NO_ABORT })
+    const gate = new RequestGate({ ledger, role, readSessions })
     const unfinished: Promise<unknown>[] = []
     let startClosing = () => {}
     const closing = new Promise<void>((resolve) => {
@@ -103,26 +102,28 @@ const openBroker = (folder = createTestFolder('owed')) => {
   }
 
   /** Runs a command that sends one request. */
-  const run = async (request: BlockingRequest, isMinutelyJob = false) => {
-    const command = openCommand(isMinutelyJob)
+  const run = async (request: BlockingRequest, role?: GateRole) => {
+    const command = openCommand(role)
     const result = await finish(command.send(request))
     await finish(command.close())
     return result
   }
-  /** Blocks the two threads that kdr may hold, and lets an hour pass. */
+  /** Lets the first request hang, and both tries of the backups, and lets another hour pass. */
   const useUpDebts = async (request: BlockingRequest) => {
     broker.delay = null
-    const count = request.kind === 'lookup' ? 1 : 2
-    for (let at = 0; at < count; at += 1) expect(await run(request)).toBe('timed out')
-    await vi.advanceTimersByTimeAsync(minutes(60))
+    for (const pause of [10, 50, 60]) {
+      expect(await run(request)).toBe('timed out')
+      await vi.advanceTimersByTimeAsync(minutes(pause))
+    }
     broker.delay = 0
-    expect([await run(request), broker.sent]).toEqual([OWED, count])
+    expect([await run(request), broker.sent]).toEqual([OWED, 3])
   }
   return { broker, ledger, openCommand, run, useUpDebts }
 }
 
-it('lets requests pass that a broker answers from memory', () => {
-  expect([listOffsets(-1n), listOffsets(-2n)]).toEqual([null, null])
+it('takes every read for blocking that names a partition or needs ZooKeeper', () => {
+  expect([-1n, -2n, -3n].map((time) => listOffsets(time)?.kind)).toEqual(['partition', 'partition', 'disk'])
+  expect(findBlockingRequest(OffsetForLeaderEpoch, [])?.kind).toBe('partition')
   expect(findBlockingRequest(DescribeConfigs, { type: 'broker', names: ['1'], keys: null })).toBeNull()
   expect(findBlockingRequest(DescribeConfigs, { type: 'topic', names: ['a'], keys: null })?.kind).toBe('zookeeper')
 })
@@ -131,7 +132,8 @@ describe('a request that needs ZooKeeper', () => {
   it('is held back if the quorum is lost', async () => {
     const { broker, run } = openBroker()
     broker.sessions = 'quorum-lost'
-    const reason = 'kdr has not sent DescribeClientQuotas, because ZooKeeper has lost its quorum'
+    const reason =
+      'kdr has not sent DescribeClientQuotas, because ZooKeeper has lost its quorum; it asks once that is back'
     expect([await run(QUOTAS), broker.sent]).toEqual([reason, 0])
   })
 
@@ -139,32 +141,33 @@ describe('a request that needs ZooKeeper', () => {
     const { broker, run, useUpDebts } = openBroker()
     broker.sessions = [2, 3]
     await useUpDebts(QUOTAS)
-    expect([await run(QUOTAS, true), broker.sent]).toEqual([expect.stringContaining('cannot see'), 2])
+    expect([await run(QUOTAS, 'minutely'), broker.sent]).toEqual([expect.stringContaining('cannot see'), 3])
   })
 
   it('is sent by a minutely job only if it sees the session of the broker', async () => {
     const { broker, run } = openBroker()
-    expect([await run(QUOTAS, true), broker.sent]).toEqual([expect.stringContaining('cannot see'), 0])
+    expect([await run(QUOTAS, 'minutely'), broker.sent]).toEqual([expect.stringContaining('cannot see'), 0])
     broker.sessions = [1]
-    expect(await run(QUOTAS, true)).toBe('answered')
+    expect(await run(QUOTAS, 'minutely')).toBe('answered')
   })
 
-  it('blocks one thread while its sender runs, also after the broker has closed the idle connection', async () => {
+  it('is sent again only after 10 min, when the broker has closed the idle connection', async () => {
     const { broker, openCommand, run } = openBroker()
     const protect = openCommand()
     broker.delay = null
     await finish(Promise.all([protect.send(QUOTAS), protect.send(QUOTAS), protect.send(QUOTAS)]))
-    await vi.advanceTimersByTimeAsync(minutes(10))
+    await vi.advanceTimersByTimeAsync(minutes(9))
+    expect([await finish(protect.send(QUOTAS)), await run(QUOTAS, 'recovery'), broker.sent]).toEqual([OWED, OWED, 1])
+    await vi.advanceTimersByTimeAsync(minutes(1))
     broker.threads[0]?.disconnect()
-    await vi.advanceTimersByTimeAsync(minutes(20))
-    expect([await finish(protect.send(QUOTAS)), await run(QUOTAS), broker.sent]).toEqual([OWED, OWED, 1])
+    expect([await finish(protect.send(QUOTAS)), await run(QUOTAS), broker.sent]).toEqual(['timed out', OWED, 2])
   })
 
-  it('blocks two threads if eight commands send it at once', async () => {
+  it('blocks one thread if eight commands send it at once', async () => {
     const { broker, openCommand } = openBroker()
     broker.delay = null
     await finish(Promise.all(Array.from({ length: 8 }, () => openCommand().send(QUOTAS))))
-    expect(broker.sent).toBe(2)
+    expect(broker.sent).toBe(1)
   })
 
   it('is answered for eight commands at once on a healthy cluster', async () => {
@@ -178,9 +181,46 @@ describe('a request that needs ZooKeeper', () => {
     const { broker, ledger, run } = openBroker()
     broker.delay = null
     await run(QUOTAS)
+    await vi.advanceTimersByTimeAsync(minutes(10))
     broker.delay = 0
     const missingTopic = findBlockingRequest(DescribeConfigs, { type: 'topic', names: ['gone'], keys: null })
     expect([await run(missingTopic as BlockingRequest), ledger.list().length]).toEqual(['answered', 1])
+  })
+
+  it('is sent once by each recovery, until operators hold two threads', async () => {
+    const { broker, openCommand, run, useUpDebts } = openBroker()
+    await useUpDebts(QUOTAS)
+    broker.delay = null
+    const recovery = openCommand('recovery')
+    expect(await finish(recovery.send(QUOTAS))).toBe('timed out')
+    await vi.advanceTimersByTimeAsync(minutes(1))
+    broker.threads.at(-1)?.disconnect()
+    expect([await finish(recovery.send(QUOTAS)), await run(QUOTAS, 'inspection')]).toEqual([OWED, OWED])
+    expect([await run(QUOTAS, 'recovery'), await run(QUOTAS, 'recovery'), broker.sent]).toEqual(['timed out', OWED, 5])
+  })
+
+  it('is settled by the answer that a recovery gets', async () => {
+    const { ledger, run, useUpDebts } = openBroker()
+    await useUpDebts(QUOTAS)
+    expect([await run(QUOTAS, 'recovery'), ledger.list()]).toEqual(['answered', []])
+  })
+
+  it('says when kdr asks again, and at the limit how to make it ask', async () => {
+    vi.setSystemTime(Date.UTC(2027, 0, 9, 3))
+    const folder = createTestFolder('owed')
+    const { broker, run } = openBroker(folder)
+    broker.delay = null
+    const messages = []
+    for (const pause of [10, 50, 0]) {
+      await run(QUOTAS)
+      messages.push((await run(QUOTAS)).split('ZooKeeper is down. ')[1])
+      await vi.advanceTimersByTimeAsync(minutes(pause))
+    }
+    expect(messages).toEqual([
+      'Backups ask again from 2027-01-09 03:10:00 UTC on, and a recovery or restore asks once at its start',
+      'Backups ask again from 2027-01-09 04:00:00 UTC on, and a recovery or restore asks once at its start',
+      `Backups no longer ask, because each try blocks a thread. To make kdr ask after the outage, delete the folder ${folder}`,
+    ])
   })
 
   it('is sent again after the late answer', async () => {
@@ -198,7 +238,7 @@ describe('a request that needs ZooKeeper', () => {
   it.each([
     ['the session of the broker', { sessions: [1] }],
     ['a change in Metadata', { epoch: 6 }],
-  ])('is sent again after %s, and not after a time', async (_, evidence) => {
+  ])('is sent again after %s, also once backups no longer ask', async (_, evidence) => {
     const { broker, ledger, run, useUpDebts } = openBroker()
     await useUpDebts(QUOTAS)
     Object.assign(broker, evidence)
@@ -250,13 +290,13 @@ describe('no debt outlasts', () => {
 describe('beside a stalled disk', () => {
   it('a minutely job sends no lookup by time', async () => {
     const { broker, run } = openBroker()
-    expect([await run(LOOKUP, true), broker.sent]).toEqual([expect.stringContaining('no offset by time'), 0])
+    expect([await run(LOOKUP, 'minutely'), broker.sent]).toEqual([expect.stringContaining('no offset by time'), 0])
   })
 
   it('a minutely job may check whether lost records are back', async () => {
     const partitions = [{ topic: 'orders', partition: 0, timestamp: 17n }]
     const request = findBlockingRequest(ListOffsets, { replica: -1, isolation: 0, timestamp: 2n ** 53n, partitions })
-    expect(await openBroker().run(request as BlockingRequest, true)).toBe('answered')
+    expect(await openBroker().run(request as BlockingRequest, 'minutely')).toBe('answered')
   })
 
   it('the growth of the stalled log is evidence, and that of other logs is not', async () => {
@@ -293,8 +333,10 @@ describe('beside a stalled disk', () => {
   })
 
   it('kdr does not fetch from the log that a lookup has found stalled', async () => {
-    const { run, useUpDebts } = openBroker()
-    await useUpDebts(LOOKUP)
+    const { broker, run } = openBroker()
+    broker.delay = null
+    await run(LOOKUP)
+    broker.delay = 0
     expect([await run(fetchOf(0)), await run(fetchOf(1))]).toEqual(['answered', OWED])
   })
 
@@ -318,14 +360,16 @@ describe('after a fetch from several logs has stalled', () => {
     expect([await run(TOGETHER), ledger.list()]).toEqual(['answered', []])
   })
 
-  it('the answers for each of them settle the debt, also if no log grows', async () => {
+  it('the answers for each of them at the next try end the debt, also if no log grows', async () => {
     const { broker, ledger, run } = openBroker()
     broker.delay = null
     await run(TOGETHER)
+    await vi.advanceTimersByTimeAsync(minutes(10))
     broker.delay = 0
     for (const partition of [0, 2]) await run(fetchOf(partition))
     expect(ledger.list()).toMatchObject([{ marks: { suspects: ['orders-1'] } }])
-    expect([await run(fetchOf(1)), ledger.list()]).toEqual(['answered', []])
+    expect(await run(fetchOf(1))).toBe('answered')
+    expect([await run(TOGETHER, 'inspection'), ledger.list()]).toEqual(['answered', []])
   })
 })
 

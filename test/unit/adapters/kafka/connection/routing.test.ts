@@ -1,5 +1,6 @@
 // Questions to the leaders in Metadata that kdr has just read. Another broker may lead since then.
 import { expect, test } from 'vitest'
+import { RequestGate } from '../../../../../src/adapters/kafka/blocking/gate.ts'
 import type { BrokerRoute, ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
 import { requestFromLeaders } from '../../../../../src/adapters/kafka/connection/routing.ts'
 import { ListOffsets } from '../../../../../src/adapters/kafka/messages/records.ts'
@@ -35,7 +36,8 @@ const clusterOf = (recent: readonly BrokerRoute[] | null) => {
       .map((row) => ({ ...row, error: LEADERS[row.topic] === endpoint ? 0 : NOT_LEADER, offset: 7n }))
       .reverse()
   }
-  return { asked, cluster: { recentLeaders: () => recent, leaders, request } as unknown as ClusterClient }
+  const gated = { gate: new RequestGate(), toGateTarget: (endpoint: string) => ({ endpoint }) }
+  return { asked, cluster: { recentLeaders: () => recent, leaders, request, ...gated } as unknown as ClusterClient }
 }
 
 const errorsOf = async (cluster: ClusterClient) => {

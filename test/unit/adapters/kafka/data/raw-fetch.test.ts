@@ -1,6 +1,7 @@
 // Which broker a raw fetch uses and how it handles the answers, against mock brokers with given Fetch answers.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import type { RequestGate } from '../../../../../src/adapters/kafka/blocking/gate.ts'
 import type { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
 import { RawFetcher } from '../../../../../src/adapters/kafka/data/raw-fetch.ts'
 import { WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
@@ -97,9 +98,12 @@ beforeEach(async () => {
     const partitions = [{ partition: 0, leader: leads, leaderEpoch: 0, replicas: [1, 2] }]
     return { answer: { brokers, topics: [{ name: 't', error: 0, partitions }] }, by: '' }
   }
-  const sendBlocking: ClusterClient['sendBlocking'] = (_endpoint, _request, _signal, send) =>
-    send(({ answer, hangUp }) => void Promise.allSettled([answer, hangUp()]))
-  fetcher = new RawFetcher({ metadata, sendBlocking } as unknown as ClusterClient, {
+  const gate: Pick<RequestGate, 'send' | 'divide'> = {
+    send: (_target, _request, _signal, send) =>
+      send(({ answer, hangUp }) => void Promise.allSettled([answer, hangUp()])),
+    divide: (_target, _kind, rows) => [[...rows]],
+  }
+  fetcher = new RawFetcher({ metadata, gate, toGateTarget: () => null } as unknown as ClusterClient, {
     clientId: 'test',
     tls: null,
     sasl: null,

@@ -358,7 +358,10 @@ export interface MissingObject {
   readonly use: 'pod' | 'clients' | 'quorum'
   /** Whether the node cannot come into service without it. */
   readonly isEssential: boolean
+  /** Whether kdr can create it from the deployment. */
   readonly isInDeployment: boolean
+  /** Set for a Service that exists, but does not select the pod to which it should give a name. */
+  readonly hasWrongSelector?: true
 }
 
 /** A pod that cannot start, while its StatefulSet has more than one revision. */

@@ -121,6 +121,19 @@ it('finds a missing Service with the read-only Role, and takes a refused read fo
   await expect(find('kafka.default.svc')).rejects.toThrow(/services/)
 }, 120_000)
 
+it('names the Service of a pod whose selector does not match that pod', async () => {
+  const service = (app: string) => makeService(NAMESPACE, 'chosen-headless', { clusterIP: 'None', selector: { app } })
+  await lab.apply(service('another'))
+  await lab.apply(makeStatefulSet('chosen'))
+  const { read, readOnce } = open('chosen', [service('chosen')])
+  const node = await readOnce('the pod exists', ({ uid }) => uid.known && uid.value)
+  expect(node.missingObjects).toMatchObject([
+    { name: 'chosen-headless', hasWrongSelector: true, isInDeployment: false },
+  ])
+  kubectl('-n', NAMESPACE, 'patch', 'service', 'chosen-headless', '-p', '{"spec":{"selector":{"app":"chosen"}}}')
+  expect(await read()).not.toHaveProperty('missingObjects')
+}, 240_000)
+
 it("tells an update strategy that its advice has left from a team's own, and takes it back", async () => {
   await lab.apply(makeStatefulSet('left'))
   const { read } = open('left')

@@ -40,7 +40,8 @@ it('creates a ConfigMap for brokers with intact disks, but not if the last one i
 
   await breakBrokers(() => cluster.kubectl('delete', 'pvc', 'data-kafka-0', '--wait=false'))
   const refused = await runKdr(play, ['recover'])
-  expect(refused.ending, refused.text).toBe('exit 5')
+  // The disk pods count as work, so the command does not end with the code for no change.
+  expect(refused.ending, refused.text).toBe('exit 6')
   expect(refused.text.replaceAll(/\s+/g, ' ')).toMatch(/is blank.*would lead with an empty log/)
   expect(await cluster.kubectl('get', 'configmap', SETTINGS, '--ignore-not-found')).toBe('')
   expect(listRecords()).toEqual(expect.arrayContaining([...acknowledged]))

@@ -12,7 +12,10 @@ export const MISSING_OBJECTS_SCENARIO = 'missing-objects'
 
 export const nameObject = ({ kind, name }: Pick<MissingObject, 'kind' | 'name'>): string => `${kind} ${name}`
 
-export const describeMissingObject = (object: MissingObject): string => `${nameObject(object)} does not exist`
+export const describeMissingObject = (object: MissingObject): string =>
+  object.hasWrongSelector
+    ? `the selector of ${nameObject(object)} does not match its pods`
+    : `${nameObject(object)} does not exist`
 
 const servesDespiteMissingObjects = (now: Survey, node: ClusterNode): boolean => {
   if (!isKnownAs(node.state, 'running') || node.isUnready) return false
@@ -64,6 +67,8 @@ export const describeMissingObjects = (findings: readonly MissingObjectFinding[]
 /** Advises how these objects come back. */
 export const adviseMissingObjects = (objects: readonly MissingObject[]): Message => {
   const names = joinTruncated(unique(objects.map(nameObject)))
+  if (objects.every(({ hasWrongSelector }) => hasWrongSelector))
+    return `correct spec.selector of ${names}, so that it matches the labels of the pods`
   return objects.some(({ isInDeployment }) => isInDeployment)
     ? advise`create ${names} from the deployment: ${kdrNext('recover', MISSING_OBJECTS_SCENARIO)}`
     : advise`create ${names} again, or correct that name where it is used. kdr can create an object if it has your

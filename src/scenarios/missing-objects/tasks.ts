@@ -64,7 +64,7 @@ const decideMissingObjects = (ifNeeded: boolean) =>
       const because = describeMissingObjects(missing)
       if (missing.some(({ isInDeployment }) => isInDeployment)) return { target: { because } }
       if (missing.length > 0)
-        return { blocked: `${because}. The deployment lacks it too`, hint: adviseMissingObjects(missing) }
+        return { blocked: `${because}. kdr cannot mend that from the deployment`, hint: adviseMissingObjects(missing) }
       return ifNeeded
         ? { target: { because: 'no object is missing any more, so kdr only verifies' } }
         : { blocked: 'kdr sees no missing object: there is nothing to recover', nothingToRecover: true }

@@ -3,14 +3,14 @@
 import type { CoreV1Event, V1PodSpec, V1Service } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
-import { isKnownAs, type Known, known, unknown, valueOrSafeChoice } from '../../../model/known.ts'
+import { isKnownAs, type Known, known, mapKnown, unknown, valueOrSafeChoice } from '../../../model/known.ts'
 import type { MissingObject, WaitingReason } from '../../../model/node.ts'
 import type { PlatformObject } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
 import { type KubeManifest, nullIfNotFound } from '../objects.ts'
 import { findManifest } from '../rebuild/missing-objects.ts'
 import { getResource } from '../resources.ts'
-import { type ExpectedPod, getPodTemplate } from './roster.ts'
+import { type ExpectedPod, getPodTemplate, matchesObjectSelector } from './roster.ts'
 import {
   findServiceOfHost,
   getPodSpec,
@@ -86,14 +86,15 @@ const createSearch = (client: KubeClient, manifests: readonly KubeManifest[], ro
   const { namespace } = client
   const declared = manifests.filter(({ kind, metadata }) => kind === 'Service' && metadata.namespace === namespace)
   const context: NameContext = { namespace, roster, declared: declared as readonly V1Service[] }
-  const answers = new Map<string, Promise<Known<boolean>>>()
+  const answers = new Map<string, Promise<Known<object | null>>>()
 
-  const exists = ({ kind, name }: NeededObject, where: string, signal: AbortSignal): Promise<Known<boolean>> =>
+  /** Reads an object, which is null if it does not exist. */
+  const lookUp = ({ kind, name }: NeededObject, where: string, signal: AbortSignal): Promise<Known<object | null>> =>
     answers.getOrInsertComputed(`${kind} ${where}/${name}`, async () => {
       const source = `${kind} ${name}`
       try {
         const read = getResource({ ...client, namespace: where }, RESOURCE_BY_KIND[kind], name, signal)
-        return known((await nullIfNotFound(read)) !== null, source)
+        return known(await nullIfNotFound(read), source)
       } catch (error) {
         if (signal.aborted || !(error instanceof KdrError)) throw error
         return unknown(errorMessage(error), source)
@@ -106,12 +107,12 @@ const createSearch = (client: KubeClient, manifests: readonly KubeManifest[], ro
     const answered = await Promise.all(
       used.map(async (each) => ({
         ...each,
-        answer: await exists({ kind: 'Service', name: each.name }, each.namespace, signal),
+        answer: await lookUp({ kind: 'Service', name: each.name }, each.namespace, signal),
       })),
     )
     const missing = answered.flatMap(({ answer, use, isEssential, ...service }): MissingObject[] => {
       const object = { kind: 'Service', name: nameService(service, namespace) }
-      return isKnownAs(answer, false) ? [{ ...object, use, isEssential, isInDeployment: isInDeployment(object) }] : []
+      return isKnownAs(answer, null) ? [{ ...object, use, isEssential, isInDeployment: isInDeployment(object) }] : []
     })
     return { missing, unread: answered.flatMap(({ answer }) => (answer.known ? [] : answer.why)) }
   }
@@ -127,19 +128,42 @@ const createSearch = (client: KubeClient, manifests: readonly KubeManifest[], ro
     const named = references.filter((object) => saysNotFound(complaints, object))
     if (named.length === 0) return { named, missing: [] }
 
-    const check = async (object: NeededObject): Promise<MissingObject | null> =>
-      valueOrSafeChoice(await exists(object, namespace, signal), !named.includes(object))
+    const check = async (object: NeededObject): Promise<MissingObject | null> => {
+      const exists = mapKnown(await lookUp(object, namespace, signal), (found) => found !== null)
+      return valueOrSafeChoice(exists, !named.includes(object))
         ? null
         : { ...object, use: 'pod', isEssential: true, isInDeployment: isInDeployment(object) }
+    }
     return { named, missing: compact(await Promise.all(references.map(check))) }
   }
 
+  /** A pod has its own name only while the Service of that name selects it. */
+  const checkSelector = async ({ pod }: ExpectedPod, used: readonly UsedService[], signal: AbortSignal) => {
+    const own = used.find((each) => each.namespace === namespace && each.name === pod?.spec?.subdomain)
+    if (own === undefined) return []
+    const object = { kind: 'Service', name: own.name } as const
+    const service: V1Service | null = valueOrSafeChoice(await lookUp(object, namespace, signal), null)
+    const matchLabels = service?.spec?.selector
+    return matchLabels === undefined || matchesObjectSelector({ matchLabels }, pod?.metadata?.labels ?? {})
+      ? []
+      : [
+          {
+            ...object,
+            use: own.use,
+            isEssential: own.isEssential,
+            isInDeployment: false,
+            hasWrongSelector: true as const,
+          },
+        ]
+  }
+
   return {
-    ofNames: async (entry: ExpectedPod, clientPorts: readonly number[], signal: AbortSignal) =>
+    ofNames: async (entry: ExpectedPod, clientPorts: readonly number[], signal: AbortSignal) => {
       // A node that was scaled away needs nothing, and its Services may have been removed with it.
-      entry.absent?.reason === 'ScaledDown'
-        ? []
-        : (await checkServices(listUsedServices(entry, clientPorts, context), signal)).missing,
+      if (entry.absent?.reason === 'ScaledDown') return []
+      const used = listUsedServices(entry, clientPorts, context)
+      return [...(await checkServices(used, signal)).missing, ...(await checkSelector(entry, used, signal))]
+    },
     ofPod: async (query: PodNeedsQuery, signal: AbortSignal): Promise<PodNeeds> => {
       const { entry, waiting } = query
       const { named, missing } = await checkReferences(query, signal)

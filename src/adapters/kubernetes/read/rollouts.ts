@@ -1,7 +1,8 @@
 // Finds out whether a change of its StatefulSet keeps a pod from starting. Either a rollout has given the pod a broken
 // new revision, or a rollback has left it on the broken old one.
 
-import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import { isDeepStrictEqual } from 'node:util'
+import type { V1Pod, V1PodSpec, V1StatefulSet } from '@kubernetes/client-node'
 import { unique } from '../../../collections.ts'
 import { shellLine } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
@@ -27,13 +28,23 @@ type StatefulSetPod = Pick<ExpectedPod, 'pod' | 'statefulSet'>
 
 const TEMPLATE_ERROR_PATTERN = /Image|(?:Create|Run)Container\w*Error/
 
+/** Whether the pod is of an earlier revision, which asked for other Kubernetes nodes than the template does now. */
+const hasOutdatedPlacement = (pod: V1Pod, { spec, status }: V1StatefulSet): boolean => {
+  const getPlacement = (each: V1PodSpec | undefined) => [each?.nodeSelector, each?.affinity]
+  return (
+    getPodRevision(pod) !== status?.updateRevision &&
+    !isDeepStrictEqual(getPlacement(pod.spec), getPlacement(spec?.template.spec))
+  )
+}
+
 /**
  * Returns why the pod's container does not even start, if its template can be the cause: it requests too much, names a
  * bad image or configuration, or has a failing init container. Otherwise returns null.
  */
-const findRolloutObstacle = (pod: V1Pod): NodeRollout['obstacle'] => {
+const findRolloutObstacle = (pod: V1Pod, statefulSet: V1StatefulSet): NodeRollout['obstacle'] => {
   const unschedulable = getUnschedulableReason(pod)
-  if (unschedulable?.includes('Insufficient')) return { message: unschedulable, isInit: false }
+  if (unschedulable && (unschedulable.includes('Insufficient') || hasOutdatedPlacement(pod, statefulSet)))
+    return { message: unschedulable, isInit: false }
   const waiting = getPodWaitReason(pod)
   if (waiting === null) return null
   const isInit = pod.status?.phase === 'Pending' && ['CrashLoopBackOff', 'Error'].includes(waiting.reason)
@@ -67,7 +78,9 @@ const findFailingRevision = ({ pod, statefulSet }: StatefulSetPod, now: Instant)
   const revision = getPodRevision(pod) === wanted ? 'new' : 'old'
   // After a single exit, an old pod may well start again, and its template may be the better one.
   const hasFailed = revision === 'new' || (getMainContainerStatus(pod)?.restartCount ?? 0) > 0
-  return findRolloutObstacle(pod) !== null || (hasFailed && findEarlyExit(pod, now) !== null) ? revision : null
+  return findRolloutObstacle(pod, statefulSet) !== null || (hasFailed && findEarlyExit(pod, now) !== null)
+    ? revision
+    : null
 }
 
 export const isStuckOnOldRevision = (entry: StatefulSetPod): boolean => findFailingRevision(entry, Date.now()) === 'old'
@@ -134,7 +147,7 @@ export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): 
   const { pod, statefulSet } = entry
   const revision = findFailingRevision(entry, context.now)
   if (pod === null || statefulSet === null || revision === null) return null
-  const failure = { revision, obstacle: findRolloutObstacle(pod) }
+  const failure = { revision, obstacle: findRolloutObstacle(pod, statefulSet) }
   if (revision === 'old')
     return { ...failure, command: shellLine(context.scope.kubectl(`delete pod ${getPodName(pod)}`)) }
   if (!isRollingOut(statefulSet, context.pods)) return null
@@ -151,5 +164,5 @@ export const findFinishedRollout = (entry: StatefulSetPod, context: RolloutConte
   if (pod === null || statefulSet === null || findFailingRevision(entry, context.now) !== 'new') return null
   // A StatefulSet of generation 1 has never been changed.
   if (isRollingOut(statefulSet, context.pods) || statefulSet.metadata?.generation === 1) return null
-  return { revision: 'new', obstacle: findRolloutObstacle(pod), ...formatRollback(statefulSet, context) }
+  return { revision: 'new', obstacle: findRolloutObstacle(pod, statefulSet), ...formatRollback(statefulSet, context) }
 }

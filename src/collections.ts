@@ -44,6 +44,13 @@ export const pick = <T extends object, Key extends keyof T>(source: T, keys: rea
 export const pushToGroup = <T, Key>(groups: Map<Key, T[]>, key: Key, item: T): void =>
   void groups.getOrInsertComputed(key, () => []).push(item)
 
+/** Merges lists: the first item of each, then the second of each, and so on. */
+export const takeTurns = <T>(lists: readonly (readonly T[])[]): T[] =>
+  lists
+    .flatMap((list) => list.map((item, turn) => ({ item, turn })))
+    .sort((a, b) => a.turn - b.turn)
+    .map(({ item }) => item)
+
 export const sumBy = <T>(items: Iterable<T>, getNumber: (item: T) => number): number => {
   let sum = 0
   for (const item of items) sum += getNumber(item)

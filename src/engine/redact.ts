@@ -229,6 +229,8 @@ const REDACTION_RULES: readonly RedactionRule[] = [
   [new RegExp(String.raw`\b(user_[\w.@-]{1,100} ?= ?)(?=\\?["'])(${VALUE_SOURCE})`, 'g'), replaceKeyedValue],
   [new RegExp(`(${SECRET_FLAG_SOURCE}${ARGUMENT_GAP_SOURCE})(?![-<])(${VALUE_SOURCE})`, 'gi'), replaceFlagValue],
   [/(\bcurl\b[^\n]{0,300}? (?:-u|--user) +\\?["']?[^\s:"']*:)[^\s"'\\]+/g, (_, before = '') => `${before}${REDACTED}`],
+  // A JSON Web Token, which a broker may quote when it refuses one.
+  [/(?<![\w-])eyJ[\w-]{8,}\.[\w-]{8,}\.[\w.-]*/g, () => REDACTED],
   [/\b(?:AKIA|ASIA)[0-9A-Z]{16}\b/g, () => REDACTED],
 ]
 

@@ -286,7 +286,7 @@ export interface RepeatedError {
   readonly leader: number | null
 }
 
-/** A warning or an error that a running server repeats, with what a choice among several needs. */
+/** A failure or a refusal that a running server repeats, with what a choice among several needs. */
 export interface RepeatedLine extends RepeatedError {
   /** The two parts of `text`: the logged words, and the root cause in their stack trace. */
   readonly message: string

@@ -18,13 +18,14 @@ import {
   CAUSE_PATTERN,
   findFinalError,
   findFirstErrors,
+  findOwnErrors,
   findPartitionErrors,
   findRepeatedLines,
   findRoot,
-  omitAllRefusals,
   RETRY_WINDOW_MS,
 } from './logged-errors.ts'
 import { findLoggedRefusals } from './logged-refusals.ts'
+import { omitProvokedLines } from './provoked-lines.ts'
 import { noteIfUnread, readInWave, readKnown, type SurveyContext } from './requests.ts'
 import { mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
 
@@ -232,7 +233,7 @@ export const listRecentLines = (
 /** Lists the repeated errors that can be why a running node fails. `readAt` is when kdr asked for the lines. */
 export const listRepeatedErrors = (lines: readonly string[], node: ClusterNode, readAt: Instant) => {
   const zone = findLogZone(lines, readAt)
-  return findRepeatedLines(omitAllRefusals(listRecentLines(lines, node, readAt)), {
+  return findOwnErrors(listRecentLines(lines, node, readAt), {
     readAt,
     startedAt: valueOrSafeChoice(node.startedAt, null),
     parseTime: (line) => parseLogTime(line, zone),
@@ -401,11 +402,13 @@ const STOPPED_TAIL_LINES = 5000
 /** How many lines are searched for the beginning of a failed start. A refused login fills 8,000 lines a minute. */
 const FAILED_START_TAIL_LINES = 50_000
 
-/** How many lines are searched for a serving broker. It logs only once that it has stopped fetching a partition. */
-const SERVING_TAIL_LINES = 3000
+/**
+ * How many lines are searched for a server that runs. A broker logs only once that it has stopped fetching a partition,
+ * and the consequences of a failure can push its cause far back.
+ */
+export const SERVING_TAIL_LINES = 3000
 
-/** How many lines are searched for a running controller or ZooKeeper server, and how long a survey waits for them. */
-const QUORUM_TAIL_LINES = 500
+/** How long a survey waits for the log of a running controller or ZooKeeper server. */
 const QUORUM_LOG_TIMEOUT_MS = seconds(2)
 
 const isRunningQuorumNode = (node: ClusterNode): boolean => isQuorumOnly(node) && isKnownAs(node.state, 'running')
@@ -415,9 +418,9 @@ const readQuorumLog = async (context: SurveyContext, node: ClusterNode, nodes: r
   const readAt = context.clock.now()
   const timeout = Math.min(QUORUM_LOG_TIMEOUT_MS, context.timeLeft('last'))
   const lines = await readKnown(context, timeout, `log of ${node.name}`, (signal) =>
-    context.ports.platform.logs(node.name, { tail: QUORUM_TAIL_LINES, previous: false }, signal),
+    context.ports.platform.logs(node.name, { tail: SERVING_TAIL_LINES, previous: false }, signal),
   )
-  return lines.known ? readRepeatedLines(lines.value, node, nodes, readAt) : {}
+  return lines.known ? readRepeatedLines(omitProvokedLines(context, lines.value, false), node, nodes, readAt) : {}
 }
 
 const isExitedServer = (node: ClusterNode): boolean =>
@@ -470,11 +473,9 @@ export const readLogSignals = async (
       const readAt = context.clock.now()
       const lines = await readLastStart(context, node)
       const errors = lines.known && findLoggedErrors(lines.value, node, readAt, context.clock.now())
-      const limits = lines.known && (await readLoggedLimits(context, node, lines.value))
-      const isNoticed = lines.known && wants('all-signals') && isKnownAs(node.state, 'running')
-      const repeated = isNoticed && readRepeatedLines(lines.value, node, nodes.value, readAt)
+      const noticed = lines.known && (await readNoticedFacts(context, node, nodes.value, lines.value))
       const signals = mapKnown(lines, parseLogSignals)
-      return { ...withoutLoggedErrors(node), signals, ...errors, ...limits, ...repeated }
+      return { ...withoutLoggedErrors(node), signals, ...errors, ...noticed }
     }
 
     const withoutOldErrors = withoutLoggedErrors(withKeptSignals)
@@ -506,7 +507,7 @@ export const readLogSignals = async (
       replicaEvents,
       ...errors,
       ...findLoggedLimits(currentLines, node, context.clock.now()),
-      ...readRepeatedLines(currentLines, node, nodes.value, readAt),
+      ...readRepeatedLines(omitProvokedLines(context, currentLines, true), node, nodes.value, readAt),
       ...omitUndefined({ servingErrors }),
     }
   }
@@ -531,12 +532,21 @@ const readServingLogs = (context: SurveyContext, { name }: ClusterNode) => {
 }
 
 /** Looks further back than `end` for a diagnosis, because Kafka logs all its settings after a change of one. */
-const readLoggedLimits = async (context: SurveyContext, node: ClusterNode, end: readonly string[]) => {
+const readNoticedFacts = async (
+  context: SurveyContext,
+  node: ClusterNode,
+  nodes: readonly ClusterNode[],
+  end: readonly string[],
+) => {
   if (!isKnownAs(node.state, 'running') || !context.wants('all-signals')) return {}
+  const readAt = context.clock.now()
   const more = end.length < RUNNING_TAIL_LINES ? null : await readNodeLog(context, node, SERVING_TAIL_LINES)
   const lines = more?.known ? more.value : end
   const start = lines.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
-  return findLoggedLimits(lines.slice(start + 1), node, context.clock.now())
+  return {
+    ...findLoggedLimits(lines.slice(start + 1), node, context.clock.now()),
+    ...readRepeatedLines(omitProvokedLines(context, lines, false), node, nodes, readAt),
+  }
 }
 
 /** Reads the end of a node's log, and further back if that shows a failed start without its beginning. */

@@ -1,7 +1,7 @@
 // Finds errors in a log for which kdr has no specific pattern, so that it can at least quote them. These are the errors
 // that a running server repeats, the first ones of a failed start, and the one at the end of a dead node's log. Secrets
 // have already been removed from the lines.
-import { compact, omitUndefined, unique } from '../collections.ts'
+import { compact, omitUndefined, takeTurns, unique } from '../collections.ts'
 import { isStackFrame, maskNumberedWords, shortenLogLine } from '../model/formats/log-lines.ts'
 import type { ClusterNode, LoggedError, PartitionFileError, RepeatedLine } from '../model/node.ts'
 import { KDR_CLIENT_ID } from '../model/quotas.ts'
@@ -16,22 +16,29 @@ const MAX_QUOTED_CHARS = 160
 
 const ERROR_LEVEL_PATTERN = /\b(?:WARN|ERROR|FATAL)\b/
 const LEADER_PATTERN = /^(?:\[[\w-]+\] )?\[ReplicaFetcher replicaId=\d+, leaderId=(\d+)/
-/** The parts of a broker that talk to other brokers or to the quorum. */
+/** The parts of a broker that talk to other brokers or to the quorum, and the election of a ZooKeeper server. */
 const CLUSTER_COMPONENT_PATTERN =
-  /^(?:\[[\w-]+\] )?\[(?:ReplicaFetcher|BrokerLifecycleManager|RaftManager|(?:Node|Broker)ToController|ZooKeeperClient)/
+  /^(?:\[[\w-]+\] )?\[(?:ReplicaFetcher|BrokerLifecycleManager|RaftManager|(?:Node|Broker)ToController|ZooKeeperClient)|^Cannot open channel to /
 /** ZooKeeper's own client names no component, only its logger. */
 const ZOOKEEPER_CLIENT_PATTERN = /\(org\.apache\.zookeeper\.|^Unable to resolve address/
-/** These parts log some failures as INFO, such as a registration that the controller refuses. */
-const FAILURE_PATTERN = /\]:? (?:Unable to|Failed|Cannot|Could not) /
+/**
+ * The words of a failure. Kafka logs many as INFO, such as denied operations, failed logins and refused registrations.
+ * A single word would also match the name of a topic or a group, or a consumer that "has failed" by going away.
+ */
+const FAILURE_PATTERN =
+  /^(?:Unable to|Failed|Cannot|Could not|Refusing|Refused|Denied) |\b(?:(?:is|was|access|permission|authorization) denied|connection refused|(?:authentication|authorization|login) failed|not authori[sz]ed)\b/i
 /**
  * Errors that only follow from another failure, and would hide it. Producers cause the first while replicas are missing.
  * Every election of a controller causes the second, and the sender then asks the new controller. KRaft logs the third
  * after each refused login.
  */
 const CONSEQUENCE_PATTERN = /\b(?:NotEnoughReplicas|NotControllerException|Unexpected error NETWORK_EXCEPTION in )/
-/** ZooKeeper logs these when a client hangs up, as health checks do, and kdr itself after a timeout. */
-const HANG_UP_PATTERN =
-  /^Error (?:sending data synchronously|closing PrintWriter)|Unable to read additional data from client/
+/**
+ * ZooKeeper logs the first three when a client hangs up, as health checks do, and kdr itself after a timeout. A broker
+ * logs the others when it starts without a clean stop, and when it deletes a topic.
+ */
+const HARMLESS_PATTERN =
+  /^Error (?:sending data synchronously|closing PrintWriter)|Unable to read (?:additional data from client|the broker epoch)|Failed to delete .* because it does not exist/
 /**
  * Kafka repeats its warnings about settings whenever it reads them. They explain no failure. The logger comes after the
  * message or before it, depending on the layout.
@@ -44,6 +51,8 @@ const REFUSAL_PATTERN =
 const REQUEST_CLIENT_PATTERN = /\bRequestHeader\(.{0,200}?\bclientId=([^,]*),/g
 /** `[ReplicaFetcher …] ` before a message, and the logger and the thread after it. */
 const COMPONENT_PATTERN = /^(?:\[[^\]]*\]:? )+/
+/** Stands before the reason of a failed login, and would push that out of the quote. */
+const CHANNEL_PATTERN = / \(channelId=[^)]*\)/
 const LOGGER_PATTERN = / \([\w$]+(?:\.[\w$]+)+\)(?: \[[^\]]*\])?$/
 
 interface ErrorEntry {
@@ -57,6 +66,9 @@ interface ErrorEntry {
   exception: string | null
 }
 
+const stripLogger = (message: string): string =>
+  message.replace(COMPONENT_PATTERN, '').replace(CHANNEL_PATTERN, '').replace(LOGGER_PATTERN, '').trim()
+
 const parseErrorEntry = (line: string): ErrorEntry | null => {
   const header = HEADER_PATTERN.exec(line)?.[0]
   if (header === undefined) return null
@@ -64,8 +76,7 @@ const parseErrorEntry = (line: string): ErrorEntry | null => {
   const message = line.slice(header.length)
   if (/\bWARN\b/.test(header) && SETTINGS_LOGGER_PATTERN.test(line)) return null
 
-  const isError =
-    ERROR_LEVEL_PATTERN.test(header) || (CLUSTER_COMPONENT_PATTERN.test(message) && FAILURE_PATTERN.test(message))
+  const isError = ERROR_LEVEL_PATTERN.test(header) || FAILURE_PATTERN.test(stripLogger(message))
   return isError ? { message, header, isSevere: /\b(?:ERROR|FATAL)\b/.test(header), exception: null } : null
 }
 
@@ -84,9 +95,6 @@ const omitRefusals = (lines: readonly string[], isOmitted: (client: string) => b
 /** kdr asks for more than some logins may read. What it provokes that way says nothing about the node. */
 const omitRefusalsOfKdr = (lines: readonly string[]) => omitRefusals(lines, (client) => client === KDR_CLIENT_ID)
 
-/** A node that refuses the request of a client works, so that cannot be why it fails. */
-export const omitAllRefusals = (lines: readonly string[]) => omitRefusals(lines, () => true)
-
 /** Lists the errors in these lines, each with the last exception of the stack trace that follows it. */
 const listErrorEntries = (lines: readonly string[]): readonly ErrorEntry[] => {
   const entries: ErrorEntry[] = []
@@ -100,18 +108,18 @@ const listErrorEntries = (lines: readonly string[]): readonly ErrorEntry[] => {
   }
   return entries.filter(
     ({ message, exception }) =>
-      !CONSEQUENCE_PATTERN.test(exception ?? message) && !HANG_UP_PATTERN.test(`${message} ${exception}`),
+      !CONSEQUENCE_PATTERN.test(exception ?? message) && !HARMLESS_PATTERN.test(`${message} ${exception}`),
   )
 }
 
-const stripLogger = (message: string): string =>
-  message.replace(COMPONENT_PATTERN, '').replace(LOGGER_PATTERN, '').trim()
-
-/** Shortens a message to its words. A long one usually has a whole request in parentheses, which is left out. */
+/** Shortens a message to its words. A long one usually ends with the details of a request, which are left out. */
 const summarizeMessage = (message: string): string => {
   const text = stripLogger(message)
   if (text.length <= MAX_QUOTED_CHARS) return text
 
+  // The resource of a denial comes last, and its principal may be the whole subject of a certificate.
+  const denial = /^Principal = .*(?= for request = )/.exec(text)?.[0]
+  if (denial !== undefined) return shortenLogLine(denial)
   const beforeRequest = text.split(/ \((?=\w+=)/, 1)[0] ?? text
   return beforeRequest.length <= MAX_QUOTED_CHARS ? beforeRequest : `${shortenLogLine(text, MAX_QUOTED_CHARS)} …`
 }
@@ -164,16 +172,15 @@ const isCurrent = (same: readonly ErrorEntry[], { readAt, startedAt, parseTime }
 }
 
 /**
- * Finds the warnings and errors that a running node repeats, each in its latest form. Those between nodes of the cluster
- * come first, because clients cause many of the others. Then the most frequent comes first.
+ * Lists the entries that are repeated, each in its latest form. Those between nodes of the cluster come first, because
+ * clients cause many of the others. Then the most frequent comes first.
  */
-export const findRepeatedLines = (lines: readonly string[], timing: LogTiming): readonly RepeatedLine[] => {
+const listRepeatedEntries = (entries: readonly ErrorEntry[], timing: LogTiming): readonly RepeatedLine[] => {
   const rank = ({ message }: ErrorEntry): number => Number(CLUSTER_COMPONENT_PATTERN.test(message))
-  return [...Map.groupBy(listErrorEntries(omitRefusalsOfKdr(lines)), toErrorKey).values()]
+  return [...Map.groupBy(entries, toErrorKey).values()]
     .filter((same) => same.length >= MIN_REPEATS && isCurrent(same, timing))
     .flatMap((same) => same.slice(-1).map((latest) => ({ latest, count: same.length })))
     .sort((a, b) => rank(b.latest) - rank(a.latest) || b.count - a.count)
-    .slice(0, MAX_REPEATED_ERRORS)
     .map(({ latest, count }) => ({
       text: quoteEntry(latest),
       message: summarizeMessage(latest.message),
@@ -182,6 +189,21 @@ export const findRepeatedLines = (lines: readonly string[], timing: LogTiming): 
       count,
       isSevere: latest.isSevere,
     }))
+}
+
+/** Finds the repeated errors that can be why a running node fails. A node that refuses a client works. */
+export const findOwnErrors = (lines: readonly string[], timing: LogTiming): readonly RepeatedLine[] => {
+  const entries = listErrorEntries(omitRefusals(lines, () => true)).filter(
+    ({ header, message }) => ERROR_LEVEL_PATTERN.test(header) || CLUSTER_COMPONENT_PATTERN.test(message),
+  )
+  return listRepeatedEntries(entries, timing).slice(0, MAX_REPEATED_ERRORS)
+}
+
+/** Finds all failures that a running node repeats. Lines that begin alike take turns, so that a flood hides no other. */
+export const findRepeatedLines = (lines: readonly string[], timing: LogTiming): readonly RepeatedLine[] => {
+  const repeated = listRepeatedEntries(listErrorEntries(omitRefusalsOfKdr(lines)), timing)
+  const alike = Map.groupBy(repeated, ({ message }) => message.split(' ', 3).join())
+  return takeTurns([...alike.values()]).slice(0, MAX_REPEATED_ERRORS)
 }
 
 /** A fetcher gets these answers whenever a topic is created or deleted. */

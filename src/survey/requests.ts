@@ -122,6 +122,8 @@ export interface SurveySettings {
    * later.
    */
   readonly isAnonymous?: () => boolean
+  /** The name under which kdr logs in to Kafka, or null if only a token or a ticket has it. */
+  readonly getLoginName?: () => string | null
 }
 
 /** The share of the deadline after which each wave of requests must have ended. */

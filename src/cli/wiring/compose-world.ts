@@ -46,6 +46,7 @@ import {
 } from './cluster-addresses.ts'
 import { createKafkaOpener } from './kafka-opener.ts'
 import { locatePlatform } from './location.ts'
+import { findLoginName } from './login-name.ts'
 import {
   pickBackupReader,
   pickKafkaProbe,
@@ -395,6 +396,7 @@ export const composeWorld = async (
     stability: settings.stabilityInterval,
     fixed: timeoutFlag !== undefined,
     isAnonymous: () => isSharedPrincipal(inferPrincipal({ tls: getTls(), sasl: getSasl() })),
+    getLoginName: () => findLoginName({ tls: getTls(), sasl: getSasl() }),
     kafkaOnly: settings.platform.kind === 'none',
   }
 

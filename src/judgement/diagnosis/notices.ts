@@ -1,12 +1,13 @@
 // Lists unusual facts without judging them: what the running servers keep logging, and nearly full disks. They are for
 // the outage that no rule knows, and change neither the verdict nor the exit code. tight-limits.ts adds limits and quotas.
-import { joinTruncated, sumBy, unique } from '../../collections.ts'
+import { compareNames, joinTruncated, takeTurns, unique } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { escapeControlChars } from '../../model/escaping.ts'
 import { maskNumberedWords } from '../../model/formats/log-lines.ts'
 import { valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, isQuorumOnly, type RepeatedLine } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
+import { hasQuorum } from '../brokers/status.ts'
 import { getDiskCapacities } from '../plans/reassignment.ts'
 import { isMeasured, listBrokersOnNodes, listVolumeSizes } from '../survey-views.ts'
 import { listLeftUpdateStrategies } from '../update-strategy.ts'
@@ -36,35 +37,36 @@ const buildNotice = (kind: NoticeKind, names: readonly string[], text: string, a
   command: null,
 })
 
-/** Returns the error and the warning that a node repeats most. tight-limits.ts reports refused records. */
+/** Returns what a node repeats, its errors first. tight-limits.ts reports refused records. */
 const pickLines = ({ repeatedLines = [], refusals = [] }: ClusterNode, quoted: string): readonly RepeatedLine[] => {
   const isRefusal = (text: string) =>
     text.includes('append operation') && refusals.some((each) => 'topic' in each && text.includes(`${each.topic}-`))
   const isQuoted = (text: string) => maskNumberedWords(quoted).includes(maskNumberedWords(text))
   const lines = repeatedLines.filter(({ text }) => !isRefusal(text) && !isQuoted(text))
-  return [true, false].flatMap((isSevere) => lines.find((line) => line.isSevere === isSevere) ?? [])
+  return lines.sort((a, b) => Number(b.isSevere) - Number(a.isSevere))
 }
 
 /** The root cause comes first, because the screen may cut the end. */
 const quoteLine = ({ message, exception }: RepeatedLine): string =>
   exception === null || message.includes(exception) ? `"${message}"` : `"${exception}" with "${message}"`
 
-/** Quotes what the servers repeat, unless it is in `quoted`. Errors come first, and then the most frequent line. */
+/**
+ * Quotes what the servers repeat, unless it is in `quoted`. They take turns, because a consequence on one server is
+ * often more frequent than its cause on another. An error begins, or else a server of a failing quorum.
+ */
 export const noticeRepeatedLines = (survey: Survey, quoted: string) => {
-  const all = valueForDisplay(survey.members, []).flatMap((node) => {
+  const byServer = valueForDisplay(survey.members, []).map((node) => {
     const [broker] = listBrokersOnNodes(survey, [node.name])
     const server = { name: `${broker ?? node.name}`, isBroker: broker !== undefined }
     return pickLines(node, quoted).map((line) => ({ ...line, ...server }))
   })
+  const rank = ([first]: (typeof byServer)[number]): number =>
+    first === undefined ? 0 : 2 * Number(first.isSevere) + Number(!first.isBroker && !hasQuorum(survey))
+  const all = takeTurns(byServer.toSorted((a, b) => rank(b) - rank(a) || (b[0]?.count ?? 0) - (a[0]?.count ?? 0)))
   return [...Map.groupBy(all, ({ text, isBroker }) => `${isBroker} ${maskNumberedWords(text)}`).values()]
     .flatMap((same) =>
-      same.slice(0, 1).map((first) => ({
-        ...first,
-        names: unique(same.map(({ name }) => name)),
-        count: sumBy(same, ({ count }) => count),
-      })),
+      same.slice(0, 1).map((first) => ({ ...first, names: unique(same.map(({ name }) => name)).sort(compareNames) })),
     )
-    .sort((a, b) => Number(b.isSevere) - Number(a.isSevere) || b.count - a.count)
     .slice(0, MAX_NOTICED_LINES)
     .map((line) => {
       const { names, isBroker, isSevere } = line

@@ -162,6 +162,15 @@ it('notices a repeated line without its secrets', async () => {
   ])
 })
 
+it('notices a failed login without the token that the broker quotes', async () => {
+  const simulation = await openCluster()
+  const token = 'eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJzaG9wIn0.c2lnbmF0dXJl'
+  logTwice(simulation, 2, [`INFO Could not validate ${token}, password=hunter22`])
+  expect(noticeRepeatedLines(await survey(simulation), '')).toMatchObject([
+    { text: 'broker 2 keeps logging "Could not validate ‹redacted›, password=‹redacted›"' },
+  ])
+})
+
 describe('a broker that no controller has reached', () => {
   const diagnose = async (controllerLog: readonly string[], ago = 0) => {
     const simulation = await openCluster()

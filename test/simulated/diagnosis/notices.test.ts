@@ -36,7 +36,7 @@ it('shows nothing on a quiet cluster', async () => {
   expect(await readNotices(await openCluster())).toEqual([])
 })
 
-it('quotes the warning that brokers repeat most, once for all of them, and with its root cause first', async () => {
+it('quotes each warning once for all brokers, the most frequent one first, and begins with its root cause', async () => {
   const simulation = await openCluster()
   logRepeatedly(simulation, 'kafka1', 2, 'WARN The plugin is slow')
   logRepeatedly(simulation, 'kafka1', 3, ...LOST_SESSION)
@@ -45,7 +45,52 @@ it('quotes the warning that brokers repeat most, once for all of them, and with 
     expect.stringMatching(
       /^brokers 1.*2 keep logging "IOException: Packet len 4640116 is out of range!" with "Session/,
     ),
+    'broker 1 keeps logging "The plugin is slow"',
   ])
+})
+
+const formatDenial = (user: string, resource: string, request = 'Metadata') =>
+  `INFO Principal = User:${user} is Denied operation = DESCRIBE from host = 10.0.0.7 on resource = ${resource} ` +
+  `for request = ${request} with resourceRefCount = 1 based on rule DefaultDeny (kafka.authorizer.logger)`
+const FAILED_LOGIN =
+  'INFO [SocketServer listenerType=BROKER, nodeId=1] Failed authentication with shop-7d9f.shop.svc.cluster.local/10.0.0.7 ' +
+  '(channelId=10.0.0.1:9093-10.0.0.7:51234-2-17) (Authentication failed: Invalid username or password) ' +
+  '(org.apache.kafka.common.network.Selector)'
+
+it('shows denied operations and failed logins, which Kafka logs as INFO, and changes no exit code', async () => {
+  const simulation = await openCluster()
+  logRepeatedly(simulation, 'kafka1', 3, formatDenial('shop', 'Topic:LITERAL:orders'))
+  logRepeatedly(simulation, 'kafka2', 2, FAILED_LOGIN)
+  logRepeatedly(simulation, 'kafka3', 9, formatDenial('ops', 'Group:LITERAL:__kdr_probe_AAAA', 'OffsetFetch'))
+  const view = await readDiagnosisView(simulation)
+  expect([view.diagnosis.verdict, getDiagnosisExit(view, true), view.clients.noticed.length]).toEqual([
+    'healthy',
+    'ok',
+    2,
+  ])
+  const screen = (await formatScreen(view)).join(' ').replace(/ +/g, ' ')
+  expect(screen).toMatch(/User:shop is Denied .*Topic:LITERAL:orders".* Invalid username or password/)
+})
+
+it('lets no flood of denials hide another line, of the same server or of another', async () => {
+  const simulation = await openCluster()
+  for (const letter of 'abcdefghijklmnopqrstuvwxyz')
+    logRepeatedly(simulation, 'kafka1', 9, formatDenial('shop', `Topic:LITERAL:${letter}`))
+  logRepeatedly(simulation, 'kafka1', 2, FAILED_LOGIN)
+  logRepeatedly(simulation, 'kafka3', 2, 'WARN The plugin is slow')
+  const notices = await readNotices(simulation)
+  expect(notices).toHaveLength(5)
+  expect(notices.join()).toMatch(/LITERAL:a.*The plugin is slow.*Failed authentication/)
+})
+
+it('shows the cause of a failed election beside its more frequent consequences, also from far back', async () => {
+  const simulation = await openCluster()
+  const cause = 'WARN Cannot open channel to 2 at election address /10.0.0.2:3888'
+  logRepeatedly(simulation, 'zk1', 2, cause, 'java.net.SocketTimeoutException: Connect timed out')
+  logRepeatedly(simulation, 'zk1', 400, 'WARN Close of session 0x0', 'java.io.IOException: ZooKeeperServer not running')
+  logRepeatedly(simulation, 'kafka1', 30, ...LOST_SESSION)
+  const screen = (await formatScreen(await readDiagnosisView(simulation))).join(' ').replace(/ +/g, ' ')
+  expect(screen).toMatch(/Packet len.*zk1 .*Cannot open channel to 2.*ZooKeeperServer not running/)
 })
 
 it('quotes a ZooKeeper server until its warning has stopped, and changes no exit code', async () => {

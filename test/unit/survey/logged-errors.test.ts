@@ -9,6 +9,8 @@ import {
   findPartitionErrors,
   findRepeatedLines,
 } from '../../../src/survey/logged-errors.ts'
+import { omitProvokedLines } from '../../../src/survey/provoked-lines.ts'
+import type { SurveyContext } from '../../../src/survey/requests.ts'
 import { minutes, parseInstant, seconds } from '../../../src/units.ts'
 
 const TIME = '[2026-01-15 03:00:00,000]'
@@ -168,8 +170,69 @@ describe('a line that cannot be the cause', () => {
     expect(findServing(answerWith('billing'))).toHaveLength(1)
   })
 
+  it("is a client's failed login or denied operation, which a serving broker still reports", () => {
+    const lines = repeat(2, () => [
+      `${TIME} INFO [SocketServer listenerType=BROKER, nodeId=1] Failed authentication with /10.0.0.7 (SSL handshake failed)`,
+      `${TIME} INFO Principal = User:CN=shop,${'OU=a unit,'.repeat(9)}C=DE is Denied Operation = Write from host = 10.0.0.7 ` +
+        'on resource = Topic:LITERAL:orders for request = Produce with resourceRefCount = 1 (kafka.authorizer.logger)',
+    ])
+    expect(findRepeatedErrors(lines)).toEqual([])
+    expect(findServing(lines).map(({ text }) => text)).toEqual([
+      'Failed authentication with /10.0.0.7 (SSL handshake failed)',
+      expect.stringMatching(/^Principal = User:CN=shop.*Topic:LITERAL:orders$/),
+    ])
+  })
+
+  it.each([
+    '[GroupCoordinator 1]: Member m-1 in group billing has failed, removing it from the group',
+    '[GroupCoordinator 1]: Stabilized group denied generation 3 (__consumer_offsets-1) with 2 members',
+    '[LocalLog partition=access-denied-0, dir=/data] Rolled new log segment at offset 7 in 1 ms.',
+    '[Admin Manager on Broker 1]: Error processing create topic request CreatableTopic(name=orders)',
+    '[RaftManager id=1] Vote request VoteRequestData(voterId=1) with epoch 3 is rejected',
+    '[StandardAuthorizer 1] set super.users=User:admin, default result=DENIED',
+    'Failed to delete producer state snapshot /data/orders-0/7.snapshot.deleted because it does not exist.',
+    'Unable to read the broker epoch in /data.',
+    'Unable to read additional data from client, it probably closed the socket: address = /10.0.0.7:4000',
+  ])('is a line of an ordinary day, which is not even shown: %s', (text) => {
+    expect(findServing(repeat(3, () => [`${TIME} INFO ${text} (kafka.server.Logger)`]))).toEqual([])
+  })
+
   it('is no request of kdr at which the node has failed', () => {
     expect(findRepeatedErrors(answerWith('kdr', 'KafkaStorageException'))).toHaveLength(1)
+  })
+})
+
+describe('the lines that kdr provokes', () => {
+  const deny = (principal: string, request: string, resource = 'Topic:LITERAL:orders') =>
+    `${TIME} INFO Principal = User:${principal} is Denied operation = X from host = 10.0.0.7 on resource = ${resource} ` +
+    `for request = ${request} with resourceRefCount = 1 (kafka.authorizer.logger)`
+  const keep = (name: string | null, lines: readonly string[], isAccepted = true) =>
+    omitProvokedLines({ settings: { getLoginName: () => name } as SurveyContext['settings'] }, lines, isAccepted)
+
+  it.each(['ops', 'OPS', 'CN=ops,O=Example'])('are the denials of its own principal %s', (principal) => {
+    const others = [deny('shop', 'DescribeConfigs'), deny('shop-ops', 'Metadata'), deny('CN=shop,OU=ops', 'Fetch')]
+    expect(keep('ops', [deny(principal, 'Fetch'), deny(principal, 'OffsetFetch'), ...others])).toEqual(others)
+  })
+
+  it('are the denials of any principal that probes as kdr does, such as that of its scheduled jobs', () => {
+    expect(keep('ops', [deny('jobs', 'Produce', 'Topic:LITERAL:__kdr_canary_1'), deny('jobs', 'Fetch')])).toEqual([])
+  })
+
+  it('are the denials of a principal that inspects the cluster, if only a token has the name of kdr', () => {
+    const others = [deny('shop', 'Metadata'), deny('shop', 'ListOffsets')]
+    expect(keep(null, [deny('7f3a', 'DescribeAcls'), deny('7f3a', 'OffsetFetch'), ...others])).toEqual(others)
+  })
+
+  it('are not the denied writes of an application that shares its login', () => {
+    const write = deny('ANONYMOUS', 'Produce')
+    expect(keep('ANONYMOUS', [deny('ANONYMOUS', 'DescribeConfigs'), write])).toEqual([write])
+  })
+
+  it('may be any failed login at a server that has not accepted kdr, or at the listener of a controller', () => {
+    const [ofBroker = '', ofController = ''] = ['BROKER', 'CONTROLLER'].map(
+      (type) => `${TIME} INFO [SocketServer listenerType=${type}, nodeId=1] Failed authentication with /10.0.0.7`,
+    )
+    expect([keep('ops', [ofBroker, ofController]), keep('ops', [ofBroker], false)]).toEqual([[ofBroker], []])
   })
 })
 

@@ -23,8 +23,7 @@ const MORE_ADVICE = '-v shows what to do about each of these'
 const formatAdvice = ({ advice, command }: Spelt<ClientFinding>, width: number): readonly string[] =>
   advice === null ? [] : compact([...wrapText(advice, width), command])
 
-const MAX_NOTICES_PER_SUBJECT = 2
-/** A text that is cut to fewer rows says too little, so a second notice of a subject then stays out. */
+/** A text that is cut to fewer rows says too little, so further notices of a subject then stay out. */
 const MIN_ROWS_PER_NOTICE = 2
 const MAX_ROWS_PER_NOTICE = 3
 
@@ -38,8 +37,8 @@ export const layOutNotices = (
     return noticed.map((each) => ['Noticed:', [...wrapText(each.text, width), ...formatAdvice(each, width)]])
 
   const subjects = [...Map.groupBy(noticed, ({ kind }) => NOTICE_SUBJECTS[kind as NoticeKind]).values()]
-  const count = (same: readonly unknown[]) => Math.min(same.length, MAX_NOTICES_PER_SUBJECT)
-  const perSubject = sumBy(subjects, count) * MIN_ROWS_PER_NOTICE <= rows ? MAX_NOTICES_PER_SUBJECT : 1
+  const fits = (limit: number) => sumBy(subjects, ({ length }) => Math.min(length, limit)) * MIN_ROWS_PER_NOTICE <= rows
+  const perSubject = [5, 4, 3, 2].find(fits) ?? 1
   const shown = subjects.slice(0, Math.max(0, rows)).flatMap((same) => {
     const hasMore =
       same.length > perSubject || same.some(({ kind }) => kind === 'tight-limit' || kind === 'update-strategy')

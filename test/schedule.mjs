@@ -98,7 +98,7 @@ export const SCHEDULE = [
       'simulated/*/(full-disks|old-disks|healed-nodes|blackout|missed-answers|vanished-causes|quorum-scaled-down)',
       'simulated/*/(incident-loss|affected-groups|group-repairs|disk-retries|damaged-files|stalled-links|blind-looks|slow-copies)',
       'simulated/*/(operator|stall-evidence|zookeeper-sets|removed-segments|one-diagnosis|elections|expired-certificates)',
-      'simulated/*/(*kill|plan|disk-full|stuck-partitions|coordinators|stalled-disk|unclean-elections)',
+      'simulated/*/(*kill|plan|disk-full|stuck-partitions|coordinators|stalled-disk|unreached-broker|unclean-elections)',
       'simulated/searches/(disturbed-calls|seeds|life|losses|random-faults|follow-next|every-scenario|unreachable-broker)',
       'simulated/*/(schema-registry|named-recovery|lost-partitions|election-endings|brokers-follow)',
     ],

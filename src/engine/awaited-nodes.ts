@@ -2,7 +2,8 @@
 //
 // - it has exited, and nothing restarts it,
 // - it has exited three times since the run has last changed it,
-// - its pod cannot be created or started, or is held behind a pod that needs a repair.
+// - its pod cannot be created or started, or is held behind a pod that needs a repair,
+// - it has started, but cannot be reached.
 //
 // The step names its nodes, and says what a survey shows of each (`awaits` in step/fields.ts). This file counts the
 // exits, and lets the time pass that tells a lasting obstacle from a passing one.
@@ -84,7 +85,8 @@ const findDeadEnd = (now: Survey, name: string, step: Step, counter: ExitCounter
   if (exits >= MAX_NODE_EXITS && (isNew || !isKnownAs(node.state, 'running')))
     return { because: `${name} exited again, ${exits} times in all${cause}`, repair, grace: 0 }
   if (obstacle === null) return null
-  return { because: advise`${name} cannot start: ${obstacle}`, repair, grace: OBSTACLE_GRACE_MS }
+  const problem = isKnownAs(node.state, 'running') ? 'runs, but' : 'cannot start:'
+  return { because: advise`${name} ${problem} ${obstacle}`, repair, grace: OBSTACLE_GRACE_MS }
 }
 
 /** Returns a copy of the step whose wait ends as soon as one of its nodes cannot come. */

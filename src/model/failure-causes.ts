@@ -25,6 +25,9 @@ export const OPEN_FILES_PATTERN = /Too many open files/
 export const OPEN_FILES_ADVICE = 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again'
 export const DISK_ADVICE = 'check the disk, its mount and its permissions'
 export const MEMORY_ADVICE = 'raise the memory (heap or limit), otherwise it happens again'
+/** For a process that hangs or keeps being killed, and has logged no cause. */
+export const SUSPECT_MEMORY_ADVICE =
+  "check its memory: the heap, long garbage collections, its limit, and the kernel's log (dmesg)"
 
 const anyOf = (...patterns: readonly RegExp[]): RegExp => new RegExp(patterns.map(({ source }) => source).join('|'))
 

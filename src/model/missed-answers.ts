@@ -40,8 +40,8 @@ const listBrokersExpectedToAnswer = (survey: Survey) => {
   // Without a quorum, brokers have no current answer to give.
   if (!brokers.known || (coordination.known && isKnownFalse(coordination.value.quorum))) return []
   return brokers.value.filter(
-    ({ id, registered, droppedBy }) =>
-      !isKnownFalse(registered) && droppedBy === undefined && mayRun(findBrokerNode(survey, id)),
+    ({ id, registered, droppedBy, unreachedBy }) =>
+      !isKnownFalse(registered) && (droppedBy ?? unreachedBy) === undefined && mayRun(findBrokerNode(survey, id)),
   )
 }
 

@@ -64,6 +64,8 @@ export interface SurveyedBroker {
   readonly hasUnboundListener?: true | undefined
   /** Set if the broker is silent, and the other brokers show that it hangs: the leaders whose ISRs it stays out of. */
   readonly droppedBy?: readonly number[]
+  /** Set if the broker is silent, and other brokers cannot reach it either: those whose logs say so. */
+  readonly unreachedBy?: readonly number[]
   /** The broker's release of Kafka, as in `BrokerServerInfo`. Omitted if it has not answered. */
   readonly release?: string | null
   /** The end date of the certificate that it shows, if that is in the past, or its start date in the future. */

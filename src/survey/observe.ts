@@ -53,6 +53,7 @@ import { checkControllerActs } from './stalled-controller.ts'
 import { explainLag, listStillLagging } from './stalls.ts'
 import { readStuckDeletions } from './stuck-deletions.ts'
 import { readTieredLogs } from './tiered-logs.ts'
+import { findUnreachedBrokers } from './unreached-brokers.ts'
 import { addDeletionObstacle, readVolumeDeletionAspect } from './volume-deletion.ts'
 import { completeReassignments } from './znode-reassignments.ts'
 
@@ -278,6 +279,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
         .then((each) => checkControllersLead(context, discovered.members, each))
         .then((each) => checkControllerCertificates(context, { ...discovered, brokers, coordination: each })),
       withCutOff
+        .then((each) => findUnreachedBrokers(context, discovered, each))
         .then((each) => findFlappingBrokers(context, discovered, each, partitions))
         .then((each) => findHungBrokers(context, { ...discovered, reassigning }, each)),
       pendingDetails,

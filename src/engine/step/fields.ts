@@ -81,7 +81,7 @@ export interface NodeOutlook {
     /** The node did not reach the quorum. If there is one now, there may have been none then. */
     readonly hasMissedQuorum: boolean
   } | null
-  /** Why the platform cannot create or start it without a repair. */
+  /** Why the platform cannot create or start it without a repair, or why it is of no use although it runs. */
   readonly obstacle: Message | null
   /** What a person has to change. */
   readonly repair: Message | null

@@ -3,9 +3,9 @@
 // failure-rules.ts.
 
 import { advise, adviseDoctor, kdr, type Message } from '../../model/advice.ts'
-import { MEMORY_ADVICE, OPEN_FILES_ADVICE } from '../../model/failure-causes.ts'
+import { MEMORY_ADVICE, OPEN_FILES_ADVICE, SUSPECT_MEMORY_ADVICE } from '../../model/failure-causes.ts'
 import { isKnownAs, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
-import { type ClusterNode, getFullLine, hasOldRevision } from '../../model/node.ts'
+import { type ClusterNode, countNodeExits, getFullLine, hasOldRevision } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { adviseOnFailedStart, isExpiredCertificate, isRefusedLogin } from '../starts/last-change.ts'
 import { findMachineObstacle } from '../starts/obstacles.ts'
@@ -46,7 +46,7 @@ import {
   toObstacleFailure,
 } from './failure-rules.ts'
 import { describeOldRevision, findBadRollout } from './rollouts.ts'
-import { adviseOnSilentBroker } from './silent-broker.ts'
+import { adviseOnSilentBroker, advisePortCheck, isOnlyUnreached } from './silent-broker.ts'
 import {
   describeRepeatedError,
   findConnectionFailure,
@@ -191,7 +191,9 @@ const classifyRunning: FailureRule = (facts) => {
   const { survey, broker, node, status } = facts
   if (!facts.running) return null
   // A broker registers only after it has recovered its logs.
-  if (isHungWhileRegistered(survey, broker.id)) return buildFailure('hung', 'yes', status.because, null, node.state.by)
+  const cure = isOnlyUnreached(survey, broker.id) ? advisePortCheck([broker.id]) : SUSPECT_MEMORY_ADVICE
+  const hung = buildFailure('hung', 'yes', status.because, `if a restart does not help, ${cure}`, node.state.by)
+  if (isHungWhileRegistered(survey, broker.id)) return hung
   if (isSilentWithoutProof(survey, broker.id))
     return buildFailure('unknown', 'no', status.because, adviseOnSilentBroker(broker.id), node.state.by)
 
@@ -226,7 +228,7 @@ const classifyRunning: FailureRule = (facts) => {
       `read its log: ${doubt}`,
       node.signals.by,
     )
-  if (status.status === 'hung') return buildFailure('hung', 'yes', status.because, null, node.state.by)
+  if (status.status === 'hung') return hung
   return buildFailure('running-unregistered', 'yes', status.because, null, facts.broker.registered.by)
 }
 
@@ -276,14 +278,10 @@ const classifyByExit: FailureRule = (facts) => {
   const { node } = facts
   // Without an exit status the log decides, and without both the last case refuses the start.
   const exit = valueOrSafeChoice(node.lastExit, null)
+  const ifRepeated = (countNodeExits(facts.survey.target, node) ?? 0) > 1 ? SUSPECT_MEMORY_ADVICE : null
+  const killed = (because: string, source: string) => buildFailure('killed', 'yes', because, ifRepeated, source)
   if (exit?.signal === 'SIGKILL' || exit?.code === 137)
-    return buildFailure(
-      'killed',
-      'yes',
-      addStartErrors(node, `${node.name} was killed (SIGKILL)`),
-      null,
-      node.lastExit.by,
-    )
+    return killed(addStartErrors(node, `${node.name} was killed (SIGKILL)`), node.lastExit.by)
   // A process that fails before Kafka logs anything leaves the shutdown of the earlier process as the last signal.
   const hasFailedSince = hasExitedWithError(node) && node.finalError !== undefined
   if (findLogSignal(facts, 'controlled-shutdown') !== undefined && !hasFailedSince)
@@ -325,13 +323,7 @@ const classifyByExit: FailureRule = (facts) => {
       node.waiting.by,
     )
   if (node.signals.known)
-    return buildFailure(
-      'killed',
-      'yes',
-      `${node.name} ended without a final log line, as after SIGKILL`,
-      null,
-      getLogSource(facts),
-    )
+    return killed(`${node.name} ended without a final log line, as after SIGKILL`, getLogSource(facts))
   return buildFailure(
     'unknown',
     'no',

@@ -1,6 +1,7 @@
 // Decides whether one broker is up, and which of its log directories have failed. A broker that kdr cannot reach is not
 // necessarily down: that needs a second source. This is the platform, a quorum that no longer has the broker
-// registered, or the brokers that have dropped it from their ISRs. Without one, its status is unknown.
+// registered, or the brokers that have dropped it from their ISRs or cannot reach it either. Without one, its status is
+// unknown.
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isFullVolume } from '../../model/disks.ts'
 import {
@@ -203,11 +204,18 @@ export const describeChangedFile = ({ changedFile }: ClusterNode): string =>
 export const describeRepeatedError = ({ name, repeatedErrors: [first] = [] }: ClusterNode): string | null =>
   first === undefined ? null : `the log of ${name} repeats "${first.text}"`
 
-/**
- * Returns the brokers that show this silent broker to be hung. A dry run may predict that it has stopped or answers.
- */
-const listHangWitnesses = ({ droppedBy = [], registered, reachable }: SurveyedBroker): readonly number[] =>
-  isKnownTrue(registered) && isUnknownBecause(reachable, 'timeout') ? droppedBy : []
+/** Says how other brokers show that this silent one has failed. A dry run may predict that it has stopped or answers. */
+const describeWitnesses = ({ droppedBy, unreachedBy, registered, reachable }: SurveyedBroker): string | null => {
+  if (!isKnownTrue(registered) || isKnownTrue(reachable)) return null
+  if (droppedBy !== undefined && isUnknownBecause(reachable, 'timeout'))
+    return (
+      'hangs, perhaps on a stalled disk or for lack of memory: it is registered and leads partitions, but does not ' +
+      `answer, and stays out of the ISRs of ${nameBrokers(droppedBy)}`
+    )
+  return unreachedBy === undefined
+    ? null
+    : `is registered, but neither kdr nor ${nameBrokers(unreachedBy)} can reach it: its ports are blocked, or it hangs`
+}
 
 /**
  * Decides the status of a broker whose process runs. `broker.uninformed` means that the broker has not received any
@@ -240,20 +248,18 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
       return { status: 'down', because: `${name} runs and answers, but is not registered in the cluster` }
     return isKnownFalse(broker.reachable)
       ? { status: 'down', because: `${name} runs, but is not registered and refuses connections` }
-      : { status: 'hung', because: `${name} runs, but is not registered and does not answer` }
+      : {
+          status: 'hung',
+          because: `${name} runs, but is not registered and does not answer, perhaps for lack of memory`,
+        }
   }
   if (isKnownFalse(broker.reachable) && (isJustStarted || isRecoveringLogs(node)))
     return { status: 'starting', because: `${name} runs and does not listen yet` }
   // A broker registers and opens its port before it answers there.
   if (isJustStarted && isUnknownBecause(broker.reachable, 'timeout') && isKnownTrue(broker.registered))
     return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and does not answer yet` }
-  const witnesses = listHangWitnesses(broker)
-  if (witnesses.length > 0) {
-    const because =
-      `${name} hangs, perhaps on a stalled disk: it is registered and leads partitions, but does not answer, ` +
-      `and stays out of the ISRs of ${nameBrokers(witnesses)}`
-    return { status: 'hung', because }
-  }
+  const witnessed = describeWitnesses(broker)
+  if (witnessed !== null) return { status: 'hung', because: `${name} ${witnessed}` }
 
   const doubtful = !broker.registered.known ? broker.registered : broker.reachable
   const why = doubtful.known ? 'it is registered but refuses connections' : doubtful.why
@@ -408,10 +414,10 @@ export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
 
 export const isBrokerUp = (survey: Survey, id: number): boolean => getBrokerStatus(survey, id).status === 'up'
 
-/** Whether the other brokers show that the broker hangs. It keeps its registration, and so its leaderships. */
+/** Whether other brokers show that the broker hangs, or cannot reach it. It keeps its registration and leaderships. */
 export const isHungWhileRegistered = (survey: Survey, id: number): boolean => {
   const broker = findBrokerById(survey, id)
-  if (broker === undefined || listHangWitnesses(broker).length === 0 || isOutOfService(survey, id)) return false
+  if (broker === undefined || describeWitnesses(broker) === null || isOutOfService(survey, id)) return false
   return getBrokerStatus(survey, id).status === 'hung' && findConnectionFailure(survey, id) === null
 }
 

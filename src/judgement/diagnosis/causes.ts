@@ -49,7 +49,8 @@ const toBrokerCause = (now: Survey, node: ClusterNode, failure: BrokerFailure): 
 
   const damage =
     kind === 'damaged-file' ? findLoggedDamage(now, valueForDisplay(node.signals, []))?.damage.cause : undefined
-  const needsRepair = restart === 'no' || confirm === true || kind === 'oom' || (kind === 'exited' && mayRecur)
+  const needsRepair =
+    restart === 'no' || confirm === true || kind === 'oom' || kind === 'killed' || (kind === 'exited' && mayRecur)
   return { kind, because: damage ?? stripLogTimestamp(because), advice: needsRepair ? instead : null }
 }
 

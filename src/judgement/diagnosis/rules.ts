@@ -21,7 +21,7 @@ import {
   type Verdict,
 } from '../../model/survey.ts'
 import { planConnectionRepair } from '../brokers/connection-repair.ts'
-import { adviseDiskRepair } from '../brokers/silent-broker.ts'
+import { adviseHangRepair } from '../brokers/silent-broker.ts'
 import { type BrokerStatus, getBrokerStatus, isBrokerWithoutNode, isHungWhileRegistered } from '../brokers/status.ts'
 import {
   type CheckOutcome,
@@ -308,7 +308,8 @@ const adviseOnUnstoppableBrokers = (facts: DiagnosisFacts): Message | null => {
   const { down } = groupBrokersNotUp(facts)
   const [broker] = down
   if (broker === undefined || !down.every((id) => isHungWhileRegistered(facts.survey, id))) return null
-  if (down.length > 1) return `${adviseDiskRepair(down)}: kdr stops no registered broker while another one is down`
+  if (down.length > 1)
+    return `${adviseHangRepair(facts.survey, down)}: kdr stops no registered broker while another one is down`
   // The recovery itself says how to force a refusal, and asks again for a fact that it lacks.
   const refusal = silentAwareMinIsrGuard()
     .check(facts.survey, { broker })

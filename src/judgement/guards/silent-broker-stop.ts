@@ -6,8 +6,8 @@ import { hasFacts, listAllBrokerIds, listUnmatchedBrokerNodes } from '../../mode
 import { ELR_ERASURE_WARNING, formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
-import { adviseDiskRepair, findSilentController } from '../brokers/silent-broker.ts'
-import { isBrokerUp, isHungWhileRegistered, isSilentWithoutProof, listHostedPartitions } from '../brokers/status.ts'
+import { adviseHangRepair, findSilentController, staysUnreachable } from '../brokers/silent-broker.ts'
+import { isBrokerUp, isHungWhileRegistered, listHostedPartitions } from '../brokers/status.ts'
 import { type BrokerTarget, joinTruncated, joinTruncatedBy } from '../findings.ts'
 import { minIsrGuard } from './partitions.ts'
 
@@ -36,7 +36,7 @@ const adviseOnHungReplicas = (
   others: readonly PartitionRow[],
 ): string => {
   const [isProven, isController] = [isHungWhileRegistered(now, broker), findSilentController(now) === broker]
-  const repair = `${isProven ? '' : 'if it hangs, '}${adviseDiskRepair([broker])}`
+  const repair = `${isProven ? '' : 'if it hangs, '}${adviseHangRepair(now, [broker])}`
   const single = rows.filter(({ replicas }) => replicas.length === 1)
   const replicated = rows.filter(({ replicas }) => replicas.length > 1)
   // Other leaders drop a hung follower by themselves, unless it is the controller.
@@ -72,7 +72,7 @@ export const silentAwareMinIsrGuard = <T extends BrokerTarget>(): Guard<T> => {
   const guard = minIsrGuard<T>()
   const check: Guard<T>['check'] = (now, target) => {
     const [refusals, { broker }] = [guard.check(now, target), target]
-    if (!isHungWhileRegistered(now, broker) && !isSilentWithoutProof(now, broker)) return refusals
+    if (!staysUnreachable(now, broker)) return refusals
     if (!hasFacts(now, 'members', 'brokers', 'partitions', 'reassigning')) return refusals
     // The guard first refuses for a reassignment or another broker, and its advice for those stays.
     const areOthersUp = listAllBrokerIds(now).every((id) => id === broker || isBrokerUp(now, id))

@@ -4,6 +4,7 @@
 import { compact } from '../../collections.ts'
 import { advise, joinAdvice, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { SUSPECT_MEMORY_ADVICE } from '../../model/failure-causes.ts'
 import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, hasOldRevision, isNodeDown, wasKilled } from '../../model/node.ts'
@@ -11,6 +12,7 @@ import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { classifyFailure, getDiskSpaceStatus } from '../brokers/classify-failure.ts'
 import { findExitCause, findLoggedCause, listSignalsSinceStart, NO_QUORUM_PATTERN } from '../brokers/exit-cause.ts'
 import { getCure } from '../brokers/failure-rules.ts'
+import { advisePortCheck, staysUnreachable } from '../brokers/silent-broker.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../survey-views.ts'
@@ -63,6 +65,8 @@ const findCure = (now: Survey, node: ClusterNode): Message | null => {
 
 const findCureOfCause = (now: Survey, node: ClusterNode): Message | null => {
   const [broker] = listBrokersOnNodes(now, [node.name])
+  if (broker !== undefined && staysUnreachable(now, broker))
+    return `${advisePortCheck([broker])}, or the network between kdr and that broker`
   if (broker !== undefined && (hasQuorum(now) || !node.roles.includes('controller')))
     return getCure(classifyFailure(now, broker))
 
@@ -71,15 +75,28 @@ const findCureOfCause = (now: Survey, node: ClusterNode): Message | null => {
   return adviseOnQuorumSettings(valueForDisplay(now.members, []).filter(({ roles }) => roles.includes('controller')))
 }
 
+/** Returns what to check on a node that is killed or hangs, and has logged no cause. Otherwise null. */
+export const guessCure = (now: Survey, node: ClusterNode): string | null => {
+  const [broker] = listBrokersOnNodes(now, [node.name])
+  if (broker === undefined) return isNodeDown(node) && wasKilled(node) ? SUSPECT_MEMORY_ADVICE : null
+  const { kind } = classifyFailure(now, broker)
+  if (kind === 'hung') return `read its log, and ${SUSPECT_MEMORY_ADVICE}`
+  return kind === 'killed' || (node.hasBeenCrashing && wasKilled(node)) ? SUSPECT_MEMORY_ADVICE : null
+}
+
 const MAX_CURES = 3
 
 /**
  * Lists the cures of these nodes, each once and with the nodes that need it. `fallback` is for a node whose cure kdr
  * does not know. Returns null if there is none.
  */
-export const adviseCures = (now: Survey, nodes: readonly ClusterNode[], fallback?: string): Message | null => {
+export const adviseCures = (
+  now: Survey,
+  nodes: readonly ClusterNode[],
+  fallback?: (node: ClusterNode) => string,
+): Message | null => {
   const cures = nodes.flatMap((node) =>
-    compact([findCure(now, node) ?? fallback]).map((cure) => ({ name: node.name, cure })),
+    compact([findCure(now, node) ?? fallback?.(node)]).map((cure) => ({ name: node.name, cure })),
   )
   const lines = [...Map.groupBy(cures, ({ cure }) => spellCommands(cure)).values()].map(
     (same) => advise`on ${joinTruncated(same.map(({ name }) => name))}: ${same[0]?.cure}`,
@@ -96,7 +113,8 @@ export const adviseOnFailedNodes = (now: Survey, names: readonly string[]): Mess
     (id) =>
       ['down', 'hung'].includes(getBrokerStatus(now, id).status) && getDiskSpaceStatus(now, id).freeSpace === 'enough',
   )
-  return adviseCures(now, compact(down.map((id) => findBrokerNode(now, id))), 'repair the cause that its log shows')
+  const nodes = compact(down.map((id) => findBrokerNode(now, id)))
+  return adviseCures(now, nodes, (node) => guessCure(now, node) ?? 'repair the cause that its log shows')
 }
 
 /** Whether the broker does not serve, and only a person or a start by kdr can change that. Waiting for it is futile. */

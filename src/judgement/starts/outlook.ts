@@ -16,10 +16,11 @@ import {
 import { findBrokerById, type Survey } from '../../model/survey.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
 import { findExitCause, NO_QUORUM_PATTERN, pickCauseSignal } from '../brokers/exit-cause.ts'
+import { staysUnreachable } from '../brokers/silent-broker.ts'
 import { findManualRepair, hasQuorum } from '../brokers/status.ts'
 import { findDependencyProblem } from '../schema-registry.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
-import { adviseCures, findLoggedCure } from './cures.ts'
+import { adviseCures, findLoggedCure, guessCure } from './cures.ts'
 import { findStartObstacle } from './obstacles.ts'
 import { findLastingObstacle, formatManualRepair, hasFailingInitContainer } from './pod-obstacles.ts'
 
@@ -94,7 +95,7 @@ const findHoldingPod = (now: Survey, node: ClusterNode) =>
 
 const adviseOn = (now: Survey, node: ClusterNode, cure: Message | null = null): Message | null => {
   const ended = isNodeDown(node) ? null : asLastEnded(node)
-  const own = cure ?? (ended && findLoggedCure(now, ended))
+  const own = cure ?? (ended && findLoggedCure(now, ended)) ?? guessCure(now, node)
   return adviseCures(now, [node]) ?? (own && advise`on ${node.name}: ${own}`)
 }
 
@@ -111,3 +112,14 @@ export const awaitNodes = <T>(
   list: AwaitedNodes<T>['list'],
   onDeadEnd?: AwaitedNodes<T>['onDeadEnd'],
 ): AwaitedNodes<T> => ({ list, judge: judgeOutlook, onDeadEnd })
+
+const judgeRejoin = (now: Survey, node: ClusterNode): NodeOutlook => {
+  const outlook = judgeOutlook(now, node)
+  const [broker] = listBrokersOnNodes(now, [node.name])
+  if (broker === undefined || !staysUnreachable(now, broker)) return outlook
+  const obstacle = `broker ${broker} has not answered since its start, although it is registered`
+  return { ...outlook, obstacle }
+}
+
+/** Like `awaitNodes`, for the first answer of a started broker. One that has answered before may only be busy. */
+export const awaitFirstAnswer: typeof awaitNodes = (list, onDeadEnd) => ({ list, judge: judgeRejoin, onDeadEnd })

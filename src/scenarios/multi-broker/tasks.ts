@@ -77,7 +77,10 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
 
     planSafeStarts: decisions.safeStarts.step,
     startSafeBrokers: decisions.safeBrokers.each,
-    waitForIsr: [...waitForLiveReplicas(outage, 'await-replicas', priorProblems, disks), completeBaseline(disks)],
+    waitForIsr: [
+      ...waitForLiveReplicas(outage, 'await-replicas', priorProblems, decisions.revival),
+      completeBaseline(disks),
+    ],
 
     findLeaderlessPartitions: leaderless.step,
     electUncleanLeaders: electUncleanLeaders(leaderless, decisions),
@@ -88,9 +91,9 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
     requireRoom: fullDisks.requireRoom,
     requireLeadersAndBrokers: [
       requirePartitionLeaders(leaderless, decisions, 'demand-led'),
-      requireBrokersBack(outage, decisions.laterStarts),
+      requireBrokersBack(outage, decisions.laterStarts, decisions.revival.arrivals),
     ],
-    waitForIsrAgain: waitForLiveReplicas(outage, 'await-rest', priorProblems, disks),
+    waitForIsrAgain: waitForLiveReplicas(outage, 'await-rest', priorProblems, decisions.revival),
 
     moveReplicas: moveReplicasOfGoneBrokers(gone, decisions, sources),
 
@@ -173,6 +176,7 @@ const declareMultiBrokerDecisions = (
     ...{ outage, snapshot, disks, replicasBefore, leaderless, moves, proof, priorProblems, fullDisks },
     ...{
       podOrder,
+      revival,
       safeStarts,
       safeBrokers,
       laterStarts,

@@ -3,6 +3,7 @@
 // The groups of the plan are only a prediction. Right before each start, `waitForRivals` and `noRaceGuard` check on the
 // cluster that the broker shares no partition with a starting one for which their order matters.
 import { type Guard, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
+import { staysUnreachable } from '../../judgement/brokers/silent-broker.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'
 import { describeClientAccess } from '../../judgement/diagnosis/impact.ts'
 import { buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
@@ -24,6 +25,8 @@ import { type ArrivalWatch, checkBrokerRejoined, REJOIN_TIMEOUT_MS } from './sta
 export interface BrokerArrivals extends ArrivalWatch {
   /** Lists the failed brokers that only took too long, and so may still arrive at any moment. */
   readonly listOverdue: () => readonly number[]
+  /** Whether the run has given up on the broker, which is registered but still does not answer. */
+  readonly isUnreachable: (now: Survey, broker: number) => boolean
   /** Whether the broker has failed in a way that needs a repair. */
   readonly hasExited: (broker: number) => boolean
 }
@@ -72,7 +75,11 @@ export const watchArrivals = (): BrokerArrivals => {
       quietStarts.delete(broker)
       lastProgress.delete(broker)
     },
-    giveUp: (broker, { fatalReason, detail }) => continueWithout(broker, 'exited', fatalReason ?? detail),
+    // A broker that kdr cannot reach runs, and so may still take part in an election.
+    giveUp: (now, broker, { fatalReason, detail, repair }) =>
+      staysUnreachable(now, broker)
+        ? continueWithout(broker, 'overdue', advise`${fatalReason}; ${repair}. ${describeClientAccess(now)}`)
+        : continueWithout(broker, 'exited', fatalReason ?? detail),
     check: (now, failed) => {
       const progress = checkBrokerRejoined(now, failed)
       if (progress.fatalReason !== undefined) return continueWithout(failed.broker, 'exited', progress.fatalReason)
@@ -81,6 +88,7 @@ export const watchArrivals = (): BrokerArrivals => {
       const why = stall ?? advise`no progress for ${formatDuration(REJOIN_TIMEOUT_MS)}: ${progress.detail}`
       return continueWithout(failed.broker, 'overdue', why)
     },
+    isUnreachable: (now, broker) => failures.has(broker) && staysUnreachable(now, broker),
     hasExited: (broker) => failures.get(broker) === 'exited',
     listFailed: () => [...failures.keys()],
     listOverdue: () => [...failures].flatMap(([broker, kind]) => (kind === 'overdue' ? [broker] : [])),
@@ -130,8 +138,8 @@ export const waitForRivals = (race: StartRace): Step =>
     waitsFor: 'rejoin',
     awaits: awaitNodes(
       (_, now) => listStartingRivals(now, race).map(({ member }) => member),
-      (failed, node) => {
-        for (const { broker, member } of race.rivals) if (member === node) race.arrivals.giveUp(broker, failed)
+      (failed, node, now) => {
+        for (const { broker, member } of race.rivals) if (member === node) race.arrivals.giveUp(now, broker, failed)
         return { state: 'under-way', detail: failed.fatalReason ?? failed.detail }
       },
     ),

@@ -499,7 +499,11 @@ export const adviseAfterStarts = (world: ReadWorld, now: Survey, missing: readon
       )
 
 /** Builds the step that stops the run while a broker that should be back is missing. */
-export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartOrder>): Step =>
+export const requireBrokersBack = (
+  outage: Decision<BrokerOutage>,
+  plan: Decision<BrokerStartOrder>,
+  arrivals: BrokerArrivals,
+): Step =>
   waitFor<{ readonly brokers: readonly Message[] }>({
     id: 'demand-rest',
     title: 'Check that every broker is back',
@@ -513,7 +517,7 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
 
       const brokers = left.map(describeStart)
       if (isProjected(now)) return { target: { brokers } }
-      const ids = left.map(({ broker }) => broker)
+      const ids = left.map(({ broker }) => broker).filter((id) => !arrivals.isUnreachable(now, id))
       const unread = findUnknownStatus(now, ids) ?? findMissedPing(now, ids)
       if (unread !== null) return unread
       const blocked = advise`not back yet: ${joinAdvice(brokers, '; ')}`

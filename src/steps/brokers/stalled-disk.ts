@@ -9,6 +9,7 @@ import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
 import { describeClientAccess } from '../../judgement/diagnosis/impact.ts'
 import { findMachineObstacle } from '../../judgement/starts/obstacles.ts'
 import { advise } from '../../model/advice.ts'
+import { SUSPECT_MEMORY_ADVICE } from '../../model/failure-causes.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Instant } from '../../units.ts'
@@ -24,20 +25,12 @@ const createQuietTimer = () => {
   }
 }
 
-/** A broker that registers again can write to its disk, so the fault may be between it and kdr. */
-const explainQuietStart = (now: Survey, { broker, member }: FailedBroker) => {
-  const waited = formatDuration(BROKER_STARTUP_MS)
-  const repair = adviseDiskRepair([broker])
-  return isBrokerRegistered(now, broker)
-    ? {
-        fatalReason: `broker ${broker} is registered, but has not answered kdr for ${waited} after its start`,
-        repair: `check the network between kdr and broker ${broker}. If that works, ${repair}`,
-      }
-    : {
-        fatalReason: `${member} runs, but its start has made no progress for ${waited}`,
-        repair: `broker ${broker} hung before its restart too, so its disk has most likely stalled: ${repair}`,
-      }
-}
+const explainQuietStart = ({ broker, member }: FailedBroker) => ({
+  fatalReason: `${member} runs, but its start has made no progress for ${formatDuration(BROKER_STARTUP_MS)}`,
+  repair:
+    `broker ${broker} hung before its restart too, so its disk has most likely stalled: ${adviseDiskRepair([broker])}. ` +
+    `If the disk works, ${SUSPECT_MEMORY_ADVICE}`,
+})
 
 /** Watches the start of one broker that was silent. The watch explains a start that stands still, and else returns null. */
 export const watchQuietStart = () => {
@@ -48,8 +41,10 @@ export const watchQuietStart = () => {
     // the log, kdr cannot see whether the broker is loading its partitions.
     const mayHang =
       getNodeState(node) === 'running' && node?.signals.known === true && node.repeatedErrors === undefined
+    // A broker that registers again can write to its disk. If it does not answer, `awaitFirstAnswer` ends the wait.
+    const isRegistered = isBrokerRegistered(now, failed.broker)
     const quiet = measureQuiet(now, JSON.stringify([mayHang, node?.uid, node?.logsLoadedAt, progress.activity]))
-    return mayHang && quiet >= BROKER_STARTUP_MS ? explainQuietStart(now, failed) : null
+    return mayHang && !isRegistered && quiet >= BROKER_STARTUP_MS ? explainQuietStart(failed) : null
   }
 }
 

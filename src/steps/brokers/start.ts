@@ -21,7 +21,7 @@ import { compareOfflinePartitions, type ReplicaFacts } from '../../judgement/los
 import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { findLongestSession } from '../../judgement/plans/start-order.ts'
 import type { RepairQuestion } from '../../judgement/starts/cures.ts'
-import { awaitNodes } from '../../judgement/starts/outlook.ts'
+import { awaitFirstAnswer, awaitNodes } from '../../judgement/starts/outlook.ts'
 import { adviseOnUnappliedChange } from '../../judgement/starts/unapplied-change.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { omitDigits, stripLogTimestamp } from '../../model/formats/log-lines.ts'
@@ -174,7 +174,7 @@ export interface ArrivalWatch {
   /** Like `checkBrokerRejoined`, but also done if the broker has failed to start. A later step reports it as missing. */
   readonly check: (now: Survey, broker: FailedBroker) => StepProgress
   /** Notes that the broker cannot come, and returns the progress with which the run goes on without it. */
-  readonly giveUp: (broker: number, failed: StepProgress) => StepProgress
+  readonly giveUp: (now: Survey, broker: number, failed: StepProgress) => StepProgress
   /** The brokers that have failed to start. The list only grows, so that no start moves before a pending wait. */
   readonly listFailed: () => readonly number[]
 }
@@ -186,9 +186,8 @@ interface OutageOptions {
   readonly isInGroup?: boolean
 }
 
-/** Builds the field `awaits` of a wait for the failed broker. With `arrivals`, the run can go on without it. */
-export const awaitBroker = <T>(from: Decision<FailedBroker>, arrivals?: ArrivalWatch) =>
-  awaitNodes<T>(() => [from.value().member], arrivals && ((failed) => arrivals.giveUp(from.value().broker, failed)))
+/** Builds the field `awaits` of a wait for the failed broker. */
+export const awaitBroker = <T>(from: Decision<FailedBroker>) => awaitNodes<T>(() => [from.value().member])
 
 /** The watch must end a wait before the engine does, which would end the run. */
 const getRejoinBudget = (arrivals: ArrivalWatch | undefined) => ({
@@ -204,7 +203,10 @@ export const waitForBrokerRejoin = ({
   waitFor<FailedBroker>({
     id: 'await-rejoin',
     waitsFor: 'rejoin',
-    awaits: awaitBroker(failedBroker, arrivals),
+    awaits: awaitFirstAnswer(
+      () => [failedBroker.value().member],
+      arrivals && ((failed, _, now) => arrivals.giveUp(now, failedBroker.value().broker, failed)),
+    ),
     title: 'Wait until the broker has rejoined',
     brief: true,
     why: 'The platform should restart the broker. Wait until it has.',
@@ -303,9 +305,9 @@ export const startFailedBroker = ({
   return buildStartStep<StartBrokerTarget>({
     id: 'start-broker',
     waitsFor: 'rejoin',
-    awaits: awaitNodes(
+    awaits: awaitFirstAnswer(
       ({ member }) => [member],
-      (failed) => (tried && arrivals ? arrivals.giveUp(failedBroker.value().broker, failed) : failed),
+      (failed, _, now) => (tried && arrivals ? arrivals.giveUp(now, failedBroker.value().broker, failed) : failed),
     ),
     title: 'Start the failed broker and wait until it has rejoined',
     brief: true,
@@ -380,7 +382,7 @@ export const startFailedBroker = ({
       if (isUnanswered && state === 'stopped' && progress.state !== 'under-way') {
         const detail = `NOT BACK: the request to start ${failed.member} got no answer, and it does not run`
         const unanswered = { ...progress, detail, fatalReason: detail }
-        return arrivals === undefined ? unanswered : { ...arrivals.giveUp(failed.broker, unanswered), detail }
+        return arrivals === undefined ? unanswered : { ...arrivals.giveUp(now, failed.broker, unanswered), detail }
       }
       return isInGroup && progress.state === 'under-way' && state !== 'paused'
         ? { state: 'done', detail: `${failed.member} is starting`, routine: true }

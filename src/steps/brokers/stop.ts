@@ -6,7 +6,7 @@ import { type Guard, nothingUnless, type Step, type StepProgress, waitFor } from
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseConnectionRepair, planConnectionRepair } from '../../judgement/brokers/connection-repair.ts'
 import { nameFailureKind } from '../../judgement/brokers/failure-rules.ts'
-import { adviseDiskRepair } from '../../judgement/brokers/silent-broker.ts'
+import { adviseDiskRepair, isOnlyUnreached } from '../../judgement/brokers/silent-broker.ts'
 import {
   findConnectionFailure,
   getBrokerStatus,
@@ -77,8 +77,10 @@ const restartPossibleGuard: Guard<{ readonly broker: number }> = defineGuard({
   needs: ['members', 'brokers'],
   check: (now, { broker }) => {
     const node = findBrokerById(now, broker)?.member
-    const serves = isBrokerUp(now, broker) || servesOldConnections(now, broker) || isSilentWithoutProof(now, broker)
-    return node?.known === true && serves ? checkBrokerStartOnNode(now, node.value) : null
+    const mayServe = [isBrokerUp, servesOldConnections, isSilentWithoutProof, isOnlyUnreached].some((is) =>
+      is(now, broker),
+    )
+    return node?.known === true && mayServe ? checkBrokerStartOnNode(now, node.value) : null
   },
 })
 

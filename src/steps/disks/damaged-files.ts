@@ -158,10 +158,10 @@ const readFiles = (
 ) => toKnown(callWithin(clock, timeout, read), FILES_SOURCE)
 
 /** A dry run reads the real disk of a hung broker, whose stop it only predicts. That disk may have stalled. */
-const getReadTimeout = (now: Survey, broker: number | null): Millis =>
-  broker !== null && findBrokerById(now, broker)?.droppedBy !== undefined
-    ? SILENT_LISTING_TIMEOUT_MS
-    : DAMAGED_FILES_TIMEOUT_MS
+const getReadTimeout = (now: Survey, id: number | null): Millis => {
+  const broker = id === null ? undefined : findBrokerById(now, id)
+  return (broker?.droppedBy ?? broker?.unreachedBy) ? SILENT_LISTING_TIMEOUT_MS : DAMAGED_FILES_TIMEOUT_MS
+}
 
 const readNodeFiles = ({ clock, platform }: ReadWorld, now: Survey, inputs: FileRepairInputs) =>
   readFiles(

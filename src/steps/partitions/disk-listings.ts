@@ -1,10 +1,6 @@
 import { errorMessage } from '../../errors.ts'
-import {
-  isHungWhileRegistered,
-  isOutOfService,
-  isSilentWithoutProof,
-  servesOldConnections,
-} from '../../judgement/brokers/status.ts'
+import { staysUnreachable } from '../../judgement/brokers/silent-broker.ts'
+import { isOutOfService, servesOldConnections } from '../../judgement/brokers/status.ts'
 import { getDiskFitness } from '../../judgement/guards/partitions.ts'
 import { buildDiskListing, type DiskListing, type FailedReplicaCopy } from '../../judgement/loss/compare-replicas.ts'
 import { applyFoundCorruption, applyLogRecovery, projectCopiedReplicas } from '../../judgement/loss/listing-changes.ts'
@@ -116,7 +112,7 @@ export const createDiskListings = () => {
         measure: { done, total: selected.length, unit: 'disks' },
       })
       if (servesOldConnections(now, broker)) growingDisks.add(broker)
-      if (isHungWhileRegistered(now, broker) || isSilentWithoutProof(now, broker)) silentBrokers.add(broker)
+      if (staysUnreachable(now, broker)) silentBrokers.add(broker)
       else if (!isProjected(now)) silentBrokers.delete(broker)
       disks.set(broker, await listDisk(world, now, node, silentBrokers.has(broker)))
       if (node !== undefined) listedIncarnations.set(broker, getIncarnationKey(node))

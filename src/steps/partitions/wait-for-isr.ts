@@ -52,6 +52,7 @@ import {
   type PreexistingProblems,
   waitsForOtherBrokers,
 } from '../../judgement/preexisting.ts'
+import { awaitFirstAnswer } from '../../judgement/starts/outlook.ts'
 import { advise } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { isKnownTrue, valueOrSafeChoice } from '../../model/known.ts'
@@ -67,6 +68,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectBrokerBack } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
 import { minutes, seconds } from '../../units.ts'
+import type { BrokerArrivals } from '../brokers/arrivals.ts'
 import { type FailedBroker, isBrokerRegistered } from '../brokers/failed-broker.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { awaitBroker } from '../brokers/start.ts'
@@ -336,11 +338,15 @@ export const waitForLiveReplicas = (
   outage: Decision<BrokerOutage>,
   id: 'await-replicas' | 'await-rest',
   priorProblems: Decision<PreexistingProblems>,
-  disks: ReplicaDisks,
+  { disks, arrivals }: { readonly disks: ReplicaDisks; readonly arrivals: BrokerArrivals },
 ): readonly RunbookPart[] =>
   waitAndRepair({
     ...buildLiveReplicaWait(priorProblems),
     id,
+    // The run has gone on without these brokers. But one that is registered counts as live, and would be waited for.
+    awaits: awaitFirstAnswer((_, now) =>
+      outage.value().dead.flatMap(({ broker, member }) => (arrivals.isUnreachable(now, broker) ? member : [])),
+    ),
     needs: outage,
     disks,
     sentence: () => LIVE_REPLICAS_SENTENCE,

@@ -53,7 +53,7 @@ import { isDenied, isKnownFalse, isKnownTrue, known } from '../../model/known.ts
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
-import { watchArrivals } from '../brokers/arrivals.ts'
+import { type BrokerArrivals, watchArrivals } from '../brokers/arrivals.ts'
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
 import { type BrokerOutage, filterDeadBrokers, migrateOutage } from '../brokers/outage.ts'
 import {
@@ -432,6 +432,7 @@ export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
 const requireDeadBrokersBack = (
   outage: Decision<BrokerOutage>,
   plan: Decision<BrokerStartOrder>,
+  arrivals: BrokerArrivals,
   mayStart: () => boolean,
 ): Step =>
   waitFor<{ readonly left: Message }>({
@@ -447,7 +448,7 @@ const requireDeadBrokersBack = (
       const left = describeMissingBrokers(missing)
       if (isProjected(now)) return { target: { left } }
 
-      const ids = missing.map(({ broker }) => broker)
+      const ids = missing.map(({ broker }) => broker).filter((id) => !arrivals.isUnreachable(now, id))
       const unread = findUnknownStatus(now, ids) ?? findMissedPing(now, ids)
       if (unread !== null) return unread
       const blocked = advise`the quorum is back, but not every broker: ${left}`
@@ -490,11 +491,11 @@ export const reviveDeadBrokers = (
   const parts = [
     firstPlan.step,
     firstStarts.each,
-    ...waitForLiveReplicas(outage, 'await-replicas', priorProblems, disks),
+    ...waitForLiveReplicas(outage, 'await-replicas', priorProblems, revival),
     secondPlan.step,
     secondStarts.each,
-    requireDeadBrokersBack(outage, secondPlan, mayStart),
-    ...waitForLiveReplicas(outage, 'await-rest', priorProblems, disks),
+    requireDeadBrokersBack(outage, secondPlan, revival.arrivals, mayStart),
+    ...waitForLiveReplicas(outage, 'await-rest', priorProblems, revival),
   ]
   const each = forEach({
     id: 'dead-brokers',

@@ -49,7 +49,8 @@ export const GUARDS = {
   },
   CLUSTER: {
     name: 'other-cluster',
-    refuses: 'joining nodes to a quorum of another cluster; a KRaft controller on the disk of a ZooKeeper broker',
+    refuses:
+      'joining nodes to a quorum of another cluster; a KRaft controller on the disk of a ZooKeeper broker; a second, standalone ZooKeeper',
     force: null,
   },
   CLAIMS: { name: 'volume-claims', refuses: 'changing a StatefulSet that would delete its volume claims', force: null },

@@ -333,6 +333,10 @@ export interface WaitingReason {
 export const isScaleDownLeftover = ({ state, waiting, id }: ClusterNode): boolean =>
   !id.known && isKnownAs(state, 'stopped') && waiting.known && waiting.value?.reason === 'ScaledDown'
 
+/** Whether the nodes start from files on their machines. The image of a container may write such files at each start. */
+export const runsWithoutImages = ({ platform }: TargetIdentity): boolean =>
+  platform === 'process' || platform === 'hosts'
+
 /** Tells whether the platform proves that the node does not run. An unknown state does not count as down. */
 export const isNodeDown = ({ state }: ClusterNode): boolean => state.known && state.value !== 'running'
 

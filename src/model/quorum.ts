@@ -222,7 +222,8 @@ const SINGLE_SERVER_PATTERN = /^(?:server\.\d+=)?[\w.-]+:\d+:\d+(?::participant)
 
 /** Counts the servers in a ZooKeeper server's settings. Null if the list is unread, dynamic, or not understood. */
 export const countListedServers = ({ roles, configured }: ClusterNode): number | null => {
-  if (!roles.includes('zookeeper') || configured?.known !== true || configured.value['dynamicConfigFile']) return null
+  // Of a node that is also a broker, kdr keeps only the settings of Kafka.
+  if (roles.join() !== 'zookeeper' || configured?.known !== true || configured.value['dynamicConfigFile']) return null
   const list = configured.value['servers']?.trim() ?? ''
   const { length } = [...list.matchAll(ZOOKEEPER_SERVER_PATTERN)]
   return length > 1 || list === '' || SINGLE_SERVER_PATTERN.test(list) ? length : null

@@ -65,7 +65,7 @@ const SETTING_KEYS_PATTERN = [
   'listeners|advertised\\.listeners|inter\\.broker\\.listener\\.name|controller\\.[a-z.]*',
   'zookeeper\\.(connect|metadata\\.migration\\.enable)|zookeeper\\.session\\.timeout\\.ms|broker\\.session\\.timeout\\.ms',
   'listener\\.security\\.protocol\\.map|min\\.insync\\.replicas|unclean\\.leader\\.election\\.enable',
-  'dataDir|dataLogDir|clientPort|secureClientPort|server\\.[0-9]+',
+  'dataDir|dataLogDir|clientPort|secureClientPort|dynamicConfigFile|server\\.[0-9]+',
   'host\\.name|inter\\.instance\\.[a-z.]*|kafkastore\\.(topic|bootstrap\\.servers|connection\\.url)',
   'schema\\.registry\\.group\\.id|bootstrap\\.servers|group\\.id|config\\.storage\\.topic|rest\\.port',
 ].join('|')

@@ -7,7 +7,7 @@ import { advise, adviseDoctor, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue } from '../../model/known.ts'
-import { type ClusterNode, isNodeDown } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, runsWithoutImages } from '../../model/node.ts'
 import {
   countListedServers,
   formsEnsemble,
@@ -23,15 +23,16 @@ export const SERVER_LIST_ADVICE = 'put the lines server.N of all servers back in
 
 /**
  * Whether the settings of a server would make it run standalone beside the others. The start script of a container may
- * generate the list. So there a missing list proves that only if another server has one in its settings.
+ * generate the list. So there a missing list proves that only if another server has one in the same place.
  */
 export const wouldRunStandalone = (now: Survey, node: ClusterNode): boolean => {
   const view = getZooKeeperView(now)
   if (view === null || !hasFacts(now, 'members') || (countListedServers(node) ?? 2) > 1) return false
   if (!view.servers.some(({ member }) => member === node.name) || !formsEnsemble(view.servers, now.members))
     return false
-  const hasNoImage = now.target.platform === 'process' || now.target.platform === 'hosts'
-  return hasNoImage || now.members.value.some((other) => (countListedServers(other) ?? 0) > 1)
+  const hasListThere = (other: ClusterNode) =>
+    other.configured?.by === node.configured?.by && (countListedServers(other) ?? 0) > 1
+  return runsWithoutImages(now.target) || now.members.value.some(hasListThere)
 }
 
 /** Says how the ensemble is split, with the differences of its servers. Returns null if kdr sees no split. */

@@ -9,7 +9,7 @@ import { advise, shellLine } from '../../model/advice.ts'
 import { hasDataInSubfolder, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { isKnownAs, listKnownValues, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
-import type { ClusterNode, NodeVolume, WaitingCode } from '../../model/node.ts'
+import { type ClusterNode, type NodeVolume, runsWithoutImages, type WaitingCode } from '../../model/node.ts'
 import type { Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { SERVER_LIST_ADVICE, wouldRunStandalone } from '../quorum/split.ts'
@@ -112,8 +112,7 @@ const lacksMyid = ({ target }: Survey, node: ClusterNode): boolean => {
   if (!node.roles.includes('zookeeper') || node.id.known) return false
   if (!node.volumes.every(({ state }) => state.known || mayBeUnmounted(state))) return false
   if (valueOrSafeChoice(node.signals, []).some(({ kind }) => kind === 'no-myid')) return true
-  const hasNoImage = target.platform === 'process' || target.platform === 'hosts'
-  return hasNoImage && listConfiguredServers(node).length > 1 && node.volumes.every(isEmptyOrMissing)
+  return runsWithoutImages(target) && listConfiguredServers(node).length > 1 && node.volumes.every(isEmptyOrMissing)
 }
 
 const findMyidObstacle = (now: Survey, node: ClusterNode): StartObstacle | null => {
@@ -127,7 +126,7 @@ const findMyidObstacle = (now: Survey, node: ClusterNode): StartObstacle | null 
   return { kind: 'no-identity', because: `${path} is missing`, cure, by: node.id.by }
 }
 
-const findStandaloneObstacle = (now: Survey, node: ClusterNode): StartObstacle | null => {
+export const findStandaloneObstacle = (now: Survey, node: ClusterNode): StartObstacle | null => {
   if (node.configured === undefined || !wouldRunStandalone(now, node)) return null
   const { by } = node.configured
   const because = `its settings (${by}) name no other server, so it would run standalone and split ZooKeeper`

@@ -19,6 +19,7 @@ import { KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
+import { rebuiltEnsembleGuard } from '../../judgement/guards/zookeeper-disk.ts'
 import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { awaitNodes } from '../../judgement/starts/outlook.ts'
@@ -153,6 +154,7 @@ export const buildDeployStep = (
 ): Step =>
   act<ApplyDeploymentTarget>({
     ...spec,
+    guards: [...spec.guards, rebuiltEnsembleGuard()],
     brief: true,
     effect: 'change',
     aspects: ['members', 'volumes', 'deployment'],

@@ -5,6 +5,7 @@ import path from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { listHostNodes, listHostPrecautions } from '../../../../src/adapters/hosts/nodes.ts'
 import type { SshClient } from '../../../../src/adapters/hosts/ssh.ts'
+import { countListedServers } from '../../../../src/model/quorum.ts'
 import { createTestFolder } from '../../../helpers/temp-folder.ts'
 
 let folder = ''
@@ -140,6 +141,13 @@ describe("choosing the cluster's nodes among the systemd services that a package
       'schema-registry': [OFF.replace(/0$/, '5'), 'kafkastore.bootstrap.servers=localhost:9092'],
     })
     expect(await listNames()).toEqual(['kafka', 'schema-registry', 'zookeeper'])
+  })
+
+  it('reads that a ZooKeeper server has a dynamic list of servers', async () => {
+    install({ zookeeper: [CRASHED, `dataDir=${folder}/zk\ndynamicConfigFile=/etc/zoo.cfg.dynamic`] })
+    expect((await look(['h'])).map(({ view }) => countListedServers(view))).toEqual([null])
+    install({ zookeeper: [CRASHED, `dataDir=${folder}/zk`] })
+    expect((await look(['h'])).map(({ view }) => countListedServers(view))).toEqual([0])
   })
 
   it('applies the --override options of a wrapper script, and omits the passwords among them', async () => {

@@ -1,11 +1,12 @@
 // The checks before a start, and the cures, for nodes of every role.
 import { describe, expect, it } from 'vitest'
 import { classifyFailure } from '../../../../src/judgement/brokers/classify-failure.ts'
+import { rebuiltEnsembleGuard, zooKeeperDiskGuard } from '../../../../src/judgement/guards/zookeeper-disk.ts'
 import { findLeaderlessQuorum, findMisaddressedNode } from '../../../../src/judgement/quorum/leaderless.ts'
 import { findStartObstacle } from '../../../../src/judgement/starts/obstacles.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { classifyKafkaDirs } from '../../../../src/model/disks.ts'
-import { mapKnown, unknownBecause } from '../../../../src/model/known.ts'
+import { known, mapKnown, unknownBecause } from '../../../../src/model/known.ts'
 import type { ClusterNode, NodeSettings, PlatformKind } from '../../../../src/model/node.ts'
 import { findNodeByName, type Survey } from '../../../../src/model/survey.ts'
 import {
@@ -88,6 +89,18 @@ describe('a ZooKeeper server without a list of the others', () => {
       because: expect.stringContaining('would run standalone'),
       cure: expect.stringContaining('server.N'),
     })
+    expect(zooKeeperDiskGuard().check(survey, { member: 'zk2' })).toMatchObject([{ force: null }])
+  })
+
+  it('is not started by a rebuild, unless the deployment replaces its settings', () => {
+    expect(rebuiltEnsembleGuard().check(build('process', {}), null)).toMatchObject([{ protects: ['zk2'] }])
+    expect(rebuiltEnsembleGuard().check(build('process', LIST), null)).toEqual([])
+    expect(rebuiltEnsembleGuard().check(build('docker', {}, LIST), null)).toEqual([])
+  })
+
+  it('may start if kdr has read the generated lists of the running containers', () => {
+    const survey = changeNode(build('docker', {}), 'zk1', { configured: known(LIST, 'its process') })
+    expect(findObstacle(survey, 'zk2')).toBeNull()
   })
 
   it.each([

@@ -79,6 +79,9 @@ const startBroker = async (context: TestContext, { kafka, hasSecondDisk, hasPeer
   }
   appendFileSync(broker.file, `\nnum.io.threads=${IO_THREADS}\nlog.dirs=${broker.dataDirs}\n`)
   await start(broker.name)
+  // Until the broker has registered again, the controller would put its replicas on the first disk.
+  const isListed = async () => (await clients.kafka.metadata(newDeadline())).brokers.some(({ id }) => id === 1)
+  await waitUntil('broker 1 is listed', isListed, minutes(4))
 
   const kcat = (args: readonly string[], input = '') => {
     const call = run('kcat', ['-q', '-b', `${clients.endpoints}`, '-m', '30', '-t', 'orders', ...args], {
@@ -111,7 +114,8 @@ const startBroker = async (context: TestContext, { kafka, hasSecondDisk, hasPeer
     start,
     kcat,
     findPartitionOn: (disk = broker.dataDirs[0] ?? '') =>
-      readdirSync(disk).flatMap((name) => /^orders-(\d)$/.exec(name)?.[1] ?? [])[0] ?? '',
+      readdirSync(disk).flatMap((name) => /^orders-(\d)$/.exec(name)?.[1] ?? [])[0] ??
+      expect.fail(`${disk} has no partition of orders`),
     isWriteHanging: async () => (await dumpThreads()).includes('KafkaApis.handleProduceRequest'),
     /** Lists the requests of kdr's kinds in which a handler waits, in both of two thread dumps. */
     listBlocked: async () => {

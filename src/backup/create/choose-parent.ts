@@ -234,16 +234,17 @@ const checkParent = async (
   }
 
   // A restart with `same_log` is not due to a truncation or a recreation. It may only be a precaution against missed
-  // tombstones, which a look at the log can rule out.
+  // tombstones, which a look at the log can rule out. That also replaces the settings while ZooKeeper is down.
+  const lacksSettings = [...compactionConfigs.values()].some((one) => !one.known)
   let verdict = judgeIncrement(parent, facts)
-  if (continuous && verdict.restarts.some(({ same_log }) => same_log)) {
+  if ((continuous || lacksSettings) && verdict.restarts.some(({ same_log }) => same_log)) {
     const uncompacted = await findUncompactedPartitions(ports, comparison, facts, signal)
     verdict = judgeIncrement(parent, { ...facts, uncompacted })
   }
 
   const [restart] = verdict.restarts
   const mayWait = continuous && Math.abs(now - parseInstant(parent.backup_date)) < MAX_DOUBT_MS
-  const lacksAnswer = unread.has('epoch') || [...compactionConfigs.values()].some((one) => !one.known)
+  const lacksAnswer = unread.has('epoch') || lacksSettings
   if (restart !== undefined && mayWait && lacksAnswer)
     throw new KdrError(`kdr cannot continue ${parent.name} yet: ${restart.why}`, {
       code: 'parent-unknown',

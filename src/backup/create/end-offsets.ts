@@ -54,8 +54,8 @@ export interface PartitionReadPlan extends TopicPartition {
   readonly end: bigint
   readonly highWatermark: bigint
   /**
-   * When the parent backup began. This backup must contain every tombstone that was written since then. It is null if
-   * kdr reads from the log start.
+   * When the last backup that read the partition began. This backup must contain every tombstone that was written since
+   * then. It is null if kdr reads from the log start.
    */
   readonly since: Instant | null
   /** Why kdr can read nothing of the partition; start and end are then the same. */

@@ -10,7 +10,7 @@ const REFUSED_TIMEOUT_MS = seconds(30)
 
 type FailureKind = 'unanswered' | 'refused'
 
-const isUnansweredError = (error: unknown): boolean =>
+export const isUnansweredError = (error: unknown): boolean =>
   error instanceof Error && (hasCode(error, 'broker-silent', 'broker-unreachable') || isUnansweredError(error.cause))
 
 /**

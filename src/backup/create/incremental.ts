@@ -250,13 +250,12 @@ export const planIncrementalReads = (
   const findInParent = createPartitionFinder(parent.partitions)
   const findNextStart = createNextStartFinder(parent)
   const restarted = new Set(restarts.map(({ topic }) => topic))
-  const since = parseInstant(parent.backup_date)
   const incrementalPlans = createReadPlanRows()
   for (const plan of plans) {
     const before = restarted.has(plan.topic) ? undefined : findInParent(plan)
     if (before === undefined) incrementalPlans.push(plan)
     else {
-      const start = BigInt(findNextStart(before))
+      const [start, since] = [BigInt(findNextStart(before)), parseInstant(getLastReadDate(parent, before))]
       incrementalPlans.push(
         plan.problem === null
           ? { ...plan, start, end: maxOffset(plan.end, start), since }

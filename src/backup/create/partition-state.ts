@@ -6,9 +6,10 @@
 import { sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BatchView } from '../../model/batches/batch.ts'
+import { formatInstant, type Instant } from '../../units.ts'
 import type { ArchiveSegment, OffsetGap, PartitionBackup } from '../format/manifest.ts'
 import type { PackedRows } from '../format/packed-rows.ts'
-import { GAP_REASONS } from '../format/stored-reasons.ts'
+import { GAP_REASONS, POSTPONED_REASON } from '../format/stored-reasons.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
 import { filterBatch } from './batches.ts'
 import type { GroupPositionCounter } from './consumer-groups.ts'
@@ -72,6 +73,13 @@ export class PartitionBackupState {
 
   addGap(from: bigint, to: bigint, why: string): void {
     this.#gaps.push({ from: String(from), to: String(to), why })
+  }
+
+  /** Ends the read at the position, so that the next backup continues there. It needs the tombstones from `since` on. */
+  postponeRest(why: string, since: Instant): void {
+    this.#context.progress.add(this.end - this.position, 0, 0)
+    this.end = this.position
+    this.addGap(this.end, this.end, `${GAP_REASONS.unread}: ${why}${POSTPONED_REASON}${formatInstant(since)}`)
   }
 
   skipTo(offset: bigint): void {

@@ -11,7 +11,7 @@ import { selectCommittedBatches } from '../../model/batches/read-committed.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { type KafkaBackupReader, UNREADABLE_OFFSET_CODE } from '../../ports/kafka-backup.ts'
-import type { Millis } from '../../units.ts'
+import type { Instant, Millis } from '../../units.ts'
 import type { PartitionBackup } from '../format/manifest.ts'
 import { createSegmentRows } from '../format/packed-rows.ts'
 import { GAP_REASONS } from '../format/stored-reasons.ts'
@@ -27,6 +27,7 @@ import {
 } from './compaction.ts'
 import type { GroupPositionCounter } from './consumer-groups.ts'
 import type { PartitionReadPlan, PartitionTail } from './end-offsets.ts'
+import { isUnansweredError } from './fetch-retries.ts'
 import { CORRUPT_BATCH_CODE, createPrefetcher, type FetchContext, type FetchedBatches } from './fetcher.ts'
 import type { RecordReadJob } from './log-changes.ts'
 import { PartitionBackupState, type PartitionStateContext } from './partition-state.ts'
@@ -65,6 +66,7 @@ export class PartitionBackupReader {
   readonly #context: PartitionReadContext
   readonly #plan: PartitionReadPlan
   readonly #signal: AbortSignal
+  readonly #startedAt: Instant
   readonly #state: PartitionBackupState
   readonly #fetches: ReturnType<typeof createPrefetcher>
   readonly #log: PartitionLogQueries
@@ -95,6 +97,7 @@ export class PartitionBackupReader {
     this.#context = context
     this.#plan = plan
     this.#signal = signal
+    this.#startedAt = context.clock.now()
     this.#state = new PartitionBackupState(context, plan, counter, segments)
     this.#fetches = createPrefetcher(context, signal, first)
     this.#log = createLogQueries(context, plan, signal)
@@ -107,7 +110,7 @@ export class PartitionBackupReader {
    */
   async read(): Promise<PartitionBackup> {
     const { start, problem } = this.#plan
-    const since = this.#plan.since ?? this.#context.clock.now()
+    const since = this.#plan.since ?? this.#startedAt
     if (problem !== null) this.#state.addGap(start, start, `${GAP_REASONS.unread}: ${problem}`)
 
     try {
@@ -207,6 +210,10 @@ export class PartitionBackupReader {
     const why = errorMessage(error)
     if (error.code === CORRUPT_BATCH_CODE) return this.#handleDamage(null, `${GAP_REASONS.undecodable}: ${why}`)
     if (error.code === UNREADABLE_OFFSET_CODE) return this.#skipUnreadable(why)
+    // A gap would make the next backup read the whole topic again, although these records have only been late.
+    const { since, tail, end } = this.#plan
+    if (isUnansweredError(error) && tail === null && this.#state.end === end)
+      return this.#state.postponeRest(why, since ?? this.#startedAt)
     this.#giveUp(why)
   }
 

@@ -285,6 +285,26 @@ describe('an incremental backup', () => {
     expect(await create()).toMatchObject({ type: 'incremental' })
   })
 
+  it('stays incremental without the settings of a topic, if its log still has every offset', async () => {
+    const topic = cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
+    await create()
+    topic.partitions[0] = makeFakePartition(makeBatch(0, 10), makeBatch(10, 30))
+    cluster.kafka.configs = async () => new Map([['t', unknown('ZooKeeper is down', 'fake')]])
+    expect(await create()).toMatchObject({ type: 'incremental', records: 20 })
+  })
+
+  it('stays incremental after a backup whose fetch got no answer', async () => {
+    const topic = cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
+    await create()
+    topic.partitions[0] = makeFakePartition(makeBatch(0, 10), makeBatch(10, 30))
+    cluster.onFetch = (_, offset) => {
+      if (offset === 10n) throw new KdrError('the disk stalls', { code: 'broker-silent' })
+    }
+    expect(await create()).toMatchObject({ type: 'incremental', status: 'incomplete', records: 0 })
+    cluster.onFetch = () => {}
+    expect(await create()).toMatchObject({ type: 'incremental', status: 'complete', records: 20 })
+  })
+
   it.each([
     ['recreated', /recreated/],
     ['compacted', /compacted/],

@@ -16,7 +16,7 @@ import { createProgressTracker } from '../../../../src/backup/create/progress.ts
 import { PartitionBackupReader } from '../../../../src/backup/create/read-partition.ts'
 import { SegmentSizePolicy } from '../../../../src/backup/create/segments.ts'
 import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
-import type { InconsistentApplication } from '../../../../src/backup/format/manifest.ts'
+import { type InconsistentApplication, isPostponedGap } from '../../../../src/backup/format/manifest.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../../../src/model/batches/batch.ts'
@@ -456,6 +456,14 @@ describe('backing up a partition that is partly unreadable', () => {
 
   const noLeader = (code?: KdrError['code']) =>
     new KdrError('t-0 cannot be read', { code: 'no-leader', cause: code && new KdrError(code, { code }) })
+
+  it('ends where a broker has fallen silent, so that the next backup continues there', async () => {
+    cluster.onFetch = (_, offset) => {
+      if (offset > 0n) throw noLeader('broker-silent')
+    }
+    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 1), makeBatch(1, 2)), { maxBytes: 1 })
+    expect([offsets, backup.end, backup.gaps.map(isPostponedGap)]).toEqual([[0], '1', [true]])
+  })
 
   it.each([
     ['elections of 20 s', noLeader(), 20_000],

@@ -2,6 +2,7 @@
 // that no two disagree. Only the tasks of a run call the pure `diagnoseCluster` themselves.
 import { EMPTY_CLIENT_REPORT, judgeClients } from '../../judgement/diagnosis/client-findings.ts'
 import { addSlowBrokers } from '../../judgement/diagnosis/slow-brokers.ts'
+import { addWaitingLogs } from '../../judgement/diagnosis/waiting-logs.ts'
 import { addWhereabouts, seesNoBrokerRun } from '../../judgement/diagnosis/whereabouts.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -75,7 +76,11 @@ const diagnoseServers = async (request: DiagnosisRequest, ports: DiagnosisPorts,
     judged.verdict === 'unknown' && problem?.exit === 'usage' && !survey.clusterId.known
       ? { ...judged, brokers: [], because: problem.message, instead: problem.hint ?? judged.instead }
       : judged
-  return { survey, store, trimmed, diagnosis: await locateCluster(world, ports, survey, diagnosis) }
+  // Only a verdict that a waiting log would change is worth the wait for a slow answer.
+  const waits = diagnosis.verdict === 'healthy' || diagnosis.isStoreVerdict === true
+  const owed = isKafkaFailing(first) ? [] : ((await world.ports.kafka.owedAnswers?.(waits, request.signal)) ?? [])
+  const located = await locateCluster(world, ports, survey, addWaitingLogs(diagnosis, owed))
+  return { survey, store, trimmed, diagnosis: located }
 }
 
 /** Reads the state of the consumer groups and other clients, while the survey and the diagnosis are under way. */

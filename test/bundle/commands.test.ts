@@ -189,6 +189,11 @@ it('the files that the bundled kdr has written show suggested commands as text, 
   expect(texts.flatMap(({ name, text }) => (UNSPELT_ADVICE_PATTERN.test(text) ? name : []))).toEqual([])
 })
 
+it('goes on without the ConfigMap of unanswered reads, if Kubernetes does not give it', async () => {
+  const { code, out } = await binary.run(`diagnose ${CONFIG} --cluster managed`, { KDR_OWED_ANSWERS: 'kafka/none' })
+  expect([code, out]).toEqual([7, expect.stringContaining('kdr failover shop')])
+})
+
 it('starts the metrics server of kdr readiness --serve from the bundle', async () => {
   const [, port] = (await findClosedAddress()).split(':')
   const server = spawn(

@@ -226,6 +226,14 @@ const CASES: readonly Case[] = [
     ...{ fires: 18, quiet: 25, labels: { what: 'partitions' }, summary: 'kdr cannot see partitions' },
   },
   {
+    alert: 'KdrStoppedAsking',
+    source: 'kdr',
+    cluster: 'folder',
+    series: { 'kdr_reads_given_up{cluster="folder",broker="1",needs="disk",next="Delete it"}': '1x9 stale' },
+    ...{ fires: 5, quiet: 18, labels: { broker: '1', needs: 'disk', next: 'Delete it' } },
+    summary: 'Broker 1 has left reads unanswered that need its disk. Delete it',
+  },
+  {
     alert: 'KafkaMirrorBehind',
     source: 'kdr',
     cluster: 'east',

@@ -69,6 +69,8 @@ export interface KdrPodSettings {
   readonly cluster: string
   readonly policy: PodPolicy
   readonly environment?: PodEnvironment
+  /** The ConfigMap in which scheduled pods remember the reads that a broker has not answered. */
+  readonly owedAnswers?: string
   /** The kind of bucket, if the store is one. */
   readonly scheme?: BucketScheme | undefined
   /**
@@ -151,6 +153,8 @@ export const buildKdrPodSpec = (
     folder,
     scheme = 's3',
     environment,
+    namespace,
+    owedAnswers,
     policy: { user, cpuLimit },
   }: KdrPodSettings,
   config: KubernetesManifest,
@@ -177,6 +181,7 @@ export const buildKdrPodSpec = (
       env: [
         { name: 'KDR_CONFIG', value: '/etc/kdr/config.yaml' },
         { name: 'XDG_STATE_HOME', value: '/state' },
+        ...(owedAnswers && needsCluster ? [{ name: 'KDR_OWED_ANSWERS', value: `${namespace}/${owedAnswers}` }] : []),
         ...Object.entries(environment?.values ?? {}).map(([name, value]) => ({ name, value })),
         ...(workers === null ? [] : listWorkerVariables(needsCluster)),
         ...[...new Set([...podConfig.variables, ...(folder === null ? BUCKET_VARIABLES[scheme] : [])])].map((name) => ({

@@ -386,7 +386,7 @@ export const composeWorld = async (
     // The clients of Kafka still need the platform's tunnels, to record the answers that a broker owes.
     await Promise.allSettled([kafka.close(), backupKafka.close()])
     closed.abort()
-    await Promise.allSettled([coordination?.close(), platform.close()])
+    await Promise.allSettled([gate.close(), coordination?.close(), platform.close()])
   }
 
   const surveySettings = {

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { openFolderLedger } from '../../adapters/kafka/blocking/debts.ts'
 import { DiskLayouts } from '../../adapters/kafka/blocking/disk-layouts.ts'
 import { type BrokerSessions, RequestGate } from '../../adapters/kafka/blocking/gate.ts'
+import { shareLedger } from '../../adapters/kafka/blocking/shared-ledger.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { openStateFiles } from '../../adapters/system/run-store.ts'
 import { resolveStateDir } from '../../config/load.ts'
@@ -66,6 +67,17 @@ const readAdvertisedSessions = async (access: GateAccess, connect: string, clust
   return valueOrSafeChoice(await readSessionsOnce(access, reader, clusterId).finally(() => reader.close()), null)
 }
 
+/** The printed pods share their debts in the ConfigMap that `KDR_OWED_ANSWERS` names, as `NAMESPACE/NAME`. */
+const openDebtLedger = (env: Invocation['env']) => {
+  const local = openFolderLedger(join(resolveStateDir(env), 'owed-answers'))
+  const [namespace, name] = env['KDR_OWED_ANSWERS']?.split('/') ?? []
+  if (!namespace || !name) return local
+  return shareLedger(local, `the entries of the ConfigMap ${name} in the namespace ${namespace}`, async (changes) => {
+    const { exchangeStateEntries } = await import('../../adapters/kubernetes/state-map.ts')
+    return exchangeStateEntries({ kubeconfig: null, context: null, env, namespace, name }, changes)
+  })
+}
+
 export const openRequestGate = ({ env, interruption, gateRole }: Invocation, access: GateAccess) => {
   const readSessions = async (clusterId: string, findConnect: () => Promise<string | null>) => {
     const ensemble = access.getEnsemble()
@@ -74,7 +86,7 @@ export const openRequestGate = ({ env, interruption, gateRole }: Invocation, acc
     return connect ? readAdvertisedSessions(access, connect, clusterId) : null
   }
   return new RequestGate({
-    ledger: openFolderLedger(join(resolveStateDir(env), 'owed-answers')),
+    ledger: openDebtLedger(env),
     layouts: new DiskLayouts(openStateFiles(join(resolveStateDir(env), 'disk-layouts'))),
     role: gateRole ?? 'inspection',
     startedAt: performance.timeOrigin,

@@ -49,10 +49,17 @@ export type OverdueDebt = Debt & { readonly marks: DebtMarks }
 export interface DebtLedger {
   /** Says what an operator deletes to make kdr forget the debts, such as `the folder /state/kdr/owed-answers`. */
   readonly place: string
+  /** For a ledger that is kept elsewhere: resolves once kdr has tried to read it, and to write its last changes. */
+  readonly loaded?: Promise<void>
+  flush?(): Promise<void>
   list(): readonly Debt[]
   write(debt: Debt): void
   remove(debt: Debt): void
 }
+
+/** Skips the values that are no debts. */
+export const parseDebts = (values: readonly unknown[]): readonly Debt[] =>
+  values.map((value) => v.safeParse(debtSchema, value)).flatMap(({ success, output }) => (success ? output : []))
 
 export const isDebtOverdue = (debt: Debt): debt is OverdueDebt => debt.marks !== undefined
 
@@ -95,8 +102,7 @@ export const openFolderLedger = (folder: string): DebtLedger => {
   const files = openStateFiles<unknown>(folder)
   const readFiles = (): readonly Debt[] => {
     try {
-      const parsed = files.list().map((name) => v.safeParse(debtSchema, files.read(name)))
-      return parsed.flatMap(({ success, output }) => (success ? output : []))
+      return parseDebts(files.list().map(files.read))
     } catch {
       return []
     }

@@ -130,6 +130,7 @@ export class RequestGate {
     if (request.isRoutineLookup && this.#settings.role === 'minutely')
       throw new HeldBackError(`kdr has not sent ${request.name}, because a minutely job looks up no offset by time`)
     const admitAndSend = async (): Promise<A> => {
+      await this.#ledger.loaded
       signal.throwIfAborted()
       const sessions =
         request.kind === 'zookeeper' ? await raceAbort(this.#checkSession(target, request), signal) : null
@@ -164,6 +165,7 @@ export class RequestGate {
 
   /** Lists what the broker owes after all evidence. With `waits`, a slow broker first gets the time to answer. */
   async listOwed(target: GateTarget, waits: boolean, signal: AbortSignal): Promise<readonly OwedAnswer[]> {
+    await this.#ledger.loaded
     const mayBeSlow = (debt: Debt) => isDebtLate(debt) && getDebtAge(debt) < SLOW_ANSWER_MS && hasLiveWaiter(debt)
     while (waits && this.#listDebts(target, 'disk').some(mayBeSlow)) await systemClock.sleep(LEDGER_POLL_MS, signal)
 
@@ -184,6 +186,11 @@ export class RequestGate {
         }))
     }
     return (await raceAbort(Promise.all([review('zookeeper'), review('disk')]), signal)).flat()
+  }
+
+  /** Call it after the clients have closed. */
+  async close(): Promise<void> {
+    await this.#ledger.flush?.()
   }
 
   /** Waits for the request's turn, and returns its debt. A fetch takes turns only if it is a try. */

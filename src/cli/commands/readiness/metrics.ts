@@ -14,6 +14,7 @@ import type { ReadinessResult } from '../../../judgement/readiness/readiness.ts'
 import { countOpenLosses, type TopicComparison } from '../../../judgement/store-evidence.ts'
 import type { GroupProgress } from '../../../model/contents.ts'
 import { type Known, valueForDisplay } from '../../../model/known.ts'
+import type { OwedAnswer } from '../../../model/owed-answers.ts'
 import { getEffectiveMinIsr } from '../../../model/partitions.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { minutes } from '../../../units.ts'
@@ -69,6 +70,7 @@ interface MetricsInput {
   readonly groups: Known<readonly GroupProgress[]>
   /** The open losses. Omitted without a store, or if kdr could not compare the cluster with it. */
   readonly losses?: TopicComparison | undefined
+  readonly owed?: readonly OwedAnswer[] | undefined
 }
 
 export const RESET_METRIC_HELP = '1 while the cluster has a reset that is neither restored nor accepted, else 0.'
@@ -107,6 +109,7 @@ export const buildReadinessMetrics = ({
   judged,
   groups,
   losses,
+  owed = [],
 }: MetricsInput): readonly GaugeMetric[] => {
   const { survey, backups, drills, drillsUnseen } = facts
   const pair = facts.pair?.known ? facts.pair.value : null
@@ -138,6 +141,13 @@ export const buildReadinessMetrics = ({
       name: 'kdr_unseen',
       help: '1 for each thing that kdr could not see.',
       samples: unseen.flatMap((what) => toSamples(1, { what })),
+    },
+    {
+      name: 'kdr_reads_given_up',
+      help: '1 if backups no longer repeat a read that the broker has left unanswered. The label next says what to do.',
+      samples: owed.flatMap(({ broker, needs, isAtLimit, nextTry }) =>
+        isAtLimit ? toSamples(1, { broker: String(broker), needs, next: nextTry }) : [],
+      ),
     },
     {
       name: 'kdr_broker_up',

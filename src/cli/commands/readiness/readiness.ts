@@ -457,7 +457,9 @@ const publishMetrics = async (invocation: ReadinessInvocation): Promise<ExitName
         readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)),
       )
       const losses = facts.store?.topics.known ? facts.store.topics.value : undefined
-      const lines = formatPrometheusText(buildReadinessMetrics({ cluster, facts, judged: results, groups, losses }))
+      const owed = await ports.kafka.owedAnswers?.(false, signal)
+      const metrics = buildReadinessMetrics({ cluster, facts, judged: results, groups, losses, owed })
+      const lines = formatPrometheusText(metrics)
       return `${lines.map((line) => terminal.redact(line)).join('\n')}\n`
     })
 

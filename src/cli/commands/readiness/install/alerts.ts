@@ -224,6 +224,7 @@ const buildSelfAlerts = (
   if (source !== 'kdr') return []
   const clusterSelector = formatSelector({ cluster })
   const unseen = `kdr_unseen${seesBackups ? clusterSelector : `{cluster=${quotePromQl(cluster)},what!="backups"}`}`
+  const givenUp = `kdr_reads_given_up${clusterSelector}`
   const silence = `time() - max(kdr_look_timestamp_seconds${clusterSelector})`
 
   return [
@@ -244,6 +245,21 @@ const buildSelfAlerts = (
       summary: 'kdr cannot see {{ $labels.what }}',
       next: kdr('doctor'),
       panel: { title: 'Not seen', figure: `count(${unseen}) or (0 * ${brokers})`, legend: 'things', unit: 'short' },
+    },
+    {
+      name: 'KdrStoppedAsking',
+      severity: 'critical',
+      alert: `max by (broker, needs, next) (${givenUp}) > 0`,
+      for: '2m',
+      summary:
+        'Broker {{ $labels.broker }} has left reads unanswered that need its {{ $labels.needs }}. {{ $labels.next }}',
+      next: kdr('diagnose'),
+      panel: {
+        title: 'Reads given up',
+        figure: `count(${givenUp}) or (0 * ${brokers})`,
+        legend: 'reads',
+        unit: 'short',
+      },
     },
   ]
 }

@@ -35,7 +35,13 @@ import { openDisposableFaults } from '../../../wiring/labs.ts'
 import { locatePlatform } from '../../../wiring/location.ts'
 import { abortAfter } from '../../../wiring/timeouts.ts'
 import { openClusterJobRunner, openLabLookup } from '../../../wiring/world.ts'
-import { buildBackupRbac, buildDrillRbac, buildLoginRbac, INSTALL_LABELS } from './permissions.ts'
+import {
+  buildBackupRbac,
+  buildDrillRbac,
+  buildLoginRbac,
+  buildOwedAnswersManifests,
+  INSTALL_LABELS,
+} from './permissions.ts'
 import type { ScheduledJob } from './schedule.ts'
 
 /** The settings of the pods that the CronJobs and Deployments run. */
@@ -368,6 +374,7 @@ export const buildKubernetesSchedule = async (
     prefix,
     jobTimeout,
     secret: invocation.options.secret ?? prefix,
+    owedAnswers: `${prefix}-owed-answers`,
     folder: basePods.folder?.create
       ? { ...basePods.folder, claim: withPrefix(basePods.folder.claim, prefix) }
       : basePods.folder,
@@ -397,6 +404,7 @@ export const buildKubernetesSchedule = async (
       ...buildBackupRbac(backupPods.account, backupPods.namespace, basePods.namespace),
       ...login,
     ]),
+    ...buildOwedAnswersManifests(backupPods.owedAnswers, { name: backupPods.account, namespace: backupPods.namespace }),
   ]
   if (lab === null) return { notes, documents, setting: backupPods }
   if (lab.settings.platform.kind !== 'kubernetes') throw labNotOnKubernetesError(lab.name)

@@ -106,6 +106,13 @@ export const buildBackupRole = (account: PodAccount, namespace: string): readonl
     account,
   )
 
+/** Builds the empty ConfigMap for the reads that a broker has not answered, and the Role with which pods keep it. */
+export const buildOwedAnswersManifests = (name: string, account: PodAccount): readonly KubernetesManifest[] => {
+  const metadata = { name, namespace: account.namespace, labels: INSTALL_LABELS }
+  const rule = { apiGroups: [''], resources: ['configmaps'], resourceNames: [name], verbs: ['get', 'patch'] }
+  return [...buildBoundRole('Role', metadata, [rule], account), { apiVersion: 'v1', kind: 'ConfigMap', metadata }]
+}
+
 /** Builds a service account in `namespace`, with a Role in the namespace of the cluster. */
 export const buildBackupRbac = (
   name: string,

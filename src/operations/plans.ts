@@ -1,7 +1,8 @@
 // The table of the runs that can be resumed. A start and a resume differ only in where their plan comes from, and
-// are prepared by the same function. Each preparation is loaded only when it is needed.
+// are prepared by the same function. The large preparations are loaded only when they are needed.
 import { pick } from '../collections.ts'
 import type { RunResult } from '../engine/interaction.ts'
+import { prepareKeepVolumes } from './keep-volumes.ts'
 import type { OperationPorts } from './ports.ts'
 import type { RunPlan } from './requests.ts'
 import { type PreparedRun, performRun, type RunBasis, type RunScope } from './run.ts'
@@ -14,7 +15,7 @@ const PREPARATIONS: { [Kind in ResumablePlan['kind']]: () => Promise<Preparation
   restore: async () => (await import('./restore/prepare.ts')).prepareRestore,
   retention: async () => (await import('./restore/prepare.ts')).prepareRetention,
   move: async () => (await import('./move/prepare.ts')).prepareMove,
-  'keep-volumes': async () => (await import('./keep-volumes.ts')).prepareKeepVolumes,
+  'keep-volumes': async () => prepareKeepVolumes,
   abandon: async () => (await import('./abandon/prepare.ts')).prepareAbandon,
 }
 

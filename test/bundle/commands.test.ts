@@ -105,6 +105,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`diagnose ${CONFIG} --cluster hosts --timeout 30s`, 7, 'no such host in this test'],
   [`diagnose ${CONFIG} --cluster managed`, 7, 'kdr failover shop'],
   [`show multi-broker ${CONFIG}`, 0, 'Filled in for cluster **down**'],
+  ['show missing-objects --offline', 0, '# Missing Kubernetes objects'],
   ['show disk-full --offline', 0, '# Disk full'],
   ['show partitions --offline', 0, '# Stuck partitions'],
   ['show zookeeper --offline', 0, '# ZooKeeper'],

@@ -371,6 +371,8 @@ export const startQuorumNode = (
    * operator may have repaired the node since.
    */
   let tried = false
+  /** Whether the request to start it has failed. A node that is down then has not exited again. */
+  let hasRequestFailed = false
   /** The brokers on this node and on those that start with it. */
   let brokers: readonly number[] = []
   return buildStartStep<QuorumStartTarget & StartTarget>({
@@ -430,12 +432,19 @@ export const startQuorumNode = (
     acceptLoss: inputs.disks.acceptLoss,
     onStart: () => {
       tried = true
+      hasRequestFailed = false
       inputs.disks.expire(brokers)
+    },
+    onStartError: () => {
+      hasRequestFailed = true
     },
     expect: (now, { member, besides }) => [...besides, member].reduce(projectQuorumNodeUp, now),
     awaits: awaitNodes(
       ({ member }) => [member],
-      (failed) => (tried && id === 'start-member' ? postponeRepair(failed) : failed),
+      (failed) => {
+        if (!tried || id !== 'start-member') return failed
+        return postponeRepair(hasRequestFailed ? { state: failed.state, detail: failed.detail } : failed)
+      },
     ),
     done: (now) => (tried && id === 'start-member' ? checkFirstStart : checkNodeStarted)(now, inputs),
   })

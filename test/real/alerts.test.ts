@@ -229,8 +229,8 @@ const CASES: readonly Case[] = [
     alert: 'KdrStoppedAsking',
     source: 'kdr',
     cluster: 'folder',
-    series: { 'kdr_reads_given_up{cluster="folder",broker="1",needs="disk",next="Delete it"}': '1x9 stale' },
-    ...{ fires: 5, quiet: 18, labels: { broker: '1', needs: 'disk', next: 'Delete it' } },
+    series: { 'kdr_reads_given_up{cluster="folder",broker="1",needs="disk",next="Delete it"}': '0x4 1x9 0x20' },
+    ...{ fires: 10, quiet: 18, labels: { broker: '1', needs: 'disk', next: 'Delete it' } },
     summary: 'Broker 1 has left reads unanswered that need its disk. Delete it',
   },
   {

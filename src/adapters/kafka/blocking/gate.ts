@@ -166,7 +166,9 @@ export class RequestGate {
   /** Lists what the broker owes after all evidence. With `waits`, a slow broker first gets the time to answer. */
   async listOwed(target: GateTarget, waits: boolean, signal: AbortSignal): Promise<readonly OwedAnswer[]> {
     await this.#ledger.loaded
-    const mayBeSlow = (debt: Debt) => isDebtLate(debt) && getDebtAge(debt) < SLOW_ANSWER_MS && hasLiveWaiter(debt)
+    // With a long timeout, a debt gets its marks only after the time for a slow answer.
+    const getWait = (debt: Debt) => SLOW_ANSWER_MS + (isDebtOverdue(debt) ? 0 : 2 * target.timeout)
+    const mayBeSlow = (debt: Debt) => isDebtLate(debt) && getDebtAge(debt) < getWait(debt) && hasLiveWaiter(debt)
     while (waits && this.#listDebts(target, 'disk').some(mayBeSlow)) await systemClock.sleep(LEDGER_POLL_MS, signal)
 
     const review = async (kind: 'zookeeper' | 'disk') => {

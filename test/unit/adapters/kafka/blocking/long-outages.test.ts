@@ -20,7 +20,6 @@ import { NO_ABORT } from '../../../../helpers/no-abort.ts'
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-const TIMEOUT_MS = seconds(2)
 /** Partitions 0 and 1 are on the sound disk, and 2 and 3 on the one that stalls. Only 0 and 3 get records. */
 const ROWS = [0, 1, 2, 3].map((partition) => ({ topic: 'orders', partition }))
 const DIRS = [
@@ -46,7 +45,7 @@ type Outage = keyof typeof OUTAGES
 
 const sleep = (duration: number) => new Promise((resolve) => setTimeout(resolve, duration))
 
-const openCluster = ({ threads = 8, knowsDisks = true } = {}) => {
+const openCluster = ({ threads = 8, knowsDisks = true, timeout = seconds(2) } = {}) => {
   const broker = { outage: null as Outage | null, hasMoved: false, ends: [1, 1, 1, 1], blocked: [] as (() => void)[] }
   const [ledger, layouts] = [openMemoryLedger(), new DiskLayouts()]
 
@@ -56,7 +55,7 @@ const openCluster = ({ threads = 8, knowsDisks = true } = {}) => {
     const answer = Promise.withResolvers<void>()
     broker.blocked.push(answer.resolve)
     const idle = setTimeout(answer.reject, minutes(10))
-    await sleep(TIMEOUT_MS)
+    await sleep(timeout)
     onLate?.({ answer: answer.promise, hangUp: () => clearTimeout(idle) })
     throw new KdrError('timed out', { code: 'broker-silent' })
   }
@@ -79,7 +78,7 @@ const openCluster = ({ threads = 8, knowsDisks = true } = {}) => {
   const openCommand = (role: GateRole) => {
     const gate = new RequestGate({ ledger, layouts, role })
     const closing = Promise.withResolvers<void>()
-    const client = { timeout: TIMEOUT_MS, ask, closing: closing.promise, finishFirst: () => {} }
+    const client = { timeout, ask, closing: closing.promise, finishFirst: () => {} }
     const target: GateTarget = { cluster: 'c', endpoint: 'b:1', brokers: [1], listed: [1], ...client }
     const send = (read: BlockingRequest) => gate.send(target, read, NO_ABORT, (onLate) => serve(read, onLate))
     const succeeds = (read: BlockingRequest) =>
@@ -230,8 +229,8 @@ describe.each(['kdr protect', 'scheduled backups'] as const)('with %s', (backups
   )
 })
 
-it('a diagnosis waits for its own lookup, and the next one only remembers it', async () => {
-  const { broker, run, finish, begin } = openCluster()
+it.each([2, 15])('a diagnosis waits for its lookup, and the next only remembers it (timeout %i s)', async (timeout) => {
+  const { broker, run, finish, begin } = openCluster({ timeout: seconds(timeout) })
   begin('a write hangs')
   const diagnose = () => finish(run('inspection', ({ survey, listOwed }) => survey().then(listOwed)))
   expect(await diagnose()).toMatchObject([{ broker: 1, partitions: ['orders-3'], isWaiting: true, isAtLimit: false }])

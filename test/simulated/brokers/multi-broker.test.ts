@@ -419,7 +419,7 @@ describe('the recovery of several brokers when all brokers are down', () => {
       why: expect.stringMatching(/^unclean-election refuses: .*cannot tell whether unclean election is on.*pairs-/),
     })
     expect(result.hint).toMatch(
-      /the configuration file of every broker; --force=unclean-election continues and may lose: pairs-/,
+      /the configuration file of every broker: a forced start then loses nothing; --force=unclean-election continues and may lose: pairs-/,
     )
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
     const untyped = await apart(

@@ -315,9 +315,8 @@ export const chooseBackupType = async (
 
   const { parent, verdict, plans } = best
   const { restarts, parentLacks } = verdict
-  // `mends_parent` says that this backup has everything that its incomplete parent lacked. If the parent lacked only
-  // metadata, only kdr protect sets it, because an older kdr refuses a manifest with that field.
-  const mends = parentLacks === 'readable records' || (parentLacks === 'metadata' && ports.cache !== undefined)
+  // `mends_parent` says that this backup has everything that its incomplete parent lacked.
+  const mends = parentLacks === 'readable records' || parentLacks === 'metadata'
 
   return {
     type: 'incremental',

@@ -293,6 +293,14 @@ describe('an incremental backup', () => {
     expect(await create()).toMatchObject({ type: 'incremental', records: 20 })
   })
 
+  it('mends a full backup that lacked only metadata', async () => {
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
+    const backup = { ...cluster.backup, acls: async () => unknown('ZooKeeper is down', 'fake') }
+    expect(await create({}, { backup })).toMatchObject({ type: 'full', status: 'incomplete' })
+    const { manifest } = (await contentOf((await create()).name)).archive
+    expect(manifest).toMatchObject({ type: 'incremental', status: 'complete', mends_parent: true })
+  })
+
   it('stays incremental after a backup whose fetch got no answer', async () => {
     const topic = cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     await create()

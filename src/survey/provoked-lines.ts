@@ -1,5 +1,7 @@
-// Removes the denials and failed logins that kdr itself has provoked from a server's log. kdr asks for more than some
-// logins may read. These lines name no client, so kdr goes by the principal, the request and the resource.
+// Removes the lines that kdr itself has provoked from a server's log: those about its test topics, and its denials and
+// failed logins. kdr asks for more than some logins may read. A denial names no client, so kdr goes by the principal,
+// the request and the resource.
+import { CANARY_TOPIC_PREFIX } from '../model/partitions.ts'
 import type { SurveyContext } from './requests.ts'
 
 const DENIAL_PATTERN = /Principal = (.{1,500}?) is Denied .{1,200}? on resource = (\S+) for request = (\w+)/
@@ -36,6 +38,7 @@ export const omitProvokedLines = (
   const ownPrincipals = new Set(denials.flatMap((denial) => (denial && isKdr(denial) ? denial.principal : [])))
   return lines.filter((line, at) => {
     const denial = denials[at]
+    if (line.includes(CANARY_TOPIC_PREFIX)) return false
     if (!denial) return !FAILED_LOGIN_PATTERN.test(line) || (isAccepted && !line.includes('listenerType=CONTROLLER'))
     return !ownPrincipals.has(denial.principal) || (!denial.isProbe && APPLICATION_REQUEST_PATTERN.test(denial.request))
   })

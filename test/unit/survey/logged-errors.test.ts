@@ -223,6 +223,13 @@ describe('the lines that kdr provokes', () => {
     expect(keep(null, [deny('7f3a', 'DescribeAcls'), deny('7f3a', 'OffsetFetch'), ...others])).toEqual(others)
   })
 
+  it('are the warnings about its test topics', () => {
+    const [own = '', other = ''] = ['__kdr_canary_1-0', 'orders-0'].map(
+      (partition) => `${TIME} WARN Received UNKNOWN_TOPIC_OR_PARTITION from the leader for partition ${partition}.`,
+    )
+    expect(keep('ops', [own, other])).toEqual([other])
+  })
+
   it('are not the denied writes of an application that shares its login', () => {
     const write = deny('ANONYMOUS', 'Produce')
     expect(keep('ANONYMOUS', [deny('ANONYMOUS', 'DescribeConfigs'), write])).toEqual([write])

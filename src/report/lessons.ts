@@ -1,9 +1,9 @@
 // Drafts the lessons of a report: the contributing factors, the detection gaps, and what to do about them. An advice
 // appears only if the journals of the incident show the problem that it is about.
-import { MISSING_OBJECTS_SCENARIO } from '../judgement/starts/missing-objects.ts'
 import { compact, isPlainObject, sumBy, unique } from '../collections.ts'
 import { PLANNED_RUNBOOK_IDS } from '../engine/incident-time.ts'
 import type { JournalLine } from '../engine/journal.ts'
+import { MISSING_OBJECTS_SCENARIO } from '../judgement/starts/missing-objects.ts'
 import { kdr, spellCommands } from '../model/advice.ts'
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'

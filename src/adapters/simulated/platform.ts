@@ -64,7 +64,7 @@ import {
   type SimPartition,
   type SimStatefulSet,
 } from './state.ts'
-import { buildSimSnapshot, restoreSimSnapshot } from './zookeeper.ts'
+import { buildSimSnapshot, listSimServerLines, restoreSimSnapshot } from './zookeeper.ts'
 
 const getSimWaitingReason = (cluster: SimCluster, node: SimNode): WaitingReason | null => {
   const { name, state, exits } = node
@@ -105,6 +105,9 @@ const isZooKeeperBroker = ({ mode, hooks }: SimCluster, { role }: SimNode): bool
 const formatZooKeeperConnect = ({ ensemble, options }: SimCluster): string =>
   `${ensemble.nodes.map(({ address }) => address).join()}${options.chroot}`
 
+const getOwnSettings = (cluster: SimCluster, { name, role }: SimNode) =>
+  cluster.hooks.nodeFiles[name] ?? (role === 'zookeeper' ? { servers: listSimServerLines(cluster).join(' ') } : {})
+
 const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): ClusterNode => ({
   name: node.name,
   roles: listSimRoles(node),
@@ -129,7 +132,7 @@ const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): C
   ...describeAddressReuse(cluster, node),
   volumes: applyFreeSpace(cluster, node, listSimVolumes(cluster, life, node)),
   configured: cluster.hooks.showsFiles
-    ? known({ ...cluster.hooks.files, ...cluster.hooks.nodeFiles[node.name] }, SIM_PLATFORM_SOURCE)
+    ? known({ ...cluster.hooks.files, ...getOwnSettings(cluster, node) }, SIM_PLATFORM_SOURCE)
     : unknown('its image keeps it', SIM_PLATFORM_SOURCE),
   ...(isZooKeeperBroker(cluster, node) ? { zookeeperConnect: formatZooKeeperConnect(cluster) } : {}),
   owner: known(null, SIM_PLATFORM_SOURCE),

@@ -273,14 +273,17 @@ const toZNode = (node: SimZnode): ZNode =>
         ...(node.modified && { modified: node.modified }),
       }
 
-/** Builds the znode /zookeeper/config, in the format of ZooKeeper 3.5 and later (QuorumMaj.toString). */
-const buildEnsembleConfig = ({ ensemble }: SimCluster): SimZnode => {
-  const servers = ensemble.nodes.map(
+export const listSimServerLines = ({ ensemble }: SimCluster): readonly string[] =>
+  ensemble.nodes.map(
     ({ id, address, observer }) =>
       `server.${id}=127.0.0.1:2888:3888:${observer ? 'observer' : 'participant'};${address}`,
   )
-  return { data: [...servers, 'version=0'].join('\n'), czxid: 0n }
-}
+
+/** Builds the znode /zookeeper/config, in the format of ZooKeeper 3.5 and later (QuorumMaj.toString). */
+const buildEnsembleConfig = (cluster: SimCluster): SimZnode => ({
+  data: [...listSimServerLines(cluster), 'version=0'].join('\n'),
+  czxid: 0n,
+})
 
 /** Finds a znode by its full path. Kafka's znodes are below the chroot, and ZooKeeper's own are outside it. */
 const findZnode = (cluster: SimCluster, path: string): SimZnode | null => {

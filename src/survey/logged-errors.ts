@@ -199,9 +199,16 @@ export const findOwnErrors = (lines: readonly string[], timing: LogTiming): read
   return listRepeatedEntries(entries, timing).slice(0, MAX_REPEATED_ERRORS)
 }
 
+/** Kafka says this to a follower whenever a topic is created or deleted. If it lasts, the replica falls out of sync. */
+const TRANSIENT_PATTERN = /This error may be returned transiently/
+
 /** Finds all failures that a running node repeats. Lines that begin alike take turns, so that a flood hides no other. */
 export const findRepeatedLines = (lines: readonly string[], timing: LogTiming): readonly RepeatedLine[] => {
-  const repeated = listRepeatedEntries(listErrorEntries(omitRefusalsOfKdr(lines)), timing)
+  const entries = listErrorEntries(omitRefusalsOfKdr(lines))
+  const repeated = listRepeatedEntries(
+    entries.filter(({ message }) => !TRANSIENT_PATTERN.test(message)),
+    timing,
+  )
   const alike = Map.groupBy(repeated, ({ message }) => message.split(' ', 3).join())
   return takeTurns([...alike.values()]).slice(0, MAX_REPEATED_ERRORS)
 }

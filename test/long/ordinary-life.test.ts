@@ -1,6 +1,6 @@
-// The ordinary life of real brokers beside kdr protect: no backup pauses, no alarm lasts, kdr notices nothing in the
-// logs, and kdr recover changes nothing. At the end, a power cut takes a few records. The life is played without and
-// with ACLs. The tests of each share one cluster, and run in their order.
+// The ordinary life of real brokers beside kdr protect: no backup pauses, no alarm or notice lasts, and kdr recover
+// changes nothing. At the end, a power cut takes a few records. The life is played without and with ACLs. The tests of
+// each share one cluster, and run in their order.
 import { type ChildProcess, execFile } from 'node:child_process'
 import { appendFileSync, existsSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -26,6 +26,8 @@ const LASTING = ['orders', 'payments', 'signups', 'visits']
 /** These are most of the topics at first. */
 const SCRATCH = Array.from({ length: 5 }, (_, at) => `scratch-${at}`)
 const ALARM_PATTERN = /^kdr_protect_(?:reset_open|lost_records|failing|inconsistent)\{.*\} [1-9].*/gm
+/** Matches a line that kdr's own topics or login have caused. */
+const PROVOKED_PATTERN = /__kdr_|User:kdr/
 
 const allow = (user: string, operations: string, ...resources: readonly string[]) =>
   operations.split(' ').flatMap((operation) => resources.map((each) => `ALLOW User:${user} ${operation} ${each}`))
@@ -95,13 +97,23 @@ const expectBackup = async () => {
   expect(protect.log).not.toMatch(/paused|may have lost its data/)
 }
 
+/** Expects a diagnosis that passes. How full the disk is depends on this machine, so that notice is left out. */
+const readNotices = async (): Promise<readonly string[]> => {
+  const { noticed } = JSON.parse((await run(0, 'diagnose --check --output json')).out)
+  return noticed.flatMap(({ kind, text }: { kind: string; text: string }) => (kind === 'disk-usage' ? [] : text))
+}
+
 const expectNoAlarm = async () => {
   await expectBackup()
   const readAlarms = async () => (await readProtect('metrics')).match(ALARM_PATTERN)
   await expect.poll(readAlarms, { timeout: WAIT_MS, interval: 1000 }).toBeNull()
-  const { noticed } = JSON.parse((await run(0, 'diagnose --check --output json')).out)
-  // How full the disk is depends on this machine.
-  expect.soft(noticed.filter(({ kind }: { kind: string }) => kind !== 'disk-usage')).toEqual([])
+  await run(0, 'diagnose --check')
+}
+
+const expectNothingNoticed = async () => {
+  expect.soft((await readNotices()).filter((text) => PROVOKED_PATTERN.test(text))).toEqual([])
+  // A line about a broker that has just returned counts as current for some seconds.
+  await expect.poll(readNotices, { timeout: minutes(1), interval: 1000 }).toEqual([])
 }
 
 /** The application lists the topics, writes a record, and reads in its group. */
@@ -128,6 +140,7 @@ const expectOrdinaryDay = async () => {
   if (loginAddresses.length > 0) await runShop()
   await expectNoAlarm()
   await expectNothingToRecover()
+  await expectNothingNoticed()
   expect(existsSync(inHome('store', 'resets'))).toBe(false)
 }
 

@@ -230,9 +230,12 @@ const monitorOutage = async (broker: Broker, monitor: Monitor, partition: string
     if (round === 1) await afterFirstRound?.()
     await due
   }
-  expect(await broker.listBlocked(), 'the outage has blocked no request').not.toEqual([])
   expect(monitor.areDaemonsRunning()).toBe(true)
 }
+
+/** Without a blocked request, the test would not have met the outage that it is about. */
+const expectBlockedRequest = async ({ listBlocked }: Broker) =>
+  expect(await listBlocked(), 'the outage has blocked no request').not.toEqual([])
 
 /** An operator tries so many recoveries and restores that one thread for each would pass the limit. */
 const expectOperatorWithinLimit = async (broker: Broker, { kdr }: Monitor, partition: string) => {
@@ -288,6 +291,8 @@ describe('clients keep working', { concurrent: OUTAGE_MS >= TRIES_MS[1], timeout
     signal(fault === 'dead' ? 'SIGKILL' : 'SIGSTOP')
     if (fault === 'frozen') broker.cleanUps.push(() => signal('SIGCONT'))
     await monitorOutage(broker, monitor, '0')
+    // If kdr sees that ZooKeeper is down, it may send no such request at all.
+    if (access === 'bootstrap') await expectBlockedRequest(broker)
     await expectRecordsSaved(broker, monitor, '0')
     await expectOperatorWithinLimit(broker, monitor, '0')
 
@@ -320,6 +325,7 @@ describe('clients keep working', { concurrent: OUTAGE_MS >= TRIES_MS[1], timeout
       return broker.isWriteHanging()
     })
     await monitorOutage(broker, monitor, sound, moveLeader)
+    await expectBlockedRequest(broker)
     await expectRecordsSaved(broker, monitor, sound)
     await expectOperatorWithinLimit(broker, monitor, sound)
 

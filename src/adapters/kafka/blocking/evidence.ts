@@ -53,6 +53,9 @@ export const readBrokerState = async (ask: AskBroker, { endpoint, brokers }: Deb
 
 type BrokerState = Awaited<ReturnType<typeof readBrokerState>>
 
+export const listMissedIsrs = ({ hosted }: BrokerState, names: readonly string[]): string[] =>
+  names.filter((name) => hosted.get(name)?.isInSync === false)
+
 /** Notes the marks of an overdue request, apart from the ends. Throws if the broker answers nothing else either. */
 export const readMarks = async (ask: AskBroker, debtor: Debtor, request: BlockingRequest): Promise<DebtMarks> => {
   const { hash, hosted } = await readBrokerState(ask, debtor)
@@ -65,7 +68,7 @@ export const readMarks = async (ask: AskBroker, debtor: Debtor, request: Blockin
     metadata: Object.fromEntries(led.map(([name, { epoch }]) => [name, epoch])),
     ends: {},
     suspects,
-    outOfSync: suspects.filter((name) => hosted.get(name)?.isInSync === false),
+    outOfSync: listMissedIsrs({ hash, hosted }, suspects),
     hasOneDisk: (await readBrokerSetting(ask, debtor, 'log.dirs'))?.includes(',') === false,
     threads,
   }

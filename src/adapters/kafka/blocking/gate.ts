@@ -6,6 +6,7 @@
 //    go side by side.
 // 3. The sender of a late read keeps listening (`late-answers.ts`), and `rule.ts` says what its debt holds back.
 import { randomUUID } from 'node:crypto'
+import { unique } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import type { OwedAnswer } from '../../../model/owed-answers.ts'
 import { formatPartition } from '../../../model/partitions.ts'
@@ -26,7 +27,7 @@ import {
   openMemoryLedger,
 } from './debts.ts'
 import { DiskLayouts } from './disk-layouts.ts'
-import { judgeRestart, readBrokerSetting, readBrokerState, viewStall } from './evidence.ts'
+import { judgeRestart, listMissedIsrs, readBrokerSetting, readBrokerState, viewStall } from './evidence.ts'
 import { awaitLateAnswer, MIN_ANSWER_WAIT_MS, SLOW_ANSWER_MS } from './late-answers.ts'
 import type { AskBroker, BlockingRequest } from './requests.ts'
 import {
@@ -350,8 +351,15 @@ export class RequestGate {
         // At the limit, a new debt can get the ends only from the earlier ones.
         const earlier = debts.open.map(({ marks }) => marks.ends)
         const ends = Object.assign({}, ...earlier, now?.ends, debt.marks.ends)
-        const hasNewEnds = Object.keys(ends).length > Object.keys(debt.marks.ends).length
-        if (hasNewEnds) this.#ledger.write({ ...debt, marks: { ...debt.marks, ends } })
+        // A broker drops out of an ISR only some time after the hang.
+        const outOfSync = unique([
+          ...(debt.marks.outOfSync ?? []),
+          ...(now ? listMissedIsrs(now, debt.marks.suspects) : []),
+        ])
+        const hasNewMarks =
+          Object.keys(ends).length > Object.keys(debt.marks.ends).length ||
+          outOfSync.length > (debt.marks.outOfSync?.length ?? 0)
+        if (hasNewMarks) this.#ledger.write({ ...debt, marks: { ...debt.marks, ends, outOfSync } })
         return { ...debt, stall }
       }
       return []

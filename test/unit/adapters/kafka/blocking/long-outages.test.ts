@@ -46,7 +46,10 @@ type Outage = keyof typeof OUTAGES
 const sleep = (duration: number) => new Promise((resolve) => setTimeout(resolve, duration))
 
 const openCluster = ({ threads = 8, knowsDisks = true, timeout = seconds(2) } = {}) => {
-  const broker = { outage: null as Outage | null, hasMoved: false, ends: [1, 1, 1, 1], blocked: [] as (() => void)[] }
+  const broker = {
+    ...{ outage: null as Outage | null, hasMoved: false, isStillInSync: false },
+    ...{ ends: [1, 1, 1, 1], blocked: [] as (() => void)[] },
+  }
   const [ledger, layouts] = [openMemoryLedger(), new DiskLayouts()]
 
   /** A blocked thread stays blocked until the outage ends. Its connection is closed after 10 min. */
@@ -69,7 +72,7 @@ const openCluster = ({ threads = 8, knowsDisks = true, timeout = seconds(2) } = 
     if (message.name !== 'Metadata') return [{ error: 0, values }] as never
     const partitions = ROWS.map(({ partition }) => {
       const isAway = broker.hasMoved && partition === 3
-      const isr = isAway && broker.outage !== null ? [2] : [1, 2]
+      const isr = isAway && broker.outage !== null && !broker.isStillInSync ? [2] : [1, 2]
       return { partition, leader: isAway ? 2 : 1, leaderEpoch: Number(isAway), replicas: [1, 2], isr }
     })
     return { controllerId: 1, brokers: [{ id: 1 }], topics: [{ name: 'orders', partitions }] } as never
@@ -214,6 +217,17 @@ describe.each(['kdr protect', 'scheduled backups'] as const)('with %s', (backups
       expect(await runJobs(minutes(61), backups)).toEqual(EVERYTHING)
     },
   )
+
+  it('a return to the ISR ends the debts, also if the broker has left it only after the hangs', async () => {
+    const { broker, runJobs, begin, end } = await openAfterBackup()
+    broker.isStillInSync = true
+    begin('the leader has moved off a hanging write')
+    await runJobs(minutes(35), backups)
+    broker.isStillInSync = false
+    await runJobs(minutes(2), backups)
+    end()
+    expect(await runJobs(minutes(2), backups)).toEqual(EVERYTHING)
+  })
 
   it.each(['a write hangs', 'a network mount hangs', 'the leader has moved off a hanging write'] as const)(
     'growth of one log ends all debts of its directory after %s',

@@ -5,6 +5,7 @@
 // 2. Small harmless requests, called probes, show which of the offered requests the brokers refuse.
 // 3. A refused capability counts as lacking only if it is withheld from every client, so that no permission for kdr
 //    would help.
+
 import { pick } from '../../../collections.ts'
 import { unlessAborted } from '../../../errors.ts'
 import type { Capability, ClusterCapabilities } from '../../../model/capabilities.ts'
@@ -12,12 +13,7 @@ import { isUnknownBecause, type Known, known } from '../../../model/known.ts'
 import { createSharedSignal, raceAbort } from '../../../ports/async.ts'
 import { minutes, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
-import {
-  type ClusterClient,
-  formatBrokerEndpoint,
-  LEADER_AND_ISR_KEY,
-  type RequestLane,
-} from '../connection/cluster.ts'
+import { type ClusterClient, LEADER_AND_ISR_KEY, type RequestLane } from '../connection/cluster.ts'
 import type { BrokerLink } from '../connection/link.ts'
 import {
   AlterConfigs,
@@ -26,6 +22,7 @@ import {
   ListClientMetricsResources,
 } from '../messages/configs.ts'
 import { FindCoordinator, ListGroups, OffsetCommit, OffsetFetch } from '../messages/groups.ts'
+import { formatBrokerEndpoint } from '../messages/metadata.ts'
 import { DescribeQuorum } from '../messages/quorum.ts'
 import { Fetch, ListOffsets, OffsetForLeaderEpoch, Produce } from '../messages/records.ts'
 import {

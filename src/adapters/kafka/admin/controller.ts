@@ -3,6 +3,7 @@
 //
 // In a dynamic quorum, a vote belongs to one disk of a controller (KIP-853). After a disk is lost, kdr removes its vote
 // and adds one for the new disk.
+
 import { omitUndefined } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import { toUnknownCode } from '../../../model/known.ts'
@@ -11,7 +12,7 @@ import { countMajority, type QuorumVoter } from '../../../model/quorum.ts'
 import type { QuorumState, TopicPartition } from '../../../ports/kafka.ts'
 import type { Millis } from '../../../units.ts'
 import { socketError } from '../../system/streams.ts'
-import { type ClusterClient, formatBrokerEndpoint, PING_LANE } from '../connection/cluster.ts'
+import { type ClusterClient, PING_LANE } from '../connection/cluster.ts'
 import { requestFromAll } from '../connection/failures.ts'
 import type { BrokerLink } from '../connection/link.ts'
 import {
@@ -20,6 +21,7 @@ import {
   openControllerChannel,
   type PartitionStatus,
 } from '../connection/routing.ts'
+import { formatBrokerEndpoint } from '../messages/metadata.ts'
 import {
   AddRaftVoter,
   ApiVersionsFeatures,

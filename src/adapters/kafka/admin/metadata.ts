@@ -22,7 +22,6 @@ import type { TopicListing } from '../../../ports/kafka-backup.ts'
 import {
   type ClusterClient,
   countMetadataPartitions,
-  formatBrokerEndpoint,
   type RequestLane,
   type SourcedMetadata,
 } from '../connection/cluster.ts'
@@ -31,6 +30,7 @@ import { DescribeConfigs, DescribeTopicPolicies, type TopicPoliciesResult } from
 import {
   DescribeTopicPartitions,
   type ElrPartition,
+  formatBrokerEndpoint,
   Metadata,
   type MetadataBroker,
   type MetadataPartition,

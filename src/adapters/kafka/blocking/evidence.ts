@@ -7,9 +7,10 @@
 // - `ends`: the log end offset of each replica on the broker. A write that has hung completes as soon as its disk works.
 // - `outOfSync`: the suspects whose ISR lacks the broker. Their return shows growth without a read of their logs.
 import { createHash } from 'node:crypto'
+import { unique } from '../../../collections.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import { DescribeConfigs } from '../messages/configs.ts'
-import { Metadata, type MetadataResponse } from '../messages/metadata.ts'
+import { formatBrokerEndpoint, Metadata, type MetadataBroker, type MetadataResponse } from '../messages/metadata.ts'
 import type { Debt, DebtMarks, OverdueDebt } from './debts.ts'
 import type { AskBroker, BlockingRequest } from './requests.ts'
 
@@ -45,13 +46,36 @@ export const readBrokerState = async (ask: AskBroker, { endpoint, brokers }: Deb
     partitions
       .filter(({ replicas }) => replicas.some(isOwn))
       .map(({ partition, leaderEpoch, leader, isr }) => {
-        return { topic, partition, epoch: String(leaderEpoch), isLed: isOwn(leader), isInSync: isr.some(isOwn) }
+        const other = isOwn(leader) ? undefined : metadata.brokers.find(({ id }) => id === leader)
+        const isInSync = isr.some(isOwn) as boolean | null
+        return { topic, partition, epoch: String(leaderEpoch), isLed: isOwn(leader), otherLeader: other, isInSync }
       }),
   )
   return { hash: hashMetadata(metadata), hosted: new Map(rows.map((row) => [formatPartition(row), row])) }
 }
 
 type BrokerState = Awaited<ReturnType<typeof readBrokerState>>
+
+/**
+ * Takes the ISRs of these logs from their leaders. A broker applies no more metadata while a change waits behind a hanging
+ * write, so it still shows itself in sync. Without the leader's answer, `isInSync` is null.
+ */
+export const withLeadersIsrs = async (ask: AskBroker, debtor: Debtor, state: BrokerState, names: readonly string[]) => {
+  const followed = names.flatMap((name) => state.hosted.get(name) ?? [])
+  const hosted = new Map(state.hosted)
+  const readFrom = async ([leader, rows]: readonly [MetadataBroker | undefined, typeof followed]) => {
+    if (leader === undefined) return
+    const topics = unique(rows.map(({ topic }) => topic))
+    const answer = await ask(formatBrokerEndpoint(leader), Metadata, topics).catch(() => null)
+    for (const row of rows) {
+      const { partitions = [] } = answer?.topics.find(({ name }) => name === row.topic) ?? {}
+      const isr = partitions.find(({ partition }) => partition === row.partition)?.isr
+      hosted.set(formatPartition(row), { ...row, isInSync: isr?.some((id) => debtor.brokers.includes(id)) ?? null })
+    }
+  }
+  await Promise.all([...Map.groupBy(followed, ({ otherLeader }) => otherLeader)].map(readFrom))
+  return { ...state, hosted }
+}
 
 export const listMissedIsrs = ({ hosted }: BrokerState, names: readonly string[]): string[] =>
   names.filter((name) => hosted.get(name)?.isInSync === false)

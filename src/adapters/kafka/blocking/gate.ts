@@ -27,7 +27,14 @@ import {
   openMemoryLedger,
 } from './debts.ts'
 import { DiskLayouts } from './disk-layouts.ts'
-import { judgeRestart, listMissedIsrs, readBrokerSetting, readBrokerState, viewStall } from './evidence.ts'
+import {
+  judgeRestart,
+  listMissedIsrs,
+  readBrokerSetting,
+  readBrokerState,
+  viewStall,
+  withLeadersIsrs,
+} from './evidence.ts'
 import { awaitLateAnswer, MIN_ANSWER_WAIT_MS, SLOW_ANSWER_MS } from './late-answers.ts'
 import type { AskBroker, BlockingRequest } from './requests.ts'
 import {
@@ -241,10 +248,11 @@ export class RequestGate {
 
   /** Sends an admitted request, and records what its answer or its silence shows. */
   async #exchange<A>(target: GateTarget, request: BlockingRequest, debt: Debt, send: SendBlocking<A>): Promise<A> {
-    const settle = () => {
+    /** A late answer also speaks for the debts that were made while it hung. */
+    const settle = (sentBefore: Instant) => {
       const debts = this.#listOverdue(target, request.kind)
       for (const earlier of debts.all) {
-        const left = earlier.sentAt < debt.sentAt ? applyAnswer(debts, earlier, request) : earlier
+        const left = earlier.sentAt < sentBefore ? applyAnswer(debts, earlier, request) : earlier
         if (left === null) this.#ledger.remove(earlier)
         else if (left !== earlier) this.#ledger.write(left)
       }
@@ -254,13 +262,15 @@ export class RequestGate {
     const sending = send((late) => {
       isLate = true
       const listener = { ...this.#settings, ...target, noteEnds: () => this.#review(target, request.kind, null) }
-      target.finishFirst(awaitLateAnswer(listener, request, debt, late).then((isAnswered) => isAnswered && settle()))
+      target.finishFirst(
+        awaitLateAnswer(listener, request, debt, late).then((isAnswered) => isAnswered && settle(Date.now())),
+      )
     })
     // A fetch may wait for records, which must not delay the end of a command.
     if (request.name !== Fetch.name) target.finishFirst(sending)
     try {
       const answer = await sending
-      settle()
+      settle(debt.sentAt)
       return answer
     } finally {
       if (!isLate) this.#ledger.remove(debt)
@@ -369,7 +379,8 @@ export class RequestGate {
 
   /** Reads the broker's state, and the ends of its logs. That read can block too, so the same rule applies to it. */
   async #readLogs(target: GateTarget) {
-    const state = await readBrokerState(target.ask, target)
+    const suspects = unique(this.#listOverdue(target, 'disk').open.flatMap(({ marks }) => marks.suspects))
+    const state = await withLeadersIsrs(target.ask, target, await readBrokerState(target.ask, target), suspects)
     const fields = { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: LATEST_TIMESTAMP }
     const review = async () => this.#listOverdue(target, 'partition')
     const ends: Record<string, string> = {}

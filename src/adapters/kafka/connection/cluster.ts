@@ -16,9 +16,9 @@ import { type GateTarget, RequestGate } from '../blocking/gate.ts'
 import { findBlockingRequest } from '../blocking/requests.ts'
 import {
   findLeaderRow,
+  formatBrokerEndpoint,
   LEADER_COLUMN,
   Metadata,
-  type MetadataBroker,
   type MetadataResponse,
 } from '../messages/metadata.ts'
 import { DescribeQuorum } from '../messages/quorum.ts'
@@ -43,9 +43,6 @@ interface BrokerMetadata extends SourcedMetadata, MetadataCandidate {
   /** The endpoint of the controller. It is null with KRaft, where Metadata names a random broker as the controller. */
   readonly controller: string | null
 }
-
-export const formatBrokerEndpoint = ({ host, port }: Pick<MetadataBroker, 'host' | 'port'>): string =>
-  `${host.includes(':') ? `[${host}]` : host}:${port}`
 
 export const countMetadataPartitions = ({ topics }: MetadataResponse): number => sumBy(topics, ({ count }) => count)
 

@@ -14,6 +14,7 @@ import { systemClock } from '../../system/clock.ts'
 import { HeldBackError } from '../blocking/gate.ts'
 import { findBlockingRequest } from '../blocking/requests.ts'
 import { FindCoordinator, OffsetFetch } from '../messages/groups.ts'
+import { formatBrokerEndpoint } from '../messages/metadata.ts'
 import {
   COORDINATOR_NOT_AVAILABLE,
   getKafkaErrorName,
@@ -21,13 +22,7 @@ import {
   NOT_COORDINATOR,
 } from '../protocol/error-codes.ts'
 import type { ResponseStatus, WireMessage } from '../protocol/message.ts'
-import {
-  type BrokerRoute,
-  type ClusterClient,
-  findLeaderRoutes,
-  formatBrokerEndpoint,
-  type RequestLane,
-} from './cluster.ts'
+import { type BrokerRoute, type ClusterClient, findLeaderRoutes, type RequestLane } from './cluster.ts'
 import { settleAll } from './failures.ts'
 import type { BrokerLink } from './link.ts'
 

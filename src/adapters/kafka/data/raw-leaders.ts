@@ -3,8 +3,8 @@
 // their partitions are cached.
 import { errorMessage } from '../../../errors.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
-import { type ClusterClient, formatBrokerEndpoint } from '../connection/cluster.ts'
-import type { MetadataPartition } from '../messages/metadata.ts'
+import type { ClusterClient } from '../connection/cluster.ts'
+import { formatBrokerEndpoint, type MetadataPartition } from '../messages/metadata.ts'
 import { getKafkaErrorName, UNKNOWN_TOPIC_OR_PARTITION } from '../protocol/error-codes.ts'
 
 export interface RawLeader {

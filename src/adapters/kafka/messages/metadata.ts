@@ -233,3 +233,6 @@ export const DescribeTopicPartitions = defineMessage({
   }),
   response: throttled(untagged({ topics: ELR_TOPICS, next: CURSOR })),
 })
+
+export const formatBrokerEndpoint = ({ host, port }: Pick<MetadataBroker, 'host' | 'port'>): string =>
+  `${host.includes(':') ? `[${host}]` : host}:${port}`

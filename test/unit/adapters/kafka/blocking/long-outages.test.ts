@@ -62,7 +62,7 @@ const openCluster = ({ threads = 8, knowsDisks = true, timeout = seconds(2) } = 
     onLate?.({ answer: answer.promise, hangUp: () => clearTimeout(idle) })
     throw new KdrError('timed out', { code: 'broker-silent' })
   }
-  const ask: AskBroker = async (_, message, body, onLate) => {
+  const ask: AskBroker = async (endpoint, message, body, onLate) => {
     const read = findBlockingRequest(message, body)
     if (read !== null) {
       await serve(read, onLate)
@@ -72,10 +72,15 @@ const openCluster = ({ threads = 8, knowsDisks = true, timeout = seconds(2) } = 
     if (message.name !== 'Metadata') return [{ error: 0, values }] as never
     const partitions = ROWS.map(({ partition }) => {
       const isAway = broker.hasMoved && partition === 3
-      const isr = isAway && broker.outage !== null && !broker.isStillInSync ? [2] : [1, 2]
+      // The stalled broker has stopped applying metadata, so only the new leader shows that it has left the ISR.
+      const isr = isAway && broker.outage !== null && !broker.isStillInSync && endpoint === 'b:2' ? [2] : [1, 2]
       return { partition, leader: isAway ? 2 : 1, leaderEpoch: Number(isAway), replicas: [1, 2], isr }
     })
-    return { controllerId: 1, brokers: [{ id: 1 }], topics: [{ name: 'orders', partitions }] } as never
+    return {
+      controllerId: 1,
+      brokers: [1, 2].map((id) => ({ id, host: 'b', port: id })),
+      topics: [{ name: 'orders', partitions }],
+    } as never
   }
 
   const openCommand = (role: GateRole) => {
@@ -217,6 +222,20 @@ describe.each(['kdr protect', 'scheduled backups'] as const)('with %s', (backups
       expect(await runJobs(minutes(61), backups)).toEqual(EVERYTHING)
     },
   )
+
+  it('a late answer also ends the debts that were made while it hung', async () => {
+    const { broker, run, runJobs, finish, begin, end } = await openAfterBackup()
+    broker.isStillInSync = true
+    begin('a write hangs')
+    const listening = run('inspection', async ({ survey }) => survey().then(() => sleep(minutes(5))))
+    await finish(Promise.resolve())
+    begin('the leader has moved off a hanging write')
+    await runJobs(minutes(2), backups)
+    end()
+    await runJobs(minutes(3), backups)
+    await listening
+    expect(await finish(run('backup', ({ backUp }) => backUp()))).toEqual(EVERYTHING)
+  })
 
   it('a return to the ISR ends the debts, also if the broker has left it only after the hangs', async () => {
     const { broker, runJobs, begin, end } = await openAfterBackup()

@@ -202,6 +202,7 @@ const compareRecords = async (
           confirmDifference(ports, found, { batch, offset }, signal),
         ))
       one.evidence = compared?.evidence ?? 'same'
+      if (compared?.why !== undefined) one.why = compared.why
       if (compared?.evidence === 'differs') one.differsAt = one.newer?.offset ?? compared.offset
     },
     signal,
@@ -235,7 +236,7 @@ const judgeLog = (one: LogFindings): LogContinuation => {
     const isProven = isCutInNewEpoch(one) && !mayHaveOwnTail(one) && one.newer === undefined && !isUncompared
     return { kind: 'cut', kept, isExact: isProven || kept <= log.logStart, mayRepeatEpochs: !isCutInNewEpoch(one) }
   }
-  if (evidence === 'unanswered') return { kind: 'unread', part: 'records', why: 'its leader did not answer' }
+  if (evidence === 'unanswered') return { kind: 'unread', part: 'records', why: one.why ?? 'its leader did not answer' }
   if (evidence === 'skipped' && one.newer !== undefined)
     return { kind: 'unread', part: 'records', why: 'too many logs have to be compared' }
   if (!epochEnd.known) return { kind: 'unread', part: 'epoch', why: epochEnd.why }

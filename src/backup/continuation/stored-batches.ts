@@ -147,15 +147,16 @@ export const compareBatch = async (
   segment: ArchiveSegment,
   signal: AbortSignal,
   confirm?: (batch: BatchView, offset: bigint) => Promise<BatchEvidence>,
-): Promise<{ readonly evidence: BatchEvidence; readonly offset: bigint }> => {
+): Promise<{ readonly evidence: BatchEvidence; readonly offset: bigint; readonly why?: string }> => {
   const { topic, partition, logStart } = query
   const offset = minOffset(query.offset, BigInt(segment.lastOffset))
   if (offset < logStart) return { evidence: 'same', offset }
   const options = { maxBytes: 1, rack: null, wait: SLOW_FETCH_WAIT_MS, uncommitted: true, once: true }
   const fetched = await backup
     .fetchRaw({ topic, partition }, offset, options, signal)
-    .catch(onKdrError(signal, ({ code }) => code))
-  if (typeof fetched === 'string') return { evidence: fetched === 'no-leader' ? 'unanswered' : 'none', offset }
+    .catch(onKdrError(signal, ({ code, message }) => ({ code, why: message })))
+  if ('why' in fetched)
+    return { evidence: fetched.code === 'no-leader' ? 'unanswered' : 'none', offset, why: fetched.why }
 
   try {
     const [batch] = validateFetchedBatches(fetched.batches, offset, fetched.highWatermark).valid

@@ -211,11 +211,11 @@ const checkParent = async (
   const logs = await compareWithParent(ports, candidate, wanted, signal)
   const unread = new Set([...logs.values()].flatMap((log) => (log.kind === 'unread' ? log.part : [])))
   // The backup must read nothing of such a log: a new last batch would hide a rollback from every later comparison.
-  const isUncompared = (plan: PartitionReadPlan) => {
+  const explainUncompared = (plan: PartitionReadPlan) => {
     const log = logs.get(plan)
-    return log?.kind === 'unread' && log.part === 'records'
+    return log?.kind === 'unread' && log.part === 'records' ? log.why : null
   }
-  const plans = unread.has('records') ? skipPartitions(wanted, isUncompared, 'its leader did not answer') : wanted
+  const plans = unread.has('records') ? skipPartitions(wanted, explainUncompared) : wanted
   const comparison = { parent, plans }
   const compactionConfigs = await readCompactionConfigs(ports, comparison, signal)
   const unreadable =

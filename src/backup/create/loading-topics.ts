@@ -32,12 +32,14 @@ export const listLoadingTopicsOfBackup = ({ inconsistent = [] }: ArchiveManifest
 /** Returns the read plans, changed so that the backup reads nothing of some partitions, as if they had not answered. */
 export const skipPartitions = (
   plans: readonly PartitionReadPlan[],
-  isSkipped: (plan: PartitionReadPlan) => boolean,
-  problem: string,
+  findProblem: (plan: PartitionReadPlan) => string | null,
 ): readonly PartitionReadPlan[] => {
-  const unread = { logStart: 0n, start: 0n, end: 0n, highWatermark: 0n, tail: null, neededBy: null, problem }
+  const unread = { logStart: 0n, start: 0n, end: 0n, highWatermark: 0n, tail: null, neededBy: null }
   const rows = createReadPlanRows()
-  for (const plan of plans) rows.push(isSkipped(plan) ? { ...plan, ...unread } : plan)
+  for (const plan of plans) {
+    const problem = findProblem(plan)
+    rows.push(problem === null ? plan : { ...plan, ...unread, problem })
+  }
   return rows.list()
 }
 
@@ -45,7 +47,7 @@ export const skipTopics = (
   plans: readonly PartitionReadPlan[],
   topics: ReadonlySet<string>,
 ): readonly PartitionReadPlan[] =>
-  topics.size === 0 ? plans : skipPartitions(plans, ({ topic }) => topics.has(topic), LOADING_REASON)
+  topics.size === 0 ? plans : skipPartitions(plans, ({ topic }) => (topics.has(topic) ? LOADING_REASON : null))
 
 /**
  * Returns the topics that an incremental backup must skip because a restore is loading them. One kind of topic is read

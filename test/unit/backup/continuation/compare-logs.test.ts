@@ -111,7 +111,7 @@ it.each<[string, Case, object]>([
   ['does not tell its end', { end: null }, unread('end', 'silent')],
   ['does not tell the end of its epoch', { epochEnd: null }, unread('epoch', 'silent')],
   ['has a backup without an epoch', { earlier: { epoch: null } }, unread('epoch', 'the backup has no leader epoch')],
-  ['does not answer the fetch', { fetch: 'unanswered' }, unread('records', 'its leader did not answer')],
+  ['does not answer the fetch', { fetch: 'unanswered' }, unread('records', 'no answer')],
   ['is due after the time limit', { fetch: 'late' }, continues(false)],
   [
     'has a newer record, and is due after the time limit',

@@ -2,7 +2,7 @@
 // that no two disagree. Only the tasks of a run call the pure `diagnoseCluster` themselves.
 import { EMPTY_CLIENT_REPORT, judgeClients } from '../../judgement/diagnosis/client-findings.ts'
 import { addSlowBrokers } from '../../judgement/diagnosis/slow-brokers.ts'
-import { addWaitingLogs } from '../../judgement/diagnosis/waiting-logs.ts'
+import { addWaitingLogs, yieldsToWaitingLogs } from '../../judgement/diagnosis/waiting-logs.ts'
 import { addWhereabouts, seesNoBrokerRun } from '../../judgement/diagnosis/whereabouts.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -77,9 +77,9 @@ const diagnoseServers = async (request: DiagnosisRequest, ports: DiagnosisPorts,
       ? { ...judged, brokers: [], because: problem.message, instead: problem.hint ?? judged.instead }
       : judged
   // Only a verdict that a waiting log would change is worth the wait for a slow answer.
-  const waits = diagnosis.verdict === 'healthy' || diagnosis.isStoreVerdict === true
+  const waits = yieldsToWaitingLogs(diagnosis, survey)
   const owed = isKafkaFailing(first) ? [] : ((await world.ports.kafka.owedAnswers?.(waits, request.signal)) ?? [])
-  const located = await locateCluster(world, ports, survey, addWaitingLogs(diagnosis, owed))
+  const located = await locateCluster(world, ports, survey, addWaitingLogs(diagnosis, survey, owed))
   return { survey, store, trimmed, diagnosis: located }
 }
 

@@ -1,5 +1,7 @@
 // A read that hangs on a broker's disk reaches the verdict, although the broker answers everything else.
 import { expect, it } from 'vitest'
+import { spellCommands } from '../../../src/model/advice.ts'
+import { mapKnown, unknown } from '../../../src/model/known.ts'
 import type { OwedAnswer } from '../../../src/model/owed-answers.ts'
 import { diagnose } from '../../../src/operations/diagnose/diagnose.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -26,7 +28,13 @@ const diagnoseOwing = async (owed: readonly OwedAnswer[], disaster?: 'cutPower')
   const ports = openPorts(composeRun(simulation).deps)
   const opened = await ports.openWorld('read')
   const kafka = { ...opened.ports.kafka, owedAnswers: async () => owed }
-  const world = { ...opened, ports: { ...opened.ports, kafka } }
+  const observe: typeof opened.observe = async (...args) => {
+    const survey = await opened.observe(...args)
+    if (!owed.some(({ request }) => request === 'DescribeLogDirs')) return survey
+    const logDirs = unknown<never>('it has not answered', 'DescribeLogDirs')
+    return { ...survey, brokers: mapKnown(survey.brokers, (all) => all.map((each) => ({ ...each, logDirs }))) }
+  }
+  const world = { ...opened, observe, ports: { ...opened.ports, kafka } }
   return (await diagnose({ world, signal: NO_ABORT, skipsClients: true }, ports)).diagnosis
 }
 
@@ -44,6 +52,15 @@ it('does not know the state of a cluster whose log has not answered an earlier c
     verdict: 'unknown',
     instead: 'check the disks of broker 1. The next backup asks again',
   })
+})
+
+it.each([
+  [WAITING, 'at-risk'],
+  [REMEMBERED, 'unknown'],
+])('leads to the disks if the unanswered read is that of the log directories: %#', async (owed, verdict) => {
+  const diagnosis = await diagnoseOwing([{ ...owed, request: 'DescribeLogDirs', partitions: [] }])
+  expect(spellCommands(diagnosis)).toMatchObject({ verdict, instead: expect.stringMatching(/^check the disks/) })
+  expect(diagnosis.doNot.length > 0).toBe(verdict === 'unknown')
 })
 
 it('takes a read that has waited for ZooKeeper for no stalled disk', async () => {

@@ -117,7 +117,9 @@ const judgeRejoin = (now: Survey, node: ClusterNode): NodeOutlook => {
   const outlook = judgeOutlook(now, node)
   const [broker] = listBrokersOnNodes(now, [node.name])
   if (broker === undefined || !staysUnreachable(now, broker)) return outlook
-  const obstacle = `broker ${broker} has not answered since its start, although it is registered`
+  const obstacle =
+    `broker ${broker} has not answered since its start, although it is registered. ` +
+    'Kafka may give it its leaderships back, so stop it again unless you can repair it at once'
   return { ...outlook, obstacle }
 }
 

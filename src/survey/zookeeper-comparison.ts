@@ -15,16 +15,21 @@ const CONFIRM_DIFFERENCE_MS = seconds(1)
 /** The least time for one look. A server that hangs may have used up the first wave. */
 const SERVER_READ_TIMEOUT_MS = seconds(2)
 
+/** Kafka leaves a znode in these folders for each change of a setting or an ACL, and keeps it for at least 15 min. */
+const CHANGE_FOLDERS = ['/config/changes', '/kafka-acl-changes', '/kafka-acl-extended-changes']
+
 const readComparedItems = async (zk: ZNodeReader, signal: AbortSignal): Promise<ReadonlySet<string>> => {
-  const [brokers, controller, topics] = await Promise.all([
+  const [brokers, controller, topics, changes] = await Promise.all([
     zk.children('/brokers/ids', signal),
     zk.get('/controller', signal).then(parseControllerId),
     zk.children('/brokers/topics', signal),
+    Promise.all(CHANGE_FOLDERS.map((folder) => zk.children(folder, signal))),
   ])
   return new Set([
     ...(brokers ?? []).toSorted().map((id) => `broker ${id}`),
     ...(controller === null ? [] : [`controller ${controller}`]),
     ...(topics ?? []).toSorted().map((name) => `topic ${name}`),
+    ...changes.flatMap((names, at) => (names ?? []).toSorted().map((name) => `${CHANGE_FOLDERS[at]}/${name}`)),
   ])
 }
 

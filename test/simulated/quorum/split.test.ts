@@ -168,6 +168,23 @@ describe('a split without a majority that kdr can trust', () => {
   })
 })
 
+it('finds a server that has missed only the change of a setting', async () => {
+  const simulation = openSimulation()
+  const zk = simulation.ports.coordination as ZooKeeperReader
+  const [odd] = simulation.zookeeperServers
+  const onServer: ZooKeeperReader['onServer'] = (server) => ({
+    ...zk.onServer(server),
+    children: async (path, signal) =>
+      path === '/config/changes' && server !== odd ? ['config_change_7'] : zk.onServer(server).children(path, signal),
+  })
+  const settings = { endpoints: [], zookeeper: simulation.zookeeperServers, deadline: seconds(10) }
+  const observe = createSurveyTaker({ ...simulation.ports, coordination: { ...zk, onServer } }, settings)
+  expect(spellCommands(diagnoseCluster(await observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)))).toMatchObject({
+    verdict: 'zookeeper',
+    because: expect.stringContaining('/config/changes/config_change_7 missing on zk1'),
+  })
+})
+
 describe('a healthy ensemble', () => {
   it('raises no alarm if kdr may not read its servers', async () => {
     const simulation = openSimulation()

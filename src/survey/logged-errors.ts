@@ -154,10 +154,15 @@ interface LogTiming {
   readonly parseTime: (line: string) => Instant | null
 }
 
+/** Lines that are closer than this belong to one attempt. */
+const MIN_RETRY_PAUSE_MS: Millis = 500
+/** How many of the latest pauses show the pace of the retries. An earlier one may lie between two restarts of a peer. */
+const PACE_PAUSES = 3
+
 /** Whether an error has been absent for longer than a retry takes. A retry after a timeout comes at a slower pace. */
 const hasStopped = (times: readonly Instant[], readAt: Instant): boolean => {
-  const longestPause = times.reduce((longest, time, at) => Math.max(longest, time - (times[at - 1] ?? time)), 0)
-  return readAt - (times.at(-1) ?? readAt) > Math.max(RETRY_WINDOW_MS, 2 * longestPause)
+  const pauses = times.map((time, at) => time - (times[at - 1] ?? time)).filter((pause) => pause >= MIN_RETRY_PAUSE_MS)
+  return readAt - (times.at(-1) ?? readAt) > Math.max(RETRY_WINDOW_MS, 2 * Math.max(0, ...pauses.slice(-PACE_PAUSES)))
 }
 
 /**

@@ -113,7 +113,9 @@ describe('a line that cannot be the cause', () => {
   it.each([
     ['goes on', [0, 1, 2], 5, 1],
     ['has stopped', [0, 1, 2], 20, 0],
+    ['has stopped after each restart of a rolling one', [0, 1, 2, 40, 41, 42, 43], 58, 0],
     ['comes after each timeout', [0, 30], 55, 1],
+    ['comes several times after each timeout', [0, 0, 30, 30, 30, 30], 55, 1],
     ['has missed two timeouts', [0, 30], 100, 0],
   ])('is a connection error only once that has ended: it %s', (_, times, after, count) => {
     const lines = times.map((second) => atSecond(second, REFUSED))

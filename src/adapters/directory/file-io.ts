@@ -330,6 +330,11 @@ const linkToFinalName = async (temporary: string, path: string): Promise<void> =
   }
 }
 
+/** The group that may read a new file. */
+export interface GroupAccess {
+  readonly gid: number
+}
+
 /**
  * Writes a new file that appears completely or not at all. Throws `object-exists`, `store-denied`, `store-full`,
  * `store-failed`, the errors of `source`, and the signal's reason.
@@ -338,7 +343,7 @@ export const writeObjectAtomically = async (
   path: string,
   source: ChunkSource,
   signal: AbortSignal,
-  mode?: number,
+  readers: GroupAccess | null,
 ): Promise<{ readonly bytes: number }> => {
   const folder = dirname(path)
   await requireNoFile(path)
@@ -346,8 +351,13 @@ export const writeObjectAtomically = async (
   const temporary = buildHiddenPartialPath(path)
   const handle = await open(temporary, 'wx', 0o600).catch(onFileError(folder, 'write to'))
   try {
-    // Ignore a failure, because some network file systems have no file permissions.
-    if (mode !== undefined) await handle.chmod(mode).catch(() => {})
+    // A subfolder may give the file another group, which must not read it. After a failure the file stays private, and
+    // some network file systems have no file permissions at all.
+    if (readers !== null)
+      await handle
+        .chown(-1, readers.gid)
+        .then(() => handle.chmod(0o640))
+        .catch(() => {})
     const bytes = await writeSource(handle, temporary, path, source, signal).finally(() => handle.close())
     signal.throwIfAborted()
     await linkToFinalName(temporary, path).catch(onFileError(path, 'write'))

@@ -1,8 +1,8 @@
 // Makes a folder usable as a backup store: each object is a file of the same name. Files whose names begin with a dot,
 // such as temporary files, are not objects.
-import type { Dirent } from 'node:fs'
+import { constants, type Dirent } from 'node:fs'
 import { chmod, mkdir, readdir, stat, unlink } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import { compact, inChunks } from '../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
@@ -19,6 +19,7 @@ import {
 } from '../stores/objects.ts'
 import {
   fsyncDirectory,
+  type GroupAccess,
   noSuchFolderError,
   onFileError,
   openRegularFile,
@@ -35,11 +36,10 @@ interface DirectoryStoreOptions {
   readonly path: string
   /** Whether the first write may create the folder; if not, it must exist. */
   readonly create?: boolean
-  /**
-   * Whether new files and folders get the group permissions of the store's folder. By default, only their owner has
-   * access.
-   */
+  /** Whether new files and folders get the group permissions of the store's folder even if that is not setgid. */
   readonly forGroup?: boolean
+  /** Whether the folder lies directly in another store, whose permissions it gets when kdr creates it. */
+  readonly isInStore?: boolean
 }
 
 /** The size limit of one file of a backup. File systems allow 2 TiB (ext3), 16 TiB (ext4) or more. */
@@ -50,6 +50,11 @@ const WRITE_CHUNK_BYTES = 8 * MIB
 /** How many files kdr stats at once. On a network file system, each stat takes a while. */
 const STAT_CONCURRENCY = 64
 
+/** New files in a folder with this bit get the group of that folder. */
+const SETGID = 0o2000
+/** With this id, chown leaves a file in the group that it has. */
+const OWN_GROUP = -1
+
 const statObject = async (path: string, name: string): Promise<StoredObject | null> => {
   const found = await stat(path).catch(onCode(null, 'ENOENT', 'ELOOP'))
   return found?.isFile() === true ? { name, bytes: found.size, modified: found.mtimeMs } : null
@@ -58,10 +63,12 @@ const statObject = async (path: string, name: string): Promise<StoredObject | nu
 class StoreDirectory {
   readonly path: string
   readonly #create: boolean
+  readonly #isInStore: boolean
 
-  constructor(path: string, create: boolean) {
+  constructor(path: string, create: boolean, isInStore = false) {
     this.path = resolve(path)
     this.#create = create
+    this.#isInStore = isInStore
   }
 
   /** Returns the path of an object's file. */
@@ -78,31 +85,40 @@ class StoreDirectory {
     throw noSuchFolderError(this.path)
   }
 
-  /** Creates the store's folder if missing, and the folder inside it for `name`. */
-  async make(name: string): Promise<void> {
-    const folder = dirname(this.at(name))
-    if ((await this.exists()) && folder === this.path) return
-    const firstCreated = await mkdir(folder, { recursive: true, mode: 0o700 }).catch(onFileError(this.path, 'create'))
+  /** Creates the store's folder if it is missing. */
+  async make(): Promise<void> {
+    if (await this.exists()) return
+    if (this.#isInStore)
+      await new StoreDirectory(dirname(this.path), false)
+        .makeSubfolders(`${basename(this.path)}/`, false)
+        .catch(onFileError(this.path, 'create'))
+    const firstCreated = await mkdir(this.path, { recursive: true, mode: 0o700 }).catch(
+      onFileError(this.path, 'create'),
+    )
     if (firstCreated !== undefined)
       await fsyncDirectory(dirname(firstCreated)).catch(onFileError(dirname(firstCreated), 'write to'))
   }
 
   /**
-   * Creates the subfolders that `name` needs, with the group permissions of the store's folder. Returns the mode for
-   * the file itself.
+   * Creates the subfolders that `name` needs, and returns who may read the file itself. If the store's folder is setgid
+   * and its group may read it, they get that group's permissions. Otherwise only their owner has access.
    */
-  async makeForGroup(name: string): Promise<number> {
-    await this.exists()
-    // 0o2070 keeps the group's permissions and the setgid bit, with which new files inherit the folder's group.
-    const mode = 0o700 | ((await stat(this.path)).mode & 0o2070)
+  async makeSubfolders(name: string, forGroup: boolean): Promise<GroupAccess | null> {
+    const { mode, gid } = await stat(this.path)
+    const isSetgid = (mode & SETGID) !== 0
+    const isReadable = (mode & constants.S_IRGRP) !== 0
+    const folderMode = forGroup || (isSetgid && isReadable) ? 0o700 | (mode & (SETGID | constants.S_IRWXG)) : 0o700
+    // A user outside the group would clear the inherited setgid bit by changing the mode.
+    const maySetMode = !isSetgid || process.getuid?.() === 0 || process.getgroups?.().includes(gid)
     let folder = this.path
-    for (const part of requireObjectName(name).split('/').slice(0, -1)) {
+    for (const part of name.split('/').slice(0, -1)) {
       folder = join(folder, part)
+      if ((await mkdir(folder, { mode: folderMode }).catch(onCode(null, 'EEXIST'))) === null) continue
       // Set the mode again, because the umask may have removed some of its bits.
-      await mkdir(folder, { mode }).then(() => chmod(folder, mode).catch(() => {}), onCode(null, 'EEXIST'))
+      if (maySetMode) await chmod(folder, folderMode).catch(() => {})
+      await fsyncDirectory(dirname(folder))
     }
-    // The group may at most read the file.
-    return mode & 0o640
+    return (folderMode & constants.S_IRGRP) === 0 ? null : { gid: isSetgid ? gid : OWN_GROUP }
   }
 
   /** Lists a subfolder of the store. The list is empty if the subfolder does not exist. */
@@ -189,20 +205,20 @@ const removeTemporaryFiles = async (
 }
 
 /** Opens a folder as a backup store. No file is touched until a method is called. */
-export const openDirectoryStore = ({ path, create = false, forGroup = false }: DirectoryStoreOptions): BackupStore => {
-  const folder = new StoreDirectory(path, create)
+export const openDirectoryStore = (options: DirectoryStoreOptions): BackupStore => {
+  const { path, create = false, forGroup = false, isInStore = false } = options
+  const folder = new StoreDirectory(path, create, isInStore)
   const locks = createDirectoryLocks(folder.path, () => folder.exists())
   const takeLock = async (key: string, holder: string, signal: AbortSignal, lease?: Millis) => {
     signal.throwIfAborted()
-    // Any name without a subfolder would do here: the call only creates the store's folder.
-    await folder.make('lock')
+    await folder.make()
     return locks.take(key, holder, lease)
   }
   return {
     location: path,
     partLimit: MAX_DIRECTORY_PART_BYTES,
     chunkBytes: WRITE_CHUNK_BYTES,
-    list: (options, signal) => listObjects(folder, options, signal),
+    list: (query, signal) => listObjects(folder, query, signal),
     head: async (name, signal) => {
       signal.throwIfAborted()
       const filePath = folder.at(name)
@@ -234,9 +250,10 @@ export const openDirectoryStore = ({ path, create = false, forGroup = false }: D
     put: async (name, source, signal) => {
       signal.throwIfAborted()
       await locks.check()
-      const mode = forGroup ? await folder.makeForGroup(name).catch(onFileError(path, 'write to')) : undefined
-      await folder.make(name)
-      return writeObjectAtomically(folder.at(name), source, signal, mode)
+      const filePath = folder.at(name)
+      await folder.make()
+      const readers = await folder.makeSubfolders(name, forGroup).catch(onFileError(path, 'write to'))
+      return writeObjectAtomically(filePath, source, signal, readers)
     },
     remove: async (names, signal) => {
       for (const name of names) {

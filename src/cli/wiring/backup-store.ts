@@ -211,13 +211,13 @@ const toS3Options = ({
 
 const openStoreAdapter = async (
   { where, settings, outage }: Pick<ChosenStore, 'where' | 'outage'> & { readonly settings: BucketSettings },
-  { create, forRuns = false }: { readonly create: boolean; readonly forRuns?: boolean },
+  { forRuns = false, ...how }: { readonly create: boolean; readonly isInStore?: boolean; readonly forRuns?: boolean },
 ): Promise<BackupStore> => {
   const address = parseBucketLocation(where)
   if (address === null)
     return (await import('../../adapters/directory/open-directory.ts')).openDirectoryStore({
       path: where,
-      create,
+      ...how,
       forGroup: forRuns,
     })
 

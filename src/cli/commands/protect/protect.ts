@@ -285,7 +285,7 @@ const protectWorld = async (
         takeSurvey: (signal) => captureSavedSurvey(world, signal, { isMinutely: true }),
         withFolder: async (name, use) => {
           const where = `${chosen.where.replace(/\/+$/, '')}/${name}`
-          const folder = await openBackupStore({ where, settings: chosen.settings }, { create: true })
+          const folder = await openBackupStore({ where, settings: chosen.settings }, { create: true, isInStore: true })
           return use(folder).finally(() => folder.close())
         },
         noteLosses: async (signal, uncompared) => {

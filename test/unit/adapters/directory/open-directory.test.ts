@@ -1,7 +1,9 @@
-// Properties of a folder as a store: kdr creates it, only its owner can read the objects, and a lock ends with its
+// Properties of a folder as a store: kdr creates it, its mode says who can read the objects, and a lock ends with its
 // process.
 import { spawnSync } from 'node:child_process'
 import {
+  chmodSync,
+  chownSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -43,6 +45,41 @@ describe('a backup store in a local directory', () => {
     expect(statSync(path.join(folder, 'x')).mode & 0o777).toBe(0o600)
     expect(readdirSync(folder)).toEqual(['x'])
   })
+
+  const readMode = (name: string) => (statSync(path.join(folder, name)).mode & 0o7777).toString(8)
+
+  it.each([
+    ['2770', ['640', '2770', '640']],
+    ['2755', ['640', '2750', '640']],
+    ['2710', ['600', '700', '600']],
+    ['775', ['600', '700', '600']],
+  ])('lets the group read only if the folder is setgid and readable: %s', async (mode, modes) => {
+    chmodSync(folder, mode)
+    for (const name of ['x', 'index/x']) await store.put(name, toSource('x'), NO_ABORT)
+    expect(['x', 'index', 'index/x'].map(readMode)).toEqual(modes)
+  })
+
+  it.each([
+    [true, '640'],
+    [false, '600'],
+  ])('gives a new store the permissions of its parent only if that is a store: %s', async (isInStore, mode) => {
+    chmodSync(folder, '2770')
+    const inner = openDirectoryStore({ path: path.join(folder, 'inner'), create: true, isInStore })
+    await inner.put('x', toSource('x'), NO_ABORT)
+    expect(readMode('inner/x')).toBe(mode)
+  })
+
+  it.runIf(process.getuid?.() === 0)(
+    'gives a file the group of the store in a subfolder that is not setgid',
+    async () => {
+      await store.put('index/old', toSource('x'), NO_ABORT)
+      chownSync(folder, 0, 65534)
+      chmodSync(folder, '2750')
+      await store.put('index/new', toSource('x'), NO_ABORT)
+      expect(['index/old', 'index/new'].map(readMode)).toEqual(['600', '640'])
+      expect(statSync(path.join(folder, 'index/new')).gid).toBe(65534)
+    },
+  )
 
   it('reports a missing store if the path is a file or lies below a file', async () => {
     const file = path.join(folder, 'file')

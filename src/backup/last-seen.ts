@@ -1,9 +1,11 @@
 // Reads from the backup store when a lost cluster was last alive, and which brokers it had.
+
+import { unique } from '../collections.ts'
 import type { BackupStoreReader } from '../ports/backup-store.ts'
 import { parseInstant } from '../units.ts'
 import { parseBackupNameTime } from './choose/history.ts'
+import { listFormerIds } from './history/predecessors.ts'
 import { scanBackupStore } from './read/catalog.ts'
-import { findFormerClusterId } from './read/chain-ids.ts'
 import { loadManifestPair } from './read/read-archive.ts'
 import { canBelongToCluster, listSavedSurveys } from './saved-surveys.ts'
 
@@ -14,7 +16,10 @@ export const readLastSeen = async (
   signal: AbortSignal,
 ) => {
   const { backups, damaged } = await scanBackupStore(store, signal)
-  const own = backups.filter((one) => one.cluster_id === cluster.id || findFormerClusterId([one]) === cluster.id)
+  const ids = unique(backups.map(({ cluster_id }) => cluster_id)).filter(
+    (id) => id === cluster.id || listFormerIds({ backups }, id).includes(cluster.id),
+  )
+  const own = backups.filter(({ cluster_id }) => ids.includes(cluster_id))
   const surveys = (await listSavedSurveys(store, signal)).filter((one) => canBelongToCluster(one, cluster.name))
   const at = [
     ...own.map(({ date }) => parseInstant(date)),

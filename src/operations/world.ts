@@ -13,6 +13,8 @@ export interface World extends ChosenCluster {
   readonly location?: PlatformLocation
   readonly ports: ReadPorts
   readonly observe: SurveyTaker
+  /** Set with --assume-failure: only the surveys show the failure, and the ports reach the intact cluster. */
+  readonly isFailureAssumed?: true
   /** With --assume-failure: shows the failure as if the other roles of the failed nodes still worked. */
   readonly observeWithOneRole?: SurveyTaker
   /** The ports that change the cluster. Null unless the world was opened with `write`. */

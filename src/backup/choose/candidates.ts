@@ -13,16 +13,18 @@ import type { SavedDeploymentAccess } from '../../ports/platform.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
+import { type ClusterBackup, type ClusterEvidence, listFormerIds } from '../history/predecessors.ts'
 import { listLegacyArchives } from '../legacy/loose-archives.ts'
 import { lacksOnlyMetadata } from '../moment/borrow.ts'
 import { scanStoreFor } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { openRemainingChain } from '../read/chain-gaps.ts'
-import { findFormerClusterId, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
+import { isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../read/links.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { selectKeySamples, tryKeys } from '../read/try-keys.ts'
 import { classifyUnlistedArchives } from '../read/unlisted-archives.ts'
+import { readAllNotes } from '../resets/notes.ts'
 import { isUserTopic } from '../resets/states.ts'
 import { readSavedNodes } from '../saved-nodes.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
@@ -50,8 +52,8 @@ export interface BackupCandidate {
   readonly at: Instant
   /** The id of the cluster, or null if the backup does not name it. */
   readonly clusterId: string | null
-  /** The id that its cluster had before a rebuild, if kdr protect has recorded it. */
-  readonly formerClusterId?: string | null
+  /** Its manifest file, if kdr can read that. */
+  readonly manifest?: ClusterBackup
   /** A copy that kdr saved of topics before it deleted them is restored only if the operator names it. */
   readonly isSavedCopy?: boolean
   /** The names of all backups that a restore reads, this one first. */
@@ -126,7 +128,7 @@ export const listRebuildCandidates = async (
           name: manifest.name,
           at,
           clusterId: manifest.cluster_id,
-          formerClusterId: findFormerClusterId([manifest]),
+          manifest,
           isSavedCopy: isSavedCopy(manifest),
           links: links.map(({ name }) => name),
           defect,
@@ -246,9 +248,9 @@ export interface BackupCriteria {
   /**
    * The id of the cluster that answers now, and when its first node started. That cluster may have been built after the
    * loss. Its backups are then useless, because they have only the records that it still has itself. `since` is null if
-   * the nodes could not be read.
+   * the nodes could not be read. With `isAssumedLost`, a rehearsal pretends that this very cluster is lost.
    */
-  readonly answering: { readonly id: string; readonly since: Instant | null } | null
+  readonly answering: { readonly id: string; readonly since: Instant | null; readonly isAssumedLost?: true } | null
   readonly now: Instant
   /** Builds the command that restores the backup with this name, for the advice in errors. */
   readonly command: (name: string, ...flags: readonly string[]) => Message
@@ -291,36 +293,35 @@ const readClusterAddresses = async (
 }
 
 /**
- * Returns whether two clusters made backups at the same time. Then they ran side by side, and neither replaced the
- * other.
+ * Picks the lost cluster from `ours`, the clusters whose backups may belong to it, newest first. The result has one item
+ * for each id that the lost cluster has had, and is null if kdr cannot tell. The cluster that answers now counts as the
+ * lost one only if it has backups from before its nodes were started.
  */
-const haveOverlappingBackups = (clusters: readonly BackedUpCluster[]): boolean => {
-  const spans = clusters.map(({ backups }) => backups.map(({ at }) => at))
-  return spans.some((one, at) =>
-    spans.some(
-      (other, index) => index > at && Math.min(...one) <= Math.max(...other) && Math.min(...other) <= Math.max(...one),
-    ),
-  )
-}
-
-/**
- * Picks the lost cluster from `ours`, the clusters whose backups may belong to it. The result has one item for each id
- * that the lost cluster has had, and is null if kdr cannot tell. The cluster that answers now counts as the lost one
- * only if it has backups from before its nodes were started.
- */
-const findLostClusters = (
+const selectLostCluster = async (
+  { store, criteria: { answering }, signal }: BackupSearch,
   ours: readonly BackedUpCluster[],
-  { answering }: BackupCriteria,
-): readonly BackedUpCluster[] | null => {
-  const answeringCluster = ours.find(({ id }) => id === answering?.id)
-  const others = ours.filter((each) => each !== answeringCluster)
+  listed: readonly BackupCandidate[],
+): Promise<readonly BackedUpCluster[] | null> => {
+  const backups = listed.flatMap(({ manifest }) => manifest ?? []).reverse()
+  const live = ours.find(({ id }) => id === answering?.id)
+  const others = ours.filter((each) => each !== live)
   const since = answering?.since ?? null
-  if (answeringCluster !== undefined && since === null) return null
-  if (answeringCluster?.backups.some(({ at }) => since !== null && at < since)) {
-    const formerIds = new Set(ours.flatMap(({ backups }) => backups.map(({ formerClusterId }) => formerClusterId)))
-    return others.every(({ id }) => formerIds.has(id)) && !haveOverlappingBackups(ours) ? ours : null
+  if (live !== undefined && answering?.isAssumedLost) return [live]
+  if (live !== undefined && since === null) return null
+
+  const hasReplaced = (id: string, older: readonly BackedUpCluster[], evidence: Omit<ClusterEvidence, 'backups'>) => {
+    const formerIds = listFormerIds({ backups, ...evidence }, id)
+    return older.every((each) => formerIds.includes(each.id))
   }
-  return others.length === 0 || haveOverlappingBackups(others) ? null : others
+  if (live?.backups.some(({ at }) => since !== null && at < since)) {
+    // An empty replacement that has restarted also has the addresses of the lost cluster, and the note of its reset.
+    const notes =
+      others.length === 0 ? [] : (await readAllNotes(store, signal)).filter(({ kind }) => kind !== 'noticed')
+    return hasReplaced(live.id, others, { notes }) ? ours : null
+  }
+  const lookalikes = others.map(({ id }) => id)
+  const isOneLine = others.every(({ id }, at) => hasReplaced(id, others.slice(at + 1), { lookalikes }))
+  return others.length > 0 && isOneLine ? others : null
 }
 
 const severalClustersError = (
@@ -426,7 +427,7 @@ export const filterOwnBackups = async (
     if (addresses === null || isOnlyCandidate || (await isOwnCluster(search, cluster, addresses))) ours.push(cluster)
   }
 
-  const lost = findLostClusters(ours, criteria)
+  const lost = await selectLostCluster(search, ours, listed)
   if (lost === null) throw severalClustersError(clusters, store.location, criteria)
 
   const own = listed.filter(({ clusterId }) => clusterId === null || lost.some(({ id }) => id === clusterId))

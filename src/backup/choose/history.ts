@@ -9,7 +9,8 @@
 import { unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { type BackupManifest, getBackupStatus } from '../format/manifest.ts'
-import { findFormerClusterId, isSavedCopy } from '../read/chain-ids.ts'
+import { listFormerIds, selectPresentIds } from '../history/predecessors.ts'
+import { isSavedCopy } from '../read/chain-ids.ts'
 import {
   type BackupDamage,
   type BackupListing,
@@ -25,36 +26,19 @@ export const parseBackupNameTime = (name: string): Instant => {
   return year === undefined ? Number.NaN : parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`)
 }
 
-/**
- * Maps the id of each rebuilt cluster to the id that it had before. If the former cluster kept making backups, it was
- * copied and not replaced, so it is left out.
- */
-export const mapFormerClusters = (backups: readonly BackupManifest[]): ReadonlyMap<string | null, string> => {
-  const formers = new Map<string | null, string>()
-  for (const [id, own] of Map.groupBy(backups, ({ cluster_id }) => cluster_id)) {
-    const former = findFormerClusterId(own)
-    const lastFormerIndex = backups.findLastIndex(({ cluster_id }) => cluster_id === former)
-    if (former !== null && lastFormerIndex < backups.indexOf(own[0] as BackupManifest)) formers.set(id, former)
-  }
-  return formers
-}
-
 /** Returns the backups of a cluster, also those from before its rebuilds, oldest first. */
 export const listClusterHistory = (
   backups: readonly BackupManifest[],
   clusterId: string | null,
 ): readonly BackupManifest[] => {
-  const [formers, ids] = [mapFormerClusters(backups), new Set([clusterId])]
-  // Iterating over a Set also visits the ids that the loop adds, so this follows several rebuilds back.
-  for (const id of ids) ids.add(formers.get(id) ?? id)
+  const ids = new Set([clusterId, ...listFormerIds({ backups }, clusterId)])
   return backups.filter(({ cluster_id }) => ids.has(cluster_id))
 }
 
 /** Returns the ids of the clusters that have a backup with topics, except clusters that a rebuilt one has replaced. */
 export const listPresentClusters = (backups: readonly BackupManifest[]): readonly (string | null)[] => {
   const withTopics = backups.filter((one) => one.topics > 0 && !isSavedCopy(one))
-  const replaced = new Set<string | null>(mapFormerClusters(withTopics).values())
-  return unique(withTopics.map(({ cluster_id }) => cluster_id)).filter((id) => !replaced.has(id))
+  return selectPresentIds({ backups: withTopics }, unique(withTopics.map(({ cluster_id }) => cluster_id)))
 }
 
 /** Returns the backups of one cluster whose whole chain is complete and can be read now, oldest first. */

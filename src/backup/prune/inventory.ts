@@ -10,7 +10,6 @@ import { errorMessage, hasCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { type Instant, MIB } from '../../units.ts'
-import { mapFormerClusters } from '../choose/history.ts'
 import { formatArchiveProblem, isUnreadableArchive } from '../format/errors.ts'
 import {
   type ArchiveManifest,
@@ -400,7 +399,5 @@ export const groupIntoChains = (backups: readonly InventoriedBackup[]) => {
   return {
     chains: chains.sort((one, other) => one.newest - other.newest || (one.full.name < other.full.name ? -1 : 1)),
     orphans,
-    /** For each rebuilt cluster, the id that it had before. */
-    formerClusters: mapFormerClusters([...times.keys()]),
   }
 }

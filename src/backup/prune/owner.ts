@@ -1,20 +1,16 @@
-// Decides whose backups a retention rule may delete: those of its own cluster, and those of that cluster's
-// predecessors. A predecessor is a cluster id that the note of a restore or of an accepted reset names, and that has
-// made no backup since. Equal addresses prove nothing, so neither do the links that kdr derives from them.
-import { compact, unique } from '../../collections.ts'
+// Decides whose backups a retention rule may delete: those of its own cluster, and those of that cluster's proven
+// predecessors.
+import { compact, pushToGroup, unique } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { parseInstant } from '../../units.ts'
-import type { BackupManifest } from '../format/manifest.ts'
+import { type ClusterEvidence, listProvenIds, selectPresentIds } from '../history/predecessors.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import type { CatalogCache } from '../read/catalog-cache.ts'
-import { type ResetNote, readAllNotes } from '../resets/notes.ts'
+import { readAllNotes } from '../resets/notes.ts'
 import { listSavedNames, type SavedClusterName } from '../saved-names.ts'
 
-export interface StoredClusters {
+export interface StoredClusters extends Pick<ClusterEvidence, 'backups' | 'notes'> {
   /** The ids of the clusters that have backups. */
   readonly ids: readonly string[]
-  /** The notes that say that one cluster has followed another, which has made no backup since. */
-  readonly successions: readonly Pick<ResetNote, 'kind' | 'clusterId' | 'formerClusterId'>[]
   readonly names: readonly SavedClusterName[]
 }
 
@@ -26,15 +22,7 @@ export interface RuleOwner {
   readonly otherNames: readonly string[]
 }
 
-const PROVING_KINDS: readonly ResetNote['kind'][] = ['restored', 'accepted']
-
-const listSuccessions = (notes: readonly ResetNote[], backups: readonly BackupManifest[]) =>
-  notes.filter(
-    ({ kind, at, restoredAt = at, clusterId, formerClusterId }) =>
-      (kind === 'noticed' || PROVING_KINDS.includes(kind)) &&
-      formerClusterId !== clusterId &&
-      !backups.some(({ cluster_id, date }) => cluster_id === formerClusterId && parseInstant(date) > restoredAt),
-  )
+const listBackedUpIds = ({ backups }: ClusterEvidence) => unique(compact(backups.map(({ cluster_id }) => cluster_id)))
 
 /** Throws the store's errors. */
 export const readStoredClusters = async (
@@ -43,12 +31,12 @@ export const readStoredClusters = async (
   signal: AbortSignal,
 ): Promise<StoredClusters> => {
   const { backups } = await scanBackupStore(store, signal, cache)
-  const ids = unique(compact(backups.map(({ cluster_id }) => cluster_id)))
+  const ids = listBackedUpIds({ backups })
   const notes = ids.length > 1 ? await readAllNotes(store, signal) : []
-  return { ids, successions: listSuccessions(notes, backups), names: await listSavedNames(store, signal) }
+  return { ids, backups, notes, names: await listSavedNames(store, signal) }
 }
 
-const listRecordedNames = ({ names }: StoredClusters, id: string): readonly string[] =>
+const listRecordedNames = ({ names }: StoredClusters, id: string | null): readonly string[] =>
   names.flatMap(({ clusterId, name }) => (clusterId === id ? name : []))
 
 const describeStoredCluster = (clusters: StoredClusters, id: string): string => {
@@ -62,28 +50,9 @@ const isOtherCluster = (clusters: StoredClusters, id: string, { name, otherNames
   return names.some((one) => otherNames.includes(one)) && !names.some((one) => one === name)
 }
 
-/** Leaves out the resets that kdr has only noticed, which may rest on equal addresses. */
-const listProofs = ({ successions }: StoredClusters) => successions.filter(({ kind }) => PROVING_KINDS.includes(kind))
-
-/** Returns this id, and all ids that these notes lead back to. */
-const traceBack = (id: string, successions: StoredClusters['successions']): readonly string[] => {
-  const ids = new Set([id])
-  // Iterating over a Set also visits the ids that the loop adds, so this follows several rebuilds back.
-  for (const each of ids)
-    for (const { clusterId, formerClusterId } of successions)
-      if (clusterId === each && formerClusterId !== null) ids.add(formerClusterId)
-  return [...ids]
-}
-
-/** Selects those of `ids` that none of the others has followed. */
-const selectPresent = ({ successions }: StoredClusters, ids: readonly string[]): readonly string[] => {
-  const former = new Set(ids.flatMap((id) => traceBack(id, successions).slice(1)))
-  return ids.filter((id) => !former.has(id))
-}
-
 /** Describes each cluster of the store, without those that another has followed. */
 export const describePresentClusters = (clusters: StoredClusters): readonly string[] =>
-  selectPresent(clusters, clusters.ids).map((id) => describeStoredCluster(clusters, id))
+  selectPresentIds(clusters, clusters.ids).map((id) => describeStoredCluster(clusters, id))
 
 /**
  * Returns the present id of the rule's cluster, or null if the store alone does not show it. With `isShared`, the
@@ -92,18 +61,18 @@ export const describePresentClusters = (clusters: StoredClusters): readonly stri
 export const findOwnerId = (clusters: StoredClusters, owner: RuleOwner, isShared: boolean): string | null => {
   const { name } = owner
   if (name === null) {
-    const [only = null, ...others] = selectPresent(clusters, clusters.ids)
+    const [only = null, ...others] = selectPresentIds(clusters, clusters.ids)
     return others.length > 0 || clusters.ids.some((id) => isOtherCluster(clusters, id, owner)) ? null : only
   }
 
   // An id inherits the names of its predecessors only if it has none. A restored copy has a name of its own.
-  const listHistory = (id: string) => traceBack(id, listProofs(clusters))
+  const listHistory = (id: string) => [id, ...listProvenIds(clusters, id)]
   const listKnownNames = (id: string) =>
     (listRecordedNames(clusters, id).length > 0 ? [id] : listHistory(id)).flatMap((one) =>
       listRecordedNames(clusters, one),
     )
   const named = clusters.ids.filter((id) => listKnownNames(id).includes(name))
-  const [present = null, ...others] = selectPresent(clusters, named)
+  const [present = null, ...others] = selectPresentIds(clusters, named)
   if (present !== null) return others.length === 0 ? present : null
 
   if (isShared || clusters.ids.some((id) => listKnownNames(id).length > 0)) return null
@@ -116,15 +85,37 @@ export const mapForeignClusters = (
   owner: RuleOwner,
   id: string | null,
 ): ReadonlyMap<string | null, string> => {
-  const proofs = listProofs(clusters).filter(
-    ({ formerClusterId }) => !isOtherCluster(clusters, formerClusterId ?? '', owner),
-  )
-  const own = id === null || isOtherCluster(clusters, id, owner) ? [] : traceBack(id, proofs)
+  const others = clusters.names.map(({ clusterId }) => clusterId).filter((one) => isOtherCluster(clusters, one, owner))
+  const own = id === null || others.includes(id) ? [] : [id, ...listProvenIds({ ...clusters, others }, id)]
   const explain = (other: string): string => {
     const cluster = describeStoredCluster(clusters, other)
-    return isOtherCluster(clusters, other, owner)
+    return others.includes(other)
       ? `it belongs to the cluster ${cluster}`
       : `kdr cannot tell whether its cluster, ${cluster}, is ${owner.name ?? 'the same one'} or a predecessor`
   }
   return new Map(clusters.ids.filter((other) => !own.includes(other)).map((other) => [other, explain(other)]))
+}
+
+/**
+ * Maps each cluster id to the ids of the clusters whose backups let its own expire. `foreign` is that of the rule. A rule
+ * without it belongs to no cluster, so kdr cannot tell a renamed cluster from a copy: other names mean another cluster.
+ */
+export const findSuccessors = async (
+  store: BackupStoreReader,
+  evidence: ClusterEvidence,
+  foreign: ReadonlyMap<string | null, string> | undefined,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string | null, readonly string[]>> => {
+  const ids = listBackedUpIds(evidence)
+  const clusters = { ...evidence, ids, names: ids.length > 1 ? await listSavedNames(store, signal) : [] }
+  const listOthers = (id: string) => {
+    if (foreign !== undefined) return [...foreign.keys()]
+    const own = listRecordedNames(clusters, id)
+    const isOther = (other: string) => !listRecordedNames(clusters, other).some((name) => own.includes(name))
+    return own.length === 0 ? [] : clusters.names.map(({ clusterId }) => clusterId).filter(isOther)
+  }
+  const successors = new Map<string | null, string[]>()
+  for (const id of ids)
+    for (const former of listProvenIds({ ...clusters, others: listOthers(id) }, id)) pushToGroup(successors, former, id)
+  return successors
 }

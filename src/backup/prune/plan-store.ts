@@ -10,6 +10,7 @@ import { listWholeStore } from '../read/sealed-hours.ts'
 import { readAllNotes } from '../resets/notes.ts'
 import { readStoreInventory } from './inventory.ts'
 import { findLossHolds } from './lost-records.ts'
+import { findSuccessors } from './owner.ts'
 import { type PrunePlan, planPrune } from './plan.ts'
 import type { PrunePolicy } from './retention-rules.ts'
 import { findSpareTopics } from './spare-topics.ts'
@@ -34,7 +35,9 @@ export const planStorePrune = async (
   const holds = await findLossHolds(store, inventory.backups, signal, notes)
   const spareTopics = await findSpareTopics(store, inventory.backups, notes, signal)
   const leased = await listLeasedArchives(store, now, signal)
-  const plan = planPrune(inventory, { ...policy, holds, spareTopics, leased }, now)
+  const backups = inventory.backups.map(({ backupManifest }) => backupManifest)
+  const successors = await findSuccessors(store, { backups, notes }, foreign, signal)
+  const plan = planPrune(inventory, { ...policy, successors, holds, spareTopics, leased }, now)
   // Each deletion comes from a manifest file that kdr has just read, and never from the index.
   const chains = await mapConcurrently(plan.chains, 1, async (chain) =>
     chain.action === 'delete' ? { ...chain, backups: await unfoldBackups(store, chain.backups, signal, cache) } : chain,

@@ -254,21 +254,6 @@ const buildKeyNotes = (chains: readonly StoredChain[], kept: KeepReasons): reado
   ]
 }
 
-/** Returns the intact chains of the clusters that have replaced this one. */
-const listSuccessorChains = (
-  id: string | null,
-  chains: readonly StoredChain[],
-  formerClusters: ReadonlyMap<string | null, string>,
-): readonly StoredChain[] =>
-  [...formerClusters].flatMap(([next, former]) =>
-    former === id
-      ? [
-          ...chains.filter(({ full, broken }) => full.cluster_id === next && broken === null),
-          ...listSuccessorChains(next, chains, formerClusters),
-        ]
-      : [],
-  )
-
 /** Changes the plan so that it also deletes this chain, with its unreadable files. */
 const forgetChain = (plan: PrunePlan, chain: OverdueChain, inventory: StoreInventory): PrunePlan => {
   const names = new Set(chain.backups)
@@ -317,15 +302,16 @@ const validatePolicy = ({ keepDays, keepFull, forgetChains = [] }: PrunePolicy):
 export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: Instant): PrunePlan => {
   validatePolicy(policy)
   const { forget = [], inUse = [], foreign } = policy
-  const { chains: allChains, orphans, formerClusters } = groupIntoChains(inventory.backups)
+  const { chains: allChains, orphans } = groupIntoChains(inventory.backups)
   const chains = allChains.filter(({ full }) => !foreign?.has(full.cluster_id))
   const ownOrphans = orphans.filter(({ cluster_id }) => !foreign?.has(cluster_id))
   const trusted = chains.filter((chain) => findUntrustedReason(chain, now) === null)
+  const intact = trusted.filter(({ broken }) => broken === null)
   const clusters = [...Map.groupBy(trusted, ({ full }) => full.cluster_id)].map(([id, own]) => ({
     id,
     own,
     topics: indexTopicCopies(own),
-    successors: listSuccessorChains(id, trusted, formerClusters),
+    successors: intact.filter(({ full }) => policy.successors?.get(id)?.includes(full.cluster_id ?? '')),
   }))
 
   // Reject a --forget-topic pattern that matches nothing, because a typing error would otherwise go unnoticed.

@@ -96,8 +96,10 @@ export interface PrunePolicy {
    * from `PrunePlan.overdue`.
    */
   readonly forgetChains?: readonly string[]
-  /** The clusters to which these rules do not apply, from `mapForeignClusters`. */
+  /** The clusters to which these rules do not apply, from `mapForeignClusters`. Unset for a whole store. */
   readonly foreign?: ReadonlyMap<string | null, string> | undefined
+  /** The clusters that have replaced each cluster, from `findSuccessors`. */
+  readonly successors?: ReadonlyMap<string | null, readonly string[]>
   readonly inUse?: readonly BackupInUse[]
   /** The archives that a restore or a verification on any machine is reading: see `listLeasedArchives`. */
   readonly leased?: readonly string[]

@@ -6,8 +6,8 @@ import { KdrError } from '../../errors.ts'
 import type { SavedSurvey } from '../../model/saved-survey.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { days, type Instant } from '../../units.ts'
-import { listClusterHistory } from '../choose/history.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { listFormerIds } from '../history/predecessors.ts'
 import type { BackupListing } from '../read/links.ts'
 import { canBelongToCluster, listSavedSurveys, type SavedSurveyFile } from '../saved-surveys.ts'
 import { findBackupBeforeTruncation } from './noted-losses.ts'
@@ -48,11 +48,12 @@ export const listBackupsAcrossResets = async (
   { clusterId, isFormer }: { readonly clusterId: string | null; readonly isFormer: FormerClusterTest },
   signal: AbortSignal,
 ): Promise<readonly BackupManifest[]> => {
-  const ids = new Set(listClusterHistory(backups, clusterId).map(({ cluster_id }) => cluster_id))
-  const firstOwn = backups.findIndex(({ cluster_id }) => cluster_id === clusterId)
-  const concurrent = new Set(firstOwn < 0 ? [] : backups.slice(firstOwn).map(({ cluster_id }) => cluster_id))
-  for (const [id, own] of Map.groupBy(backups, ({ cluster_id }) => cluster_id)) {
-    if (ids.has(id) || concurrent.has(id)) continue
+  const ids = new Set([clusterId, ...listFormerIds({ backups }, clusterId)])
+  const byCluster = Map.groupBy(backups, ({ cluster_id }) => cluster_id)
+  // Comparing addresses costs requests, so ask first which clusters equal addresses could add.
+  for (const id of listFormerIds({ backups, lookalikes: [...byCluster.keys()] }, clusterId)) {
+    if (ids.has(id)) continue
+    const own = byCluster.get(id) ?? []
     const last = await readNewestEarlierState(toBackupFiles(store, own, signal))
     if (last !== null && (await isFormer(last))) ids.add(id)
   }

@@ -84,7 +84,7 @@ export const buildBackupCriteria = async (
     isOnDocker: ports.platform.kind === 'docker',
     ...(world.settings.platform.kind === 'docker' && { project: world.settings.platform.project }),
     ...omitUndefined({ isOwn: ports.platform.rebuild?.saved?.isOwn }),
-    answering,
+    answering: answering && world.isFailureAssumed ? { ...answering, isAssumedLost: true } : answering,
     now: ports.clock.now(),
     command,
   }

@@ -124,5 +124,5 @@ export const assumeFailure = async (given: RecoverInvocation, scenario: Scenario
     }
   const observe = observeWith(({ survey }) => survey)
   const observeWithOneRole = observeWith(({ survey, withOneRole }) => withOneRole ?? survey)
-  return { ...opened, world: { ...world, observe, observeWithOneRole, write: null } }
+  return { ...opened, world: { ...world, observe, observeWithOneRole, isFailureAssumed: true, write: null } }
 }

@@ -6,6 +6,7 @@ import type { BackupCriteria } from '../../../../src/backup/choose/candidates.ts
 import { chooseLatest } from '../../../../src/backup/choose/latest.ts'
 import { chooseRebuildBackup } from '../../../../src/backup/choose/rebuild.ts'
 import type { BackupManifest } from '../../../../src/backup/format/manifest.ts'
+import { writeResetNote } from '../../../../src/backup/resets/notes.ts'
 import { writeSavedNodes } from '../../../../src/backup/saved-nodes.ts'
 import { minutes } from '../../../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
@@ -176,6 +177,28 @@ describe('choosing a backup from a store that holds backups of several clusters'
         code: 'several-clusters',
       })
   })
+
+  it.each([
+    ['restored', 'full_backup_20261123_053000'],
+    ['noticed', 'several-clusters'],
+  ] as const)(
+    'takes a restarted cluster for the lost one only if it has replaced the other: %s',
+    async (kind, result) => {
+      const store = createMemoryStore()
+      await chain(store)
+      const at = Date.parse('2026-11-23T05:20:00Z')
+      const ids = { formerClusterId: 'cluster', clusterId: 'other', topics: [] }
+      await writeResetNote(store, { kind, at, lastSeenAt: at, by: 'a run', ...ids }, NO_ABORT)
+      await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')
+      const choice = choose(store, { answering: { id: 'other', since: NOW } })
+      expect(
+        await choice.then(
+          ({ selected }) => selected?.name,
+          ({ code }) => code,
+        ),
+      ).toBe(result)
+    },
+  )
 
   it.each(['2026-11-23T05:30:00Z', '2026-11-23T02:00:00Z'])(
     "does not suggest another cluster's backup, taken at %s, when this cluster has only incomplete backups",

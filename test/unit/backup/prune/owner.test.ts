@@ -1,10 +1,12 @@
 // Whose backups a retention rule may delete in a store with several cluster ids.
 import { describe, expect, it } from 'vitest'
+import { createBackup } from '../../../../src/backup/create/create-backup.ts'
 import { findOwnerId, mapForeignClusters, readStoredClusters } from '../../../../src/backup/prune/owner.ts'
+import { planStorePrune } from '../../../../src/backup/prune/plan-store.ts'
 import { createCatalogCache } from '../../../../src/backup/read/catalog-cache.ts'
 import { type ResetNote, writeResetNote } from '../../../../src/backup/resets/notes.ts'
 import { writeSavedName } from '../../../../src/backup/saved-names.ts'
-import { minutes } from '../../../../src/units.ts'
+import { days, minutes } from '../../../../src/units.ts'
 import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { ProtectProcess } from '../../../helpers/protect-process.ts'
@@ -13,16 +15,16 @@ import { ProtectProcess } from '../../../helpers/protect-process.ts'
 const openStore = () => {
   const kdr = new ProtectProcess({ keepFull: 1, forget: ['*'] })
   const { store } = kdr
-  const backUp = async (clusterId: string, name?: string) => {
+  const backUp = async (clusterId: string, name?: string, topic = 'orders') => {
     const cluster = Object.assign(new FakeCluster(), { clusterId })
-    cluster.topic('orders', makeFakePartition(makeBatch(0, 10)))
+    cluster.topic(topic, makeFakePartition(makeBatch(0, 10)))
     kdr.now += minutes(1)
     if (name !== undefined) await writeSavedName(store, { clusterId, name }, NO_ABORT)
     return (await kdr.backUpByHand(cluster, 'full')).name
   }
-  const note = (kind: ResetNote['kind'], formerClusterId: string, clusterId: string) => {
+  const note = (kind: ResetNote['kind'], formerClusterId: string, clusterId: string, more: Partial<ResetNote> = {}) => {
     kdr.now += minutes(1)
-    const ids = { formerClusterId, clusterId, topics: [] }
+    const ids = { formerClusterId, clusterId, topics: [], ...more }
     return writeResetNote(store, { kind, at: kdr.now, lastSeenAt: kdr.now, by: 'a run', ...ids }, NO_ABORT)
   }
   const listOwn = async (name: string | null, otherNames: readonly string[] = []) => {
@@ -31,7 +33,15 @@ const openStore = () => {
     const foreign = mapForeignClusters(clusters, owner, findOwnerId(clusters, owner, otherNames.length > 0))
     return clusters.ids.filter((id) => !foreign.has(id))
   }
-  return { kdr, backUp, note, listOwn }
+  /** Lists the chains that `--keep-days 30` deletes. Without a name, the rule applies to the whole store. */
+  const listExpired = async (name?: string, otherNames: readonly string[] = []) => {
+    const [cache, owner] = [createCatalogCache(), { name: name ?? null, otherNames }]
+    const clusters = await readStoredClusters(store, cache, NO_ABORT)
+    const foreign = name ? mapForeignClusters(clusters, owner, findOwnerId(clusters, owner, false)) : undefined
+    const { chains } = await planStorePrune(store, { keepDays: 30, foreign }, { now: kdr.now, cache }, NO_ABORT)
+    return chains.flatMap((chain) => (chain.action === 'delete' ? chain.name : []))
+  }
+  return { kdr, backUp, note, listOwn, listExpired }
 }
 
 describe('the clusters that a rule applies to', () => {
@@ -121,6 +131,90 @@ describe('the clusters that a rule applies to', () => {
   })
 })
 
+describe('the backups of a cluster that was lost 100 days ago', () => {
+  /** The cluster a has the chains `first` and `last`, which is the last copy of its topic. */
+  const lose = async () => {
+    const opened = openStore()
+    const [first, last] = [await opened.backUp('a', 'prod'), await opened.backUp('a', 'prod')]
+    opened.kdr.now += days(100)
+    return { ...opened, first, last }
+  }
+
+  it.each([
+    ['restored', true],
+    ['accepted', true],
+    ['noticed', false],
+  ] as const)('expire but for the last copy only if a note proves its successor: %s', async (kind, expires) => {
+    const { backUp, note, listExpired, first } = await lose()
+    await note(kind, 'a', 'b')
+    expect(await listExpired()).toEqual([])
+    await backUp('b', 'prod')
+    expect(await listExpired('prod')).toEqual(expires ? [first] : [])
+    expect(await listExpired()).toEqual(expires ? [first] : [])
+  })
+
+  it('stay if only equal addresses have linked a chain to them', async () => {
+    const { kdr, listExpired } = await lose()
+    const { options, ports } = kdr.tasks.setup
+    kdr.cluster.topic('orders', makeFakePartition(makeBatch(0, 10)))
+    await createBackup({ ...options, chainId: 'abc.1.0.0.a' }, ports, () => {}, NO_ABORT)
+    expect(await listExpired()).toEqual([])
+  })
+
+  it.each([
+    ['restored', 'restored', true],
+    ['noticed', 'restored', false],
+    ['restored', 'noticed', false],
+  ] as const)('expire after two rebuilds only if both are proven: %s, %s', async (one, two, expires) => {
+    const { backUp, note, listExpired, first } = await lose()
+    await note(one, 'a', 'b')
+    await note(two, 'b', 'c')
+    await backUp('c', 'prod')
+    expect(await listExpired()).toEqual(expires ? [first] : [])
+  })
+
+  it('expire if a restore has followed the notice of the reset', async () => {
+    const { backUp, note, listExpired, first } = await lose()
+    await note('noticed', 'a', 'b')
+    await note('restored', 'a', 'b')
+    await backUp('b')
+    expect(await listExpired()).toEqual([first])
+  })
+
+  it('expire after a rename, but not if the old name may still be configured', async () => {
+    const { backUp, note, listExpired, first } = await lose()
+    await note('restored', 'a', 'b')
+    await backUp('b', 'main')
+    expect(await listExpired('main')).toEqual([first])
+    expect(await listExpired('main', ['prod'])).toEqual([])
+    expect(await listExpired('prod', ['main'])).toEqual([])
+    expect(await listExpired()).toEqual([])
+  })
+
+  it.each(['backup', 'restore'] as const)('stay if a later %s shows that it is alive', async (sign) => {
+    const { kdr, backUp, note, listExpired } = openStore()
+    await backUp('a')
+    await backUp('a')
+    await note('restored', 'a', 'b')
+    await (sign === 'backup' ? backUp('a') : note('restored', 'a', 'a'))
+    kdr.now += days(100)
+    await backUp('b')
+    expect(await listExpired()).toEqual([])
+  })
+
+  it('keep the last copy of a deleted topic, and a chain with newer records than the restored ones', async () => {
+    const { kdr, backUp, note, listExpired } = openStore()
+    await backUp('a', 'prod', 'retired')
+    const [plain, newer] = [await backUp('a'), await backUp('a')]
+    const restore = { backedUpAt: kdr.now - minutes(1), pending: [], newer: { backup: newer, at: kdr.now } }
+    await backUp('a')
+    kdr.now += days(100)
+    await note('restored', 'a', 'b', { restore })
+    await backUp('b', 'prod')
+    expect(await listExpired('prod')).toEqual([plain])
+  })
+})
+
 describe('kdr protect in a shared store', () => {
   const listFulls = ({ store }: ProtectProcess) =>
     [...store.objects.keys()].flatMap((name) => /^(full.*)\.manifest\.json$/.exec(name)?.[1] ?? [])
@@ -129,7 +223,7 @@ describe('kdr protect in a shared store', () => {
     const { kdr, backUp, note } = openStore()
     const others = [await backUp('other'), await backUp('other')]
     await backUp('former')
-    const lastFormer = await backUp('former')
+    await backUp('former')
     await note('accepted', 'former', 'own')
     await backUp('own')
     const newest = await backUp('own')
@@ -137,7 +231,8 @@ describe('kdr protect in a shared store', () => {
     await kdr.observe()
     await kdr.tidy()
 
-    expect(listFulls(kdr)).toEqual([...others, lastFormer, newest])
+    // The rule gives up the last copy of every topic.
+    expect(listFulls(kdr)).toEqual([...others, newest])
     expect(kdr.log).toContain(
       `kdr keeps ${others[1]} and all other backups of its cluster: ` +
         'kdr cannot tell whether its cluster, other, is prod or a predecessor',

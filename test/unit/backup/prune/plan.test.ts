@@ -151,17 +151,14 @@ it.each(['merged', 'original'])('keeps a merged archive that a run knows by the 
 
 it('lets only intact backups of its rebuild expire the backups of a cluster', () => {
   const own = [...chain('a', 60, 1), ...chain('b', 55, 1)]
-  const rebuilt = (id: string, former: string) =>
-    chain(`of-${id}`, 1, 1, ['orders'], {
-      cluster_id: id,
-      chain: { id: `${id}.1.0.0.${former}`, sequence: 0, parent: null },
-    })
-  expect(going([...own, ...rebuilt('d', 'c')], { keepDays: 10 })).toEqual(['a'])
-  const damaged = rebuilt('d', 'c').flatMap((full) => [
+  const rebuilt = (id: string) => chain(`of-${id}`, 1, 1, ['orders'], { cluster_id: id })
+  const rule = { keepDays: 10, successors: new Map([['c', ['d']]]) }
+  expect(going([...own, ...rebuilt('d')], rule)).toEqual(['a'])
+  const damaged = rebuilt('d').flatMap((full) => [
     full,
     { ...full, backupManifest: makeIncrementalManifestFile('next', ago(0), full.backupManifest, { cluster_id: 'd' }) },
   ])
-  expect(going([...own, ...broken(damaged, 1), ...rebuilt('e', 'other')], { keepDays: 10 })).toEqual([])
+  expect(going([...own, ...broken(damaged, 1), ...rebuilt('e')], rule)).toEqual([])
 })
 
 it('accepts a --forget-topic pattern without a match if it is meant for later', () => {

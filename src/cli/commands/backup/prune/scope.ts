@@ -51,7 +51,7 @@ export const choosePruneScope = async (
   const storedId = findOwnerId(clusters, owner, listClustersOfStore(config, where).some(isOther))
   if (name !== null) {
     const foreign = mapForeignClusters(clusters, owner, storedId ?? (await askClusterId(invocation)))
-    return foreign.size === 0 ? {} : { foreign, cluster: name }
+    return foreign.size === 0 ? { foreign } : { foreign, cluster: name }
   }
   if (storedId !== null) return { foreign: mapForeignClusters(clusters, owner, storedId) }
 

@@ -111,6 +111,13 @@ class PartitionIndex {
     return (this.slots[this.#findSlot(at)] ?? 0) - 1
   }
 
+  /** Returns the positions of a topic's partitions in the list, by their numbers. */
+  listPositions(topic: string): readonly number[] {
+    const number = this.topics.get(topic)
+    const slots = number === undefined ? [] : this.slots.subarray(this.firstSlots[number], this.firstSlots[number + 1])
+    return Array.from(slots, (slot) => slot - 1)
+  }
+
   #findSlot({ topic, partition }: TopicPartition): number {
     const topicNumber = this.topics.get(topic)
     if (topicNumber === undefined || partition < 0) return -1
@@ -119,8 +126,24 @@ class PartitionIndex {
   }
 }
 
-/** Builds the index that gives the position of a partition in the list. */
-export const buildPartitionIndex = (partitions: Iterable<TopicPartition>) => new PartitionIndex(partitions)
+/** The indexes of the manifests that kdr has opened. Their lists never change. */
+const openedIndexes = new WeakMap<Iterable<TopicPartition>, PartitionIndex>()
+
+/** Returns the index that gives the position of a partition in the list. An opened manifest already has one. */
+export const buildPartitionIndex = (partitions: Iterable<TopicPartition>) =>
+  openedIndexes.get(partitions) ?? new PartitionIndex(partitions)
+
+/** Yields the partitions of these topics with their positions. It unpacks no row of an opened manifest. */
+export function* locatePartitions(partitions: readonly TopicPartition[], topics: ReadonlySet<string>) {
+  const index = openedIndexes.get(partitions)
+  if (index === undefined || index.problems.length > 0) {
+    for (const [at, { topic, partition }] of partitions.entries()) if (topics.has(topic)) yield { topic, partition, at }
+    return
+  }
+  for (const topic of index.topics.keys())
+    if (topics.has(topic))
+      for (const [partition, at] of index.listPositions(topic).entries()) yield { topic, partition, at }
+}
 
 /** Returns a function that finds the row of a partition by topic and number. */
 export const createPartitionFinder = (
@@ -170,6 +193,7 @@ export const buildManifestIndex = (
 ): ManifestIndex => {
   const [numbers, first] = [tables.index, tables.index.length]
   const partitionIndex = tables.share('partition index', buildPartitionIndex(partitions))
+  openedIndexes.set(partitions, partitionIndex)
   const problems = createProblemList(MAX_INDEX_PROBLEMS)
   /** For each partition, the row of its first segment in `numbers`. */
   const firstRows = new Float64Array(partitions.length + 1).fill(first + partitions.length)

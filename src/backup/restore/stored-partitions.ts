@@ -11,6 +11,7 @@ import {
   type PartitionBackup,
   type TopicRestart,
 } from '../format/manifest.ts'
+import { locatePartitions } from '../format/manifest-index.ts'
 import { createLazyArray, numberColumn, PackedRows } from '../format/packed-rows.ts'
 import { compareByPartition, maxOffset, minOffset } from '../offsets.ts'
 import { isMendedBy } from '../read/links.ts'
@@ -237,8 +238,7 @@ export const indexArchivePartitions = <Archive extends RestoreArchive>(
   for (const archive of archives) {
     for (const { topic } of archive.manifest.restarts ?? []) previous.delete(topic)
     const current: typeof previous = new Map()
-    for (const [at, { topic, partition }] of archive.manifest.partitions.entries()) {
-      if (!requested.has(topic)) continue
+    for (const { topic, partition, at } of locatePartitions(archive.manifest.partitions, requested)) {
       const rows = current.get(topic) ?? new Map<number, ArchivePartitionRef<Archive>[]>()
       if (rows.size === 0) current.set(topic, rows)
       const earlier = previous.get(topic)?.get(partition)
@@ -278,7 +278,7 @@ export const findRestartsInChain = (
   let inPrevious = new Set<string>()
   for (const { manifest } of archives) {
     const current = new Set<string>()
-    for (const { topic } of manifest.partitions) if (requested.has(topic)) current.add(topic)
+    for (const { topic } of locatePartitions(manifest.partitions, requested)) current.add(topic)
     for (const topic of current) {
       if (inAnyEarlier.has(topic) && !inPrevious.has(topic))
         restarts.set(topic, { topic, why: `${topic} was deleted and recreated`, archive: manifest.name })

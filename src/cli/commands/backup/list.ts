@@ -137,7 +137,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
         ...(deleted && { deleted: { ...deleted, asOf: formatInstant(deleted.asOf) } }),
       })
     else if (backups.length === 0) terminal.err(`No backups in ${store.location}${deleted === null ? ' yet' : ''}.`)
-    else printLines(terminal, formatBackupList(backups, Date.now(), terminal.columns))
+    else printLines(terminal, formatBackupList(backups, Date.now(), terminal.columns, usable))
 
     const note = (text: Message): void => printWrapped(terminal, advise`note: ${text}`)
     if (usable.length > limit && invocation.options.last === undefined)

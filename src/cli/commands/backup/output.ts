@@ -102,13 +102,17 @@ const createFullBackupNamer = (backups: readonly BackupListRow[]): ((backup: Bac
   }
 }
 
-/** Returns the table of backups. A narrow terminal gets no columns for type and date, because the name has both. */
+/**
+ * Returns the table of `backups`, which are the shown ones of `all`. A narrow terminal gets no columns for type and
+ * date, because the name has both.
+ */
 export const formatBackupList = (
   backups: readonly BackupListRow[],
   now: Instant,
   columns: number,
+  all = backups,
 ): readonly string[] => {
-  const nameFullBackup = createFullBackupNamer(backups)
+  const nameFullBackup = createFullBackupNamer(all)
   const wide = columns >= 110
   const rows = backups.map((backup) => {
     const { name, type, status, date, bytes } = backup

@@ -105,6 +105,11 @@ describe('kdr backup list', () => {
     expect((await kdr(['backup', 'list', '--store', folder])).out).toContain('LOSSY')
   })
 
+  it('names the full backup of a chain although --last leaves it out', async () => {
+    const { out } = await kdr(['backup', 'list', '--last', '1', '--store', folder])
+    expect(out).toMatch(new RegExp(`${INCREMENTAL} +complete .* \\d+ Nov \\d\\d:\\d\\d`))
+  })
+
   it('leaves out unfinished backups and names their files', async () => {
     const files = await unfinished()
     const { code, out, err } = await kdr(['backup', 'list', '--store', folder])

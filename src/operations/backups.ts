@@ -1,6 +1,7 @@
 // Opens the backups that a run reads, and lets them go when it has ended. A run holds a read lease on them, which is a
 // marker in the store that keeps a prune from deleting them. A dry run takes no lease.
 import type { ArchiveKeyring } from '../backup/format/encryption.ts'
+import { doubtIndex } from '../backup/read/catalog-cache.ts'
 import { leaseStore, type ReadLeaseOwner, releaseLeasesOf } from '../backup/read/read-leases.ts'
 import { canDecrypt } from '../backup/read/try-keys.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
@@ -68,13 +69,14 @@ const loadCopyEncrypter = async (access: StoreAccess, keyring: ArchiveKeyring | 
 export const openRecoveryStore = (
   scope: RunScope,
   choose: () => StoreAccess,
-  { create = false, getOwner }: { create?: boolean; getOwner?: ReadLeaseOwner } = {},
+  { create = false, trustsIndex, getOwner }: { create?: boolean; trustsIndex?: true; getOwner?: ReadLeaseOwner } = {},
 ): RecoveryStoreOpener =>
   openOnDemand<RecoveryStore>(scope, async () => {
     const { clock, actor } = scope.ports.localState
     const access = choose()
     const keyring = await access.loadKeyring()
     const store = await access.open(create)
+    if (!trustsIndex) doubtIndex(store)
     return {
       keyring,
       ...(create || scope.dryRun ? { store } : leaseStore(store, clock, getOwner)),

@@ -85,7 +85,7 @@ const MAX_STRING_BYTES = 512 * MIB - 24
  * attempt to fill the memory.
  */
 const BASE_LIMIT_BYTES = 192 * MIB
-const MAX_COMPRESSION_RATIO = 100
+export const MAX_COMPRESSION_RATIO = 100
 
 /**
  * Returns the most bytes that kdr accepts for a manifest with `length` compressed bytes. kdr reads it piece by piece.

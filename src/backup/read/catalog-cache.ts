@@ -34,6 +34,12 @@ export interface SealedHours {
   loading?: Promise<void>
   /** The fingerprint and the manifest files of the index that this process has read or written last. */
   indexed?: { readonly fingerprint: string; readonly files: ReadonlySet<string> }
+  /** The file of the newest index that this process knows. */
+  indexName?: string | undefined
+  /** Whether the next scan must list the whole store. It is false after such a listing. */
+  isDoubted?: boolean
+  /** Set from the moment at which this process finds the store's index wrong, until it has written a new one. */
+  isIndexWrong?: boolean
 }
 
 export interface ShownObjects {
@@ -93,6 +99,14 @@ export const withCatalogCache = <Store extends BackupStoreReader>(store: Store, 
 
 /** Returns the cache of this store, or an empty one if it was opened without. */
 export const getCatalogCache = (store: CatalogedStore): CatalogCache => store.catalog ?? createCatalogCache()
+
+/**
+ * Makes this process list the store's files once, whatever the index says. An index may be old, or be that of another
+ * store, and nothing shows that it lacks the end of a chain.
+ */
+export const doubtIndex = (store: BackupStoreReader): void => {
+  getCatalogCache(store).sealed.isDoubted ??= true
+}
 
 /** Removes the backups from the cache that are no longer in the store, or that are hidden now. */
 export const forgetDeleted = (cache: CatalogCache, shown: readonly StoredObject[]): void => {

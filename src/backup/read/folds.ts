@@ -72,6 +72,16 @@ const MIN_SKIPPED_OBJECTS = 1000
 export const areWorthSkipping = (hours: Iterable<SealedHour>): boolean =>
   sumBy(hours, ({ count }) => count) >= MIN_SKIPPED_OBJECTS
 
+export const findLastHour = (hours: Iterable<string>): string => [...hours].sort().at(-1) ?? ''
+
+/** Lists the hours about which two listings disagree, up to the last one that `claimed` has sealed. */
+export const listDifferingHours = (claimed: readonly SealedHour[], found: readonly SealedHour[]): readonly string[] => {
+  const last = findLastHour(claimed.map(({ hour }) => hour))
+  return [...Map.groupBy([...claimed, ...found], ({ hour }) => hour)].flatMap(([hour, [one, other]]) =>
+    hour <= last && one?.digest !== other?.digest ? hour : [],
+  )
+}
+
 export const mayHideBackup = ({ hour, folds, hidesReplaced }: SealedHour, name: string): boolean =>
   name.startsWith(hour) && (hidesReplaced || folds.some((fold) => fold.parent.name < name && name < fold.name))
 

@@ -14,7 +14,9 @@ import {
   type BackupPin,
   digestObjects,
   findHourOfName,
+  findLastHour,
   hasHiddenBackups,
+  listDifferingHours,
   listHoursAround,
   type SealedHour,
   sealHour,
@@ -42,8 +44,6 @@ export interface ListingRules {
 export const readBackupPins = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly BackupPin[]> =>
   (await readAllNotes(store, signal).catch(onCode([], 'store-denied', 'object-archived'))).flatMap(listNotedBackups)
 
-const findLastHour = ({ hours }: SealedHours): string => [...hours.keys()].sort().at(-1) ?? ''
-
 /** One listing of a store. It also brings the cache's sealed hours up to date, which other listings may do meanwhile. */
 class HourSealer {
   readonly #store: BackupStoreReader
@@ -53,6 +53,8 @@ class HourSealer {
   readonly #signal: AbortSignal
   /** The sealed hours of this listing. */
   #hours = new Map<string, SealedHour>()
+  /** The sealed hours that were known before this listing. */
+  #former: readonly SealedHour[] = []
   /** Set if this listing jumps over the hours up to `last`. It must list the `stale` ones one by one. */
   #jump: { readonly last: string; readonly stale: Set<string> } | undefined
   #pins: Promise<ReadonlyMap<string, readonly { readonly pin: BackupPin }[]>> | undefined
@@ -113,10 +115,11 @@ class HourSealer {
       throw error
     })
     const age = Math.abs((this.#cache.clock?.now() ?? Number.POSITIVE_INFINITY) - sealed.listedAt)
-    const isRecent = sealed.listedAt > 0 && age < (this.#rules.maxAge ?? MAX_LISTING_AGE_MS)
-    if (!isRecent || !areWorthSkipping(sealed.hours.values())) return
+    const { maxAge = sealed.isDoubted ? 0 : MAX_LISTING_AGE_MS } = this.#rules
+    this.#former = [...sealed.hours.values()]
+    if (sealed.listedAt === 0 || age >= maxAge || !areWorthSkipping(this.#former)) return
     this.#hours = new Map(sealed.hours)
-    this.#jump = { last: findLastHour(sealed), stale: new Set(sealed.stale.keys()) }
+    this.#jump = { last: findLastHour(sealed.hours.keys()), stale: new Set(sealed.stale.keys()) }
   }
 
   /** Yields the objects at the top of the store. Its first ones show whether it is large enough for a jump. */
@@ -191,6 +194,8 @@ class HourSealer {
     if (this.#jump === undefined) {
       this.#sealed.hours = new Map(this.#hours)
       this.#sealed.listedAt = began ?? 0
+      this.#sealed.isDoubted = false
+      this.#sealed.isIndexWrong ||= listDifferingHours(this.#former, [...this.#hours.values()]).length > 0
     } else {
       const { last, stale } = this.#jump
       for (const hour of this.#listHoursOfDeletedChains(others)) stale.add(hour)
@@ -229,16 +234,17 @@ export const noteChangedObjects = (cache: CatalogCache, names: readonly string[]
   }
 }
 
-/** Lists all objects of an old hour, once for each seal. If they are not those of the seal, the hour becomes stale. */
+/** Lists all objects of an old hour, once for each seal. If they are not those of the seal, no seal is trusted. */
 const listWholeHour = async (store: BackupStoreReader, hour: string, cache: CatalogCache, signal: AbortSignal) => {
   const { unfolded, sealed } = cache
   const known = unfolded.get(hour)?.objects
   const objects = known ?? (await listStoredObjects(store, hour, signal))
   unfolded.set(hour, { objects, isUsed: true })
-  const hasChanged =
-    known === undefined && digestObjects(objects) !== (sealed.hours.get(hour)?.digest ?? digestObjects([]))
-  if (hasChanged) markHourStale(cache, hour)
-  return { objects, hasChanged }
+  if (known === undefined && digestObjects(objects) !== (sealed.hours.get(hour)?.digest ?? digestObjects([]))) {
+    markHourStale(cache, hour)
+    sealed.isDoubted = true
+  }
+  return objects
 }
 
 /** Lists all objects of these sealed hours. Throws the store's errors. */
@@ -247,10 +253,8 @@ export const listWholeHours = async (
   hours: readonly string[],
   cache: CatalogCache,
   signal: AbortSignal,
-): Promise<readonly StoredObject[]> => {
-  const lists = await mapConcurrently(hours, PARALLEL_HOURS, (hour) => listWholeHour(store, hour, cache, signal))
-  return lists.flatMap(({ objects }) => objects)
-}
+): Promise<readonly StoredObject[]> =>
+  (await mapConcurrently(hours, PARALLEL_HOURS, (hour) => listWholeHour(store, hour, cache, signal))).flat()
 
 /** Lists the top of the store with all files of the backups of these names. Throws the store's errors. */
 export const listObjectsAround = async (store: BackupStoreReader, names: readonly string[], signal: AbortSignal) => {
@@ -261,8 +265,8 @@ export const listObjectsAround = async (store: BackupStoreReader, names: readonl
 }
 
 /**
- * Lists the hours of these names, if scans jump over them. Returns true if one has changed, which the next scan then
- * shows. Throws the store's errors.
+ * Lists the hours of these names, if scans jump over them. Returns true if any hour has been found changed. The next
+ * scan then lists the whole store. Throws the store's errors.
  */
 export const hasChangedHour = async (
   store: BackupStoreReader,
@@ -273,10 +277,10 @@ export const hasChangedHour = async (
   const { clock, listShown, sealed } = cache
   // Without a clock no scan jumps, and a reader with a shared listing has accepted its age.
   if (clock === null || listShown !== undefined || !areWorthSkipping(sealed.hours.values())) return false
-  const last = findLastHour(sealed)
+  const last = findLastHour(sealed.hours.keys())
   const hours = unique(compact(names.map(findHourOfName))).filter((hour) => hour <= last)
-  const lists = await mapConcurrently(hours, PARALLEL_HOURS, (hour) => listWholeHour(store, hour, cache, signal))
-  return lists.some(({ hasChanged }) => hasChanged)
+  await listWholeHours(store, hours, cache, signal)
+  return sealed.isDoubted === true
 }
 
 /** Lists the whole store, so that the following scans show every missing archive. Throws the store's errors. */

@@ -9,9 +9,10 @@ import { onCode } from '../../errors.ts'
 import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { type Instant, MIB } from '../../units.ts'
 import { backupManifestSchema, toManifestFileName } from '../format/backup-manifest.ts'
+import { decodeJsonText, MAX_COMPRESSION_RATIO } from '../format/json.ts'
 import { putIfAbsent, readWholeObject, removeIfPermitted } from '../small-objects.ts'
 import type { CatalogCache, SealedHours, ShownObjects } from './catalog-cache.ts'
-import { areWorthSkipping, hasHiddenBackups, type SealedHour } from './folds.ts'
+import { areWorthSkipping, findLastHour, hasHiddenBackups, listDifferingHours, type SealedHour } from './folds.ts'
 
 const INDEX_FOLDER = 'index/'
 const INDEX_FORMAT = 'kdr/store-index/1'
@@ -72,18 +73,33 @@ const listIndexes = async (store: BackupStoreReader, signal: AbortSignal): Promi
 const summarizeHours = (hours: readonly SealedHour[], listedAt: Instant): string =>
   JSON.stringify([areWorthSkipping(hours) && listedAt, ...hours.map(({ digest, pins }) => [digest, pins]).sort()])
 
-/** Returns the newest index, or null if there is no valid one. The checksum of gzip shows any damage. */
-const readStoreIndex = async (store: BackupStoreReader, signal: AbortSignal) => {
-  const [newest] = await listIndexes(store, signal)
-  if (newest === undefined || newest.bytes > MAX_INDEX_BYTES) return null
-  const packed = await readWholeObject(store, newest, signal)
-  const text = await promisify(gunzip)(packed, { maxOutputLength: MAX_INDEX_BYTES }).catch(
-    onCode(null, 'Z_DATA_ERROR', 'Z_BUF_ERROR', 'ERR_BUFFER_TOO_LARGE'),
-  )
-  const { success, output } = v.safeParse(v.pipe(v.string(), v.parseJson(), indexSchema), text?.toString())
+/** Returns null for anything but an index, and before it can fill the memory. The checksum of gzip shows any damage. */
+const parseStoreIndex = async (packed: Buffer) => {
+  const maxOutputLength = Math.min(MAX_INDEX_BYTES, 1 + packed.length * MAX_COMPRESSION_RATIO)
+  const text = await promisify(gunzip)(packed, { maxOutputLength })
+    .then(decodeJsonText)
+    .catch(() => null)
+  const { success, output } = v.safeParse(v.pipe(v.string(), v.parseJson(), indexSchema), text, { abortEarly: true })
   const isOwnFile = ({ object, content }: v.InferOutput<typeof indexSchema>['manifestFiles'][number]) =>
     object.name === toManifestFileName(content.name)
   return success && output.manifestFiles.every(isOwnFile) ? output : null
+}
+
+const onUnreadableIndex = onCode(null, 'store-denied', 'no-such-object', 'object-archived')
+
+/** Reads the newest index. Returns null if kdr may not, or if it is invalid. */
+const readStoreIndex = async (
+  store: BackupStoreReader,
+  newest: StoredObject,
+  sealed: SealedHours,
+  signal: AbortSignal,
+) => {
+  sealed.indexName = newest.name
+  const packed =
+    newest.bytes > MAX_INDEX_BYTES ? Buffer.of() : await readWholeObject(store, newest, signal).catch(onUnreadableIndex)
+  const index = packed && (await parseStoreIndex(packed))
+  sealed.isIndexWrong ||= packed !== null && index === null
+  return index
 }
 
 /** Fills the cache from the store's index, if it has one. Throws the store's errors. */
@@ -93,10 +109,9 @@ export const loadStoreIndex = async (
   sealed: SealedHours,
   signal: AbortSignal,
 ): Promise<void> => {
-  const index = await readStoreIndex(store, signal).catch(
-    onCode(null, 'store-denied', 'no-such-object', 'object-archived'),
-  )
-  if (index === null) return
+  const [newest] = (await listIndexes(store, signal).catch(onUnreadableIndex)) ?? []
+  const index = newest && (await readStoreIndex(store, newest, sealed, signal))
+  if (!index) return
   for (const file of index.manifestFiles) manifestFiles.set(file.object.name, file)
   sealed.hours = new Map(index.hours.map((hour) => [hour.hour, hour]))
   sealed.listedAt = index.listedAt
@@ -123,11 +138,25 @@ export const writeStoreIndex = async (
   const maxLacking = Math.max(MAX_UNINDEXED_BACKUPS, MAX_UNINDEXED_SHARE * manifestFiles.length)
   if (fingerprint === sealed.indexed?.fingerprint && lacking.length < maxLacking) return
 
-  const earlier = (await listIndexes(store, signal)).map(({ name }) => name)
-  const number = Number(INDEX_NAME_PATTERN.exec(earlier[0] ?? '')?.[1] ?? FIRST_INDEX_NUMBER + 1) - 1
+  const earlier = await listIndexes(store, signal)
+  const [newest] = earlier
+  // Another process may have found an archive missing. Its index stays until this one has listed those hours too.
+  const other = newest && newest.name !== sealed.indexName && (await readStoreIndex(store, newest, sealed, signal))
+  for (const hour of other ? listDifferingHours(other.hours, hours) : []) sealed.stale.set(hour, Symbol())
+  const last = findLastHour(hours.map(({ hour }) => hour))
+  if (sealed.stale.keys().some((hour) => hour <= last)) return
+
+  const number = Number(INDEX_NAME_PATTERN.exec(newest?.name ?? '')?.[1] ?? FIRST_INDEX_NUMBER + 1) - 1
+  const name = `${INDEX_FOLDER}${String(number).padStart(10, '0')}.json.gz`
   const packed = await promisify(gzip)(JSON.stringify({ schema: INDEX_FORMAT, listedAt, hours, manifestFiles }))
-  if (!(await putIfAbsent(store, `${INDEX_FOLDER}${String(number).padStart(10, '0')}.json.gz`, packed, signal))) return
+  if (!(await putIfAbsent(store, name, packed, signal))) return
+  sealed.indexName = name
+  sealed.isIndexWrong = false
   sealed.indexed = { fingerprint, files: new Set(manifestFiles.map(({ object }) => object.name)) }
   // A reader may just have listed the last index, so that one stays.
-  await removeIfPermitted(store, earlier.slice(1), signal)
+  await removeIfPermitted(
+    store,
+    earlier.slice(1).map((one) => one.name),
+    signal,
+  )
 }

@@ -3,6 +3,7 @@
 import fs from 'node:fs'
 import { join } from 'node:path'
 import { serializeSchemaManifest } from '../../backup/format/schema-manifest.ts'
+import { doubtIndex } from '../../backup/read/catalog-cache.ts'
 import { readBackupSchemas } from '../../backup/read/saved-schemas.ts'
 import type { OpenedStore } from '../../backup/recover/incarnations.ts'
 import { resolveStateDir } from '../../config/load.ts'
@@ -19,7 +20,10 @@ import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } fr
 
 const withKeys = async <T>(chosen: ChosenStore, use: (opened: OpenedStore) => Promise<T>): Promise<T> => {
   const keyring = await loadDecryptionKeys(chosen)
-  return withStore(chosen, (store) => use({ store, keyring }))
+  return withStore(chosen, (store) => {
+    doubtIndex(store)
+    return use({ store, keyring })
+  })
 }
 
 /** Finds the newest backup that has schemas which the registry lacks, or else the cluster's newest one. */

@@ -31,7 +31,7 @@ import { KdrError, onCode, usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import type { StoreAccess } from '../../operations/ports.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
-import { minutes } from '../../units.ts'
+import { minutes, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { registerPublicNames } from '../terminal.ts'
 import { buildConfigRequest, findConfiguredClusterName, getLabsFolder, hasClusterFlags } from './cluster-names.ts'
@@ -42,6 +42,8 @@ export interface ChosenStore {
   readonly settings: BackupSettings
   /** How to wait for a bucket that stops answering. If omitted, kdr does not wait. */
   readonly outage?: OutageOptions
+  /** Whether kdr replaces an index that it has found wrong. A dry run and a check leave the store as it is. */
+  readonly renewsIndex?: boolean
   /** Reads the encryption keys. Call it only when a backup has to be encrypted or decrypted. */
   secrets(): BackupSecrets
 }
@@ -90,6 +92,8 @@ const noStoreError = (path: string | null): KdrError =>
     'no-store',
   )
 
+const isDryRun = ({ options }: Invocation): boolean => 'dryRun' in options && options.dryRun === true
+
 const buildOutageOptions = (invocation: Invocation, where: string, settings: BackupSettings): OutageOptions =>
   omitUndefined({
     timeout: settings.retryTimeout,
@@ -103,7 +107,10 @@ const buildOutageOptions = (invocation: Invocation, where: string, settings: Bac
  * Returns the same store, but failing at once if the bucket does not answer. Checks use this to report "unknown"
  * quickly.
  */
-export const withoutOutageWait = ({ outage: _, ...chosen }: ChosenStore): ChosenStore => chosen
+export const withoutOutageWait = ({ outage: _, ...chosen }: ChosenStore): ChosenStore => ({
+  ...chosen,
+  renewsIndex: false,
+})
 
 /**
  * Chooses the store by --store, else by the path in the command's argument `backup`, else by the configuration. Throws
@@ -129,6 +136,7 @@ export const chooseBackupStore = (invocation: Invocation, backup?: string): Chos
     where: addTimeToLocation(where, invocation.options.storeAsOf),
     settings,
     outage: buildOutageOptions(invocation, where, settings),
+    renewsIndex: !isDryRun(invocation),
     secrets: () => readBackupSecrets(config, cluster, request),
   }
 }
@@ -188,6 +196,7 @@ export const chooseStoreByLocation = (invocation: Invocation, where: string): Ch
     where,
     settings,
     outage: buildOutageOptions(invocation, where, settings),
+    renewsIndex: !isDryRun(invocation),
     secrets: () => readBackupSecrets(config, cluster, request),
   }
 }
@@ -210,7 +219,7 @@ const toS3Options = ({
 })
 
 const openStoreAdapter = async (
-  { where, settings, outage }: Pick<ChosenStore, 'where' | 'outage'> & { readonly settings: BucketSettings },
+  { where, settings, outage }: Omit<ChosenStore, 'settings' | 'secrets'> & { readonly settings: BucketSettings },
   { forRuns = false, ...how }: { readonly create: boolean; readonly isInStore?: boolean; readonly forRuns?: boolean },
 ): Promise<BackupStore> => {
   const address = parseBucketLocation(where)
@@ -239,6 +248,8 @@ const openStoreAdapter = async (
   }
 }
 
+const INDEX_RENEWAL_TIMEOUT_MS = seconds(10)
+
 /** The catalog of each store that this process has opened. */
 const catalogs = new Map<string, CatalogCache>()
 
@@ -254,7 +265,15 @@ export const openBackupStore: typeof openStoreAdapter = async (chosen, how) => {
   const key = JSON.stringify([store.location, chosen.settings.s3, chosen.settings.gcs, chosen.settings.azure])
   const catalog = catalogs.get(key) ?? createCatalogCache(systemClock)
   catalogs.set(key, catalog)
-  return withCatalogCache(store, catalog)
+  const close = async () => {
+    if (chosen.renewsIndex && catalog.sealed.isIndexWrong && !chosen.outage?.interrupt?.aborted) {
+      const { updateStoreIndex } = await import('../../backup/read/catalog.ts')
+      await updateStoreIndex(opened, [], systemClock.deadline(INDEX_RENEWAL_TIMEOUT_MS)).catch(() => {})
+    }
+    return store.close()
+  }
+  const opened = withCatalogCache({ ...store, close }, catalog)
+  return opened
 }
 
 const DELETED_BACKUPS_TIMEOUT_MS = minutes(1)

@@ -146,7 +146,10 @@ export const openMove = async (scope: RunScope, plan: Omit<MoveRunPlan, 'kind'>)
   const openToRead = openRecoveryStore(scope, chooseStranded)
   const openToCreate = openRecoveryStore(scope, chooseStranded, { create: true })
   const opened: PairStores = {
-    openBackups: store === null ? null : openRecoveryStore(scope, () => stores.at(store).withoutOutageWait()),
+    openBackups:
+      store === null
+        ? null
+        : openRecoveryStore(scope, () => stores.at(store).withoutOutageWait(), { trustsIndex: true }),
     openStranded: (create) => (create ? openToCreate() : openToRead()),
   }
 

@@ -1,5 +1,6 @@
 // Finds the topics for `kdr recover topic --deleted-since`. The options of the run get their names, so that a resume
 // works on the same ones.
+import { doubtIndex } from '../../backup/read/catalog-cache.ts'
 import { describeLeftOutTopics, findDeletedTopics } from '../../backup/resets/deleted-topics.ts'
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
@@ -27,7 +28,10 @@ export const nameDeletedTopics = async (
     })
 
   const search = { present: { clusterId, topics: partitions.topics }, since, now: clock.now() }
-  const deleted = await stores.at(options.store).use((store) => findDeletedTopics(store, search, signal))
+  const deleted = await stores.at(options.store).use((store) => {
+    doubtIndex(store)
+    return findDeletedTopics(store, search, signal)
+  })
   const names = deleted.flatMap(({ name, leftOut }) => (leftOut === null ? [name] : []))
   const leftOut = describeLeftOutTopics(deleted)
   if (names.length === 0) {

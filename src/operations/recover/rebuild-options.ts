@@ -11,6 +11,7 @@ import { withRebuildOmissions } from '../../backup/choose/omissions.ts'
 import { chooseRebuildBackup, UnusableBackupError } from '../../backup/choose/rebuild.ts'
 import { withSources } from '../../backup/choose/sources.ts'
 import { findMetadataEntry, METADATA_ENTRY_PATHS } from '../../backup/format/layout.ts'
+import { doubtIndex } from '../../backup/read/catalog-cache.ts'
 import { openBackupChain } from '../../backup/read/chain.ts'
 import { openRemainingChain } from '../../backup/read/chain-gaps.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../backup/read/deleted-backups.ts'
@@ -65,6 +66,7 @@ const pinBackup = async (
   const choices = withRestoreStore(ports, chosen, restore)
   const { signal } = ports.interrupt
   return chosen.use(async (store) => {
+    doubtIndex(store)
     const name =
       given === undefined || basename(given) === 'latest' ? null : await resolveBackupName(store, given, signal)
     const criteria = await buildBackupCriteria(ports, world, chosen, { name, toTime: restore.toTime, lost })

@@ -6,6 +6,7 @@ import { describePassedOver } from '../../backup/choose/passed-over.ts'
 import { withSources } from '../../backup/choose/sources.ts'
 import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
 import { describeKnownDamage, findBackup } from '../../backup/read/catalog.ts'
+import { doubtIndex } from '../../backup/read/catalog-cache.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import { usageError } from '../../errors.ts'
@@ -74,6 +75,7 @@ export const chooseRestoreOptions = async (
   }
 
   return chosen.use(async (store) => {
+    if (isCoordinator) doubtIndex(store)
     const takesLatest = toBackupName(backup) === 'latest'
     const latest =
       takesLatest && isCoordinator ? await chooseLatest(store, { ...choices, identify, what }, signal) : null

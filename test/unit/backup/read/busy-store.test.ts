@@ -1,7 +1,11 @@
 // A store with hours of real backups that nothing has merged, in memory. Each reader must find there what a listing of
 // every backup shows, at a cost that does not depend on the store's age.
-import { gunzipSync } from 'node:zlib'
-import { beforeAll, describe, expect, it, vi } from 'vitest'
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { gunzipSync, gzipSync } from 'node:zlib'
+import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
+import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
+import { systemClock } from '../../../../src/adapters/system/clock.ts'
 import { chooseLatest } from '../../../../src/backup/choose/latest.ts'
 import { listReplacedArchives } from '../../../../src/backup/merge/replaced-archives.ts'
 import { planStorePrune } from '../../../../src/backup/prune/plan-store.ts'
@@ -24,9 +28,13 @@ import { openChainEnd } from '../../../../src/backup/resets/shrunken-logs.ts'
 import { toVerificationFileName } from '../../../../src/backup/verify/results.ts'
 import { extendChainLock } from '../../../../src/backup/write/chain-lock.ts'
 import { sumBy } from '../../../../src/collections.ts'
+import { openRecoveryStore } from '../../../../src/operations/backups.ts'
+import type { OperationPorts, StoreAccess } from '../../../../src/operations/ports.ts'
+import { withRunScope } from '../../../../src/operations/run.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
 import { days, hours, minutes, parseInstant, seconds } from '../../../../src/units.ts'
 import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
+import { createKdrRunner } from '../../../helpers/kdr.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { ProtectProcess } from '../../../helpers/protect-process.ts'
 import { appendBatch, NO_JOURNAL } from '../../../helpers/protected-store.ts'
@@ -195,6 +203,80 @@ describe('the index', () => {
     await index()
     kdr.store.objects.delete(`${getName(260)}.tar.gz`)
     expect((await chooseLatest(open(), { identify: async () => null }, NO_ABORT)).backup.name).toBe(getName(259))
+  })
+
+  it('hides no backup from a recovery, although it comes from a store that lacks the end of the chain', async () => {
+    const { kdr, index, open, scan } = copyStore()
+    // No later backup points into the first hour, because the next ones are gone from both stores.
+    const increments = [...kdr.store.objects].filter(([name]) => getName(80) < name && name < getName(105))
+    for (const [name] of increments) kdr.store.objects.delete(name)
+    await index()
+    for (const [name, content] of increments) if (name < getName(85)) kdr.store.objects.set(name, content)
+    expect((await scan()).backups.map(({ name }) => name)).not.toContain(getName(84))
+
+    const access = { open: async () => open(), loadKeyring: async () => null } as StoreAccess
+    const ports = { localState: { clock: kdr.clock } } as OperationPorts
+    const { backups } = await withRunScope(ports, { dryRun: true }, async (scope) =>
+      scanBackupStore((await openRecoveryStore(scope, () => access)()).store, NO_ABORT),
+    )
+    expect(backups.map(({ name }) => name)).toContain(getName(84))
+  })
+
+  it('is ignored altogether once one of its hours has changed', async () => {
+    const { kdr, index, open } = copyStore()
+    await index()
+    for (const at of [160, 360]) kdr.store.objects.delete(`${getName(at)}.tar.gz`)
+    const { damaged } = await scanStoreFor(open(), { around: [getName(360)] }, NO_ABORT)
+    expect(damaged).toMatchObject([{ name: getName(160) }, { name: getName(360) }])
+  })
+
+  it('is renewed by the command that finds it wrong, so that kdr backup list shows the broken chain', async () => {
+    const kdr = createKdrRunner()
+    onTestFinished(kdr.remove)
+    const path = join(kdr.home, 'store')
+    for (const [name, content] of writer.store.objects) {
+      mkdirSync(dirname(join(path, name)), { recursive: true })
+      writeFileSync(join(path, name), content)
+    }
+    const store = withCatalogCache(openDirectoryStore({ path }), createCatalogCache(systemClock))
+    await scanBackupStore(store, NO_ABORT)
+    await updateStoreIndex(store, [], NO_ABORT)
+    const run = async (...args: string[]) => (await kdr(['backup', ...args, '--store', path])).out
+    const countIndexes = () => readdirSync(join(path, 'index')).length
+
+    await run('show', 'latest')
+    expect(countIndexes()).toBe(1)
+    rmSync(join(path, `${getName(260)}.tar.gz`))
+    expect(await run('show', 'latest')).toContain(`${getName(259)}: incremental, complete`)
+    expect(countIndexes()).toBe(2)
+    expect(await run('list', '--last', '1')).toMatch(new RegExp(`${getName(-1)} +INCOMPLETE`))
+  }, 120_000)
+
+  it('is not replaced by a process that has not yet seen the missing archive', async () => {
+    const { kdr, index, open, scan } = copyStore()
+    await index()
+    const [unaware, finder] = [open(), open()]
+    await scanBackupStore(unaware, NO_ABORT)
+    kdr.store.objects.delete(`${getName(260)}.tar.gz`)
+    await scanStoreFor(finder, { around: [getName(260)] }, NO_ABORT)
+    await updateStoreIndex(finder, [], NO_ABORT)
+    for (let round = 0; round < 25; round += 1) {
+      await kdr.backUpByHand(Object.assign(new FakeCluster(), { clusterId: 'other' }), 'full')
+      kdr.now += seconds(2)
+      await updateStoreIndex(unaware, [], NO_ABORT)
+    }
+    expect((await scan()).damaged).toMatchObject([{ name: getName(260) }])
+  })
+
+  it('is ignored if it unpacks to more than 100 times its size', async () => {
+    const { kdr, index, open, listIndexes } = copyStore()
+    await index()
+    const [file = ''] = listIndexes()
+    const content = JSON.parse(String(gunzipSync(kdr.store.objects.get(file) as Buffer)))
+    kdr.store.objects.set(file, gzipSync(JSON.stringify({ ...content, padding: 'x'.repeat(20_000_000) })))
+    const store = open()
+    expect(countArchives((await scanBackupStore(store, NO_ABORT)).backups)).toBe(BACKUPS)
+    expect(getCatalogCache(store).sealed).toSatisfy(({ indexed, isIndexWrong }) => isIndexWrong && !indexed)
   })
 
   it('does not keep archives unusable that have been thawed', async () => {

@@ -1,7 +1,9 @@
 // Finds the last state of a cluster before a loss, from its saved surveys. Restored topics have new ids, so a survey
 // from after the loss has none of the old ids. Topics may be lost at different times, so kdr searches for each one.
+
 import { iterateSavedPartitions, type SavedPartition, type SavedSurvey } from '../model/saved-survey.ts'
 import { type Instant, plural } from '../units.ts'
+import { findLastPassing } from './history/search.ts'
 import type { SavedSurveyFile } from './saved-surveys.ts'
 
 export interface LostTopicIdentity {
@@ -38,59 +40,44 @@ const createTopicIdCache = ({ surveys, read }: SavedSurveyHistory): TopicIdReade
 }
 
 /**
- * Returns the index of the newest survey that has the topic, or -1. The topic existed at `seenAt`, so the surveys after
- * that time have it up to its deletion and lack it afterwards, and a binary search finds the last one. If the topic was
- * deleted before any of these was taken, the last survey before `seenAt` may still have it.
+ * Returns the index of the newest survey from `from` on and before `to` that has the topic, or -1. The surveys have it
+ * up to its deletion, and lack it afterwards.
  */
-const findLastSurveyWithTopic = async (
-  { surveys }: SavedSurveyHistory,
-  { id, seenAt }: LostTopicIdentity,
-  idsAt: TopicIdReader,
-): Promise<number> => {
-  /**
-   * Searches backwards from the index `at` to `from` for a survey of this cluster. Returns its index and whether it has
-   * the topic, or null if there is none.
-   */
-  const findOwnSurvey = async (
-    at: number,
-    from: number,
-  ): Promise<{ readonly at: number; readonly has: boolean } | null> => {
+const findLastSurveyWithTopic = async (id: string, from: number, to: number, idsAt: TopicIdReader): Promise<number> => {
+  /** Returns the index of the last survey of this cluster up to `at`, if that has the topic, and otherwise -1. */
+  const findSighting = async (at: number): Promise<number> => {
     for (let index = at; index >= from; index -= 1) {
       const ids = await idsAt(index)
-      if (ids !== null) return { at: index, has: ids.has(id) }
+      if (ids !== null) return ids.has(id) ? index : -1
     }
-    return null
+    return -1
   }
-
-  // The surveys are in order, so this count is the index of the first one from `seenAt` on.
-  const firstAfterSeen = surveys.filter(({ takenAt }) => takenAt < seenAt).length
-  let [first, last, found] = [firstAfterSeen, surveys.length - 1, -1]
-  while (first <= last) {
-    const middle = Math.floor((first + last) / 2)
-    const nearest = await findOwnSurvey(middle, first)
-    if (nearest?.has === false) last = nearest.at - 1
-    else first = middle + 1
-    if (nearest?.has === true) found = nearest.at
-  }
-  if (found >= 0) return found
-
-  const before = await findOwnSurvey(firstAfterSeen - 1, 0)
-  return before?.has === true ? before.at : -1
+  // Up to the first survey of this cluster, none shows the topic gone.
+  let first = from
+  while (first < to && (await idsAt(first)) === null) first += 1
+  if (first === to || (await findSighting(first)) < 0) return -1
+  const last = await findLastPassing(to - first, async (at) => (await findSighting(first + at)) >= 0)
+  return findSighting(first + last)
 }
 
+/** The surveys are in order, so this count is the index of the first one from this time on. */
+const countSurveysBefore = ({ surveys }: SavedSurveyHistory, time: Instant): number =>
+  surveys.filter(({ takenAt }) => takenAt < time).length
+
 /**
- * Returns a function that says when the surveys last had a lost topic, and when they first lacked it. A time is
- * undefined if no survey shows it.
+ * Returns a function that narrows down when a topic was deleted: after it was last seen, and before `goneBy`. That is
+ * null, in the result too, if nothing shows the topic gone.
  */
 export const createDeletionDater = (history: SavedSurveyHistory) => {
   const { surveys } = history
   const idsAt = createTopicIdCache(history)
-  return async (topic: LostTopicIdentity) => {
-    const after = surveys[await findLastSurveyWithTopic(history, topic, idsAt)]?.takenAt
-    const lastSeenAt = Math.max(after ?? 0, topic.seenAt)
-    for (const [at, { takenAt }] of surveys.entries())
-      if (takenAt > lastSeenAt && (await idsAt(at))?.has(topic.id) === false) return { after, before: takenAt }
-    return { after, before: undefined }
+  return async ({ id, seenAt }: LostTopicIdentity, goneBy: Instant | null) => {
+    const [from, to] = [countSurveysBefore(history, seenAt + 1), countSurveysBefore(history, goneBy ?? Infinity)]
+    const last = await findLastSurveyWithTopic(id, from, to, idsAt)
+    const after = surveys[last]?.takenAt ?? seenAt
+    for (let at = Math.max(from, last + 1); at < to; at += 1)
+      if ((await idsAt(at))?.has(id) === false) return { after, before: surveys[at]?.takenAt ?? goneBy }
+    return { after, before: goneBy }
   }
 }
 
@@ -156,7 +143,14 @@ export const findLastSurveyBeforeLoss = async (
   const idsAt = createTopicIdCache(history)
   const idsBySurvey = new Map<number, Set<string>>()
   for (const topic of lost) {
-    const at = await findLastSurveyWithTopic(history, topic, idsAt)
+    // If the topic was deleted before the next survey, the last one before `seenAt` may still have it.
+    const next = countSurveysBefore(history, topic.seenAt)
+    let at = await findLastSurveyWithTopic(topic.id, next, surveys.length, idsAt)
+    for (let earlier = next - 1; at < 0 && earlier >= 0; earlier -= 1) {
+      const ids = await idsAt(earlier)
+      if (ids?.has(topic.id) === false) break
+      if (ids !== null) at = earlier
+    }
     if (at >= 0) idsBySurvey.set(at, (idsBySurvey.get(at) ?? new Set()).add(topic.id))
   }
 

@@ -4,8 +4,6 @@
 interface ScenarioFlagRow {
   /** The flag, as the command declares it. */
   readonly flag: string
-  /** Set if advice to run the operator's command again leaves it out. */
-  readonly isNotRepeated?: true
   /** Set for the flags that together choose what comes back. Advice that names one of them replaces them all. */
   readonly choosesSource?: true
   /** The flags that a recovery of topics or offsets refuses beside this one, each with the difference between the two. */
@@ -31,7 +29,7 @@ export const SCENARIO_FLAGS = {
   },
   backup: { flag: '--backup <name>', choosesSource: true, contradicts: { toTime: null } },
   toTime: { flag: '--to-time <time>', choosesSource: true },
-  deletedSince: { flag: '--deleted-since <time>', isNotRepeated: true },
+  deletedSince: { flag: '--deleted-since <time>' },
   fromRun: { flag: '--from-run <run>', choosesSource: true, contradicts: { toTime: null, backup: null } },
   retainedOnly: { flag: '--retained-only' },
   restorePurged: {

@@ -26,7 +26,7 @@ const CHOICE_SWITCHES = [
 ]
 const CHOICES = [
   ...[...CHOICE_SWITCHES, ...listRestoreFlags(), '--stall-timeout', '--shard-timeout', '--topics'],
-  ...listScenarioWords(({ isNotRepeated }) => !isNotRepeated),
+  ...listScenarioWords(() => true),
 ]
 const SWITCHES = [
   ...CHOICE_SWITCHES,

@@ -100,7 +100,7 @@ const findTopicsLeftOut = ({ scenario, options, finished }: RunState, { lines }:
   const { notRecovered = [] } = report.target as Partial<TopicsReport>
   const { data } = decodeJournalValue(options) as RecoveryOptions
   if (data === undefined || notRecovered.length === 0) return null
-  const { topics: _, deletedSince: __, ...choices } = data
+  const { topics: _, ...choices } = data
   return { ...choices, ...toTopicNames(notRecovered.map(({ topic }) => topic)) }
 }
 

@@ -56,7 +56,7 @@ it.each([
 it('reads which deleted topics the operator has given up', async () => {
   const search = { present: { clusterId: CLUSTER_ID, topics: [] }, since: 0, now: Date.parse('2027-01-06T06:00:00Z') }
   const deleted = await findDeletedTopics(openStore('given-up'), search, NO_ABORT)
-  expect(Object.fromEntries(deleted.map(({ name, isAccepted }) => [name, isAccepted]))).toEqual({
+  expect(Object.fromEntries(deleted.map(({ name, isSettled }) => [name, isSettled]))).toEqual({
     orders: false,
     payments: true,
     people: true,

@@ -10,8 +10,8 @@ import { listSettlingNotes, readAllNotes, selectClusterNotes } from '../resets/n
 import {
   type EarlierState,
   findStateBeforeReset,
-  isFileError,
   readBackupState,
+  skipDamagedFile,
   toBackupFiles,
 } from '../resets/states.ts'
 
@@ -32,9 +32,7 @@ export const findBackupAfterReset = async (
 ): Promise<BackupAfterReset | null> => {
   if (listing.backups.length === 1) return null
   // The command that reads this backup reports its damage.
-  const state = await readBackupState(store, newest.name, signal).catch((error: unknown) =>
-    isFileError(error) ? null : Promise.reject(error),
-  )
+  const state = await readBackupState(store, newest.name, signal).catch(skipDamagedFile)
   if (state === null) return null
   const allNotes = await readAllNotes(store, signal).catch(onCode([], 'store-denied'))
   const notes = selectClusterNotes(allNotes, state)

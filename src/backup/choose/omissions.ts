@@ -9,10 +9,15 @@ import { compact, joinTruncated, omitUndefined, sumBy } from '../../collections.
 import { KdrError, onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext } from '../../model/advice.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { decodeGap } from '../format/stored-reasons.ts'
+import { listLives, type TopicLife } from '../history/lives.ts'
+import {
+  cacheTopicStates,
+  listTopicStates,
+  type TopicIdentity,
+  type TopicStateReader,
+} from '../history/topic-states.ts'
 import { findReplacedNames } from '../merge/replaced-archives.ts'
 import { isRestoredTopic } from '../protect/lost-cluster.ts'
 import { scanStoreFor } from '../read/catalog.ts'
@@ -21,8 +26,8 @@ import { type BackupListing, linkBackups } from '../read/links.ts'
 import { readFirstRecords } from '../recover/compare-records.ts'
 import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
 import { hadAnyRecord } from '../recover/topic-history.ts'
-import { listCopiedTopics } from '../resets/copied-topics.ts'
-import { type ResetNote, readAllNotes, selectRestoreNotes } from '../resets/notes.ts'
+import { createCopyCheck, listCopiedTopics } from '../resets/copied-topics.ts'
+import { findSettlement, readAllNotes, selectRestoreNotes } from '../resets/notes.ts'
 import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
 import { findBackupAfterReset } from './after-reset.ts'
@@ -41,24 +46,8 @@ import {
 const MAX_RESTORE_CHECKS = 20
 const PARALLEL_CHAINS = 4
 
-/** A topic, with the sums of the start and end offsets of its partitions. */
-interface TopicExtent {
-  readonly topic: string
-  readonly start: number
-  readonly end: number
-  /** The end offset of each partition, by its number. */
-  readonly ends: readonly number[]
-}
-
-const toTopicKey = (topic: string, id: string | null): string => `${topic} ${id}`
-
-/** The offset ranges of topics, by a key that consists of the topic's name and id. */
-type ExtentsByKey = ReadonlyMap<string, TopicExtent>
-
-/** A topic as one chain has it. `last` is the last backup with the topic, and `at` is the time of that backup. */
-interface TopicLife extends TopicExtent {
-  readonly key: string
-  readonly last: BackupManifest
+/** A life as one chain has it. `at` is the time of its last backup, corrected for wrong clocks. */
+interface ChainLife extends TopicLife {
   readonly at: Instant
   /**
    * Whether the chain has records of the topic. If the chain's full backup is unreadable, the offsets before `start`
@@ -67,62 +56,16 @@ interface TopicLife extends TopicExtent {
   readonly hasRecords: boolean
 }
 
-/** Returns the topics of a backup and those that it leaves out, or null if its manifest cannot be read. */
-const readManifestTopics = async (store: BackupStoreReader, backup: BackupManifest, signal: AbortSignal) => {
-  const manifest = await tryReadManifest(store, backup, signal)
-  if (manifest === null) return null
-  const [extents, deletedDuringRead] = [new Map<string, TopicExtent & { ends: number[] }>(), new Set<string>()]
-  const ids = new Map<string, string | null>()
-  for (const { topic, topicId, partition, start, end, gaps } of manifest.partitions) {
-    ids.set(topic, topicId)
-    const key = toTopicKey(topic, topicId)
-    const sum = extents.get(key) ?? { start: 0, end: 0, ends: [] }
-    sum.ends[partition] = Number(end)
-    extents.set(key, { topic, start: sum.start + Number(start), end: sum.end + Number(end), ends: sum.ends })
-    if (backup.type === 'full' && gaps.some((gap) => decodeGap(gap) === 'deleted')) deletedDuringRead.add(key)
-  }
-  // A full backup has only a part of a topic that was deleted during the read. It does not count as having that topic.
-  for (const key of deletedDuringRead) extents.delete(key)
-  return { extents, ids, leftOut: new Set(manifest.left_out.map(({ topic }) => topic)) }
-}
-
-/**
- * Lists every topic that a chain has had. To read few manifests, it bisects the chain. The id of a deleted topic is
- * never used again. So if two backups have the same topics, and each backup between them has the same number of topics,
- * kdr assumes that those have the same topics too.
- */
-const listTopicLives = async (
-  store: BackupStoreReader,
+const listChainLives = async (
   chain: ReturnType<typeof orderBackups>,
-  signal: AbortSignal,
-): Promise<readonly TopicLife[]> => {
-  const lives = new Map<string, TopicLife & { readonly index: number }>()
-  const read = async (index: number): Promise<ExtentsByKey | undefined> => {
-    const { backup: last, at } = chain[index] as (typeof chain)[number]
-    const extents = (await readManifestTopics(store, last, signal))?.extents
-    for (const [key, extent] of extents ?? []) {
-      const sighting = { ...extent, key, last, at, index }
-      const knownLife = lives.get(key) ?? sighting
-      const [later, start] = [knownLife.index > index ? knownLife : sighting, Math.min(knownLife.start, sighting.start)]
-      lives.set(key, { ...later, start, hasRecords: later.end > (chain[0]?.backup.type === 'full' ? start : 0) })
-    }
-    return extents
-  }
-
-  const bisect = async (from: number, to: number, first?: ExtentsByKey, last?: ExtentsByKey): Promise<void> => {
-    const isSame =
-      chain.slice(from, to + 1).every(({ backup }) => backup.topics === first?.size) &&
-      [...(first?.keys() ?? [])].every((key) => last?.has(key))
-    if (isSame || to - from < 2) return
-    const middle = Math.floor((from + to) / 2)
-    const between = await read(middle)
-    await bisect(from, middle, first, between)
-    await bisect(middle, to, between, last)
-  }
-
-  const first = await read(0)
-  if (chain.length > 1) await bisect(0, chain.length - 1, first, await read(chain.length - 1))
-  return [...lives.values()]
+  read: TopicStateReader,
+): Promise<readonly ChainLife[]> => {
+  const times = new Map(chain.map(({ backup, at }) => [backup, at]))
+  return listLives(await Array.fromAsync(listTopicStates([...times.keys()], read))).map((life) => ({
+    ...life,
+    at: times.get(life.last) ?? life.seenAt,
+    hasRecords: life.end > (chain[0]?.backup.type === 'full' ? life.start : 0),
+  }))
 }
 
 /**
@@ -130,12 +73,7 @@ const listTopicLives = async (
  * first. `end` is the time of `latest`. Damaged backups are skipped, and so are those that a merged archive has
  * replaced.
  */
-const readHistory = async (
-  store: BackupStoreReader,
-  listing: BackupListing,
-  latest: BackupManifest,
-  signal: AbortSignal,
-) => {
+const readHistory = async (listing: BackupListing, latest: BackupManifest, read: TopicStateReader) => {
   const skipped = new Set([
     ...findReplacedNames(listing, linkBackups(listing)),
     ...listing.damaged.map(({ name }) => name),
@@ -147,7 +85,7 @@ const readHistory = async (
   const lives =
     history.length < 2
       ? []
-      : await mapConcurrently([...chains.values()], PARALLEL_CHAINS, (chain) => listTopicLives(store, chain, signal))
+      : await mapConcurrently([...chains.values()], PARALLEL_CHAINS, (chain) => listChainLives(chain, read))
 
   return {
     lives: lives.flat().sort((one, other) => other.at - one.at),
@@ -164,7 +102,7 @@ const countOmittedRecords = async (
   opened: OpenedStore,
   topic: string,
   latest: BackupManifest,
-  { earlier, backups }: { readonly earlier: readonly TopicLife[]; readonly backups: readonly BackupManifest[] },
+  { earlier, backups }: { readonly earlier: readonly ChainLife[]; readonly backups: readonly BackupManifest[] },
   signal: AbortSignal,
 ): Promise<number | null> => {
   try {
@@ -185,7 +123,7 @@ const countOmittedRecords = async (
   }
 }
 
-const describeRecreated = ({ topic, last }: TopicLife, count: number | null): NotRestoredItem => ({
+const describeRecreated = ({ name: topic, last }: ChainLife, count: number | null): NotRestoredItem => ({
   what: `an earlier topic ${topic}`,
   why: joinAdvice(
     [
@@ -197,37 +135,25 @@ const describeRecreated = ({ topic, last }: TopicLife, count: number | null): No
   ),
 })
 
-const describeDeleted = ({ topic, last }: TopicLife): NotRestoredItem => ({
+const describeDeleted = ({ name: topic, last }: ChainLife): NotRestoredItem => ({
   what: `topic ${topic}`,
   why: advise`${topic} was deleted after ${last.date};
       to bring it back: ${kdr('backup', 'restore', last.name, 'all', '--topic', topic)}`,
 })
 
-/**
- * Returns a test for the topics that a restore has written under a new name, and that have no records of their own. A
- * copy has such records if a client has written to it, or if its original has been deleted or truncated since.
- */
-const createCopyCheck = (notes: readonly ResetNote[], latest: ExtentsByKey): ((life: TopicLife) => boolean) => {
-  const copies = listCopiedTopics(notes).filter(
-    ({ original, originalLoss }) => originalLoss !== 'proven' && latest.has(toTopicKey(original.name, original.id)),
-  )
-  const ends = new Map(copies.map(({ name, id, end }) => [toTopicKey(name, id), end]))
-  return ({ key, end }) => end <= (ends.get(key) ?? -1)
-}
-
 /** Returns a single item for the restore's report that names all these topics, or undefined if there are none. */
 const summarizeOmittedTopics = (
-  lives: readonly TopicLife[],
+  lives: readonly ChainLife[],
   what: (topics: string) => string,
 ): NotRestoredItem | undefined =>
   lives[0] && {
     what: what(
       joinTruncated(
-        lives.map(({ topic }) => topic),
+        lives.map(({ name }) => name),
         10,
       ),
     ),
-    why: advise`only in earlier backups; for ${lives[0].topic}: ${formatRestoreBeside(lives[0])}`,
+    why: advise`only in earlier backups; for ${lives[0].name}: ${formatRestoreBeside({ ...lives[0], topic: lives[0].name })}`,
   }
 
 /**
@@ -240,17 +166,20 @@ export const findOmittedTopics = async (
   selection: Pick<RestoreOptions, 'topics'>,
   signal: AbortSignal,
 ) => {
-  const { lives, end: latestAt, backups } = await readHistory(opened.store, listing, latest, signal)
-  const latestTopics = lives.length === 0 ? null : await readManifestTopics(opened.store, latest, signal)
+  const read = cacheTopicStates((backup) => tryReadManifest(opened.store, backup, signal))
+  const { lives, end: latestAt, backups } = await readHistory(listing, latest, read)
+  const latestState = lives.length === 0 ? null : await read(latest)
   const lacks: NotRestoredItem[] = []
-  if (latestTopics === null) return { lacks, notes: [] }
+  if (latestState === null) return { lacks, notes: [] }
 
-  const present = new Map(Array.from(latestTopics.extents, ([key, extent]) => [extent.topic, { ...extent, key }]))
+  const present = latestState.topics
+  const isPresent = ({ name, id }: TopicIdentity) => present.get(name)?.id === id
   const matches = createTopicMatcher(selection)
-  const wanted = lives.filter(({ topic }) => matches(topic) && isRestoredTopic(topic) && isSelectedForBackup(topic, []))
+  const isWanted = (topic: string) => matches(topic) && isRestoredTopic(topic) && isSelectedForBackup(topic, [])
+  const wanted = lives.filter(({ name }) => isWanted(name))
 
   // With an older backup or --to-time, the operator has chosen to do without some topics and records.
-  const ids = { clusterId: latest.cluster_id, topics: Array.from(latestTopics.ids, ([name, id]) => ({ name, id })) }
+  const ids = { clusterId: latest.cluster_id, topics: [...present.values()] }
   const lossNotes = await readAllNotes(opened.store, signal).catch(onCode([], 'store-denied', 'object-archived'))
   const note = selectRestoreNotes(lossNotes, ids).find(({ at }) => at <= latestAt)
   const restoredIds = new Map(note?.topics.map(({ name, id }) => [name, id]))
@@ -259,35 +188,43 @@ export const findOmittedTopics = async (
     note.restore.backedUpAt <= lastSeenAt &&
     lastSeenAt < note.at &&
     !note.restore.pending.includes(topic) &&
-    (!restoredIds.has(topic) || restoredIds.get(topic) === latestTopics.ids.get(topic))
+    (!restoredIds.has(topic) || restoredIds.get(topic) === present.get(topic)?.id)
+  const clusterIds = new Set(backups.map(({ cluster_id }) => cluster_id))
+  const ownNotes = lossNotes.filter(({ clusterId }) => clusterIds.has(clusterId))
+  const isAccepted = (life: ChainLife) => findSettlement(ownNotes, life)?.how === 'accepted'
+  // A copy has records of its own if its original has been deleted or truncated since.
+  const isCopy = createCopyCheck(
+    listCopiedTopics(lossNotes).filter(
+      ({ original, originalLoss }) => originalLoss !== 'proven' && isPresent(original),
+    ),
+  )
 
-  const [old, leftOut, expired, givenUp]: [TopicLife[], TopicLife[], TopicLife[], TopicLife[]] = [[], [], [], []]
-  const isCopy = createCopyCheck(lossNotes, latestTopics.extents)
-  const copies: TopicLife[] = []
-  for (const [topic, topicLives] of Map.groupBy(wanted, (life) => life.topic)) {
+  const [old, leftOut, expired, givenUp]: [ChainLife[], ChainLife[], ChainLife[], ChainLife[]] = [[], [], [], []]
+  const [copies, accepted]: [ChainLife[], ChainLife[]] = [[], []]
+  for (const [topic, topicLives] of Map.groupBy(wanted, ({ name }) => name)) {
     const current = present.get(topic)
-    const lifeInLatestChain = topicLives.find(
-      ({ key, last }) => key === current?.key && last.chain.id === latest.chain.id,
-    )
+    const lifeInLatestChain = topicLives.find((life) => isPresent(life) && life.last.chain.id === latest.chain.id)
     // If another chain has the same topic from an earlier offset, Kafka deleted those records before the latest chain
     // began.
     expired.push(
-      ...topicLives
-        .filter(({ key, start }) => key === lifeInLatestChain?.key && start < lifeInLatestChain.start)
-        .slice(0, 1),
+      ...topicLives.filter((life) => isPresent(life) && life.start < (lifeInLatestChain?.start ?? 0)).slice(0, 1),
     )
 
     // A restore into a rebuilt cluster gives every topic a new id. New records in one partition must not make up for
     // those that another one lacks.
-    const wasRestored = (life: TopicLife) =>
+    const wasRestored = (life: ChainLife) =>
       life.last.cluster_id !== latest.cluster_id && life.ends.every((end, at) => (current?.ends[at] ?? 0) >= end)
-    const gone = topicLives.filter((life) => life.key !== current?.key && life.hasRecords && !wasRestored(life))
-    const earlier = gone.filter((life) => !isCopy(life))
+    const gone = topicLives.filter((life) => !isPresent(life) && life.hasRecords && !wasRestored(life))
+    const earlier = gone.filter((life) => !isCopy(life) && !isAccepted(life))
     const [lostLife] = earlier
-    if (lostLife === undefined && current === undefined) copies.push(...gone.slice(0, 1))
-    if (lostLife === undefined) continue
+    if (lostLife === undefined) {
+      const acceptedLife = gone.find(isAccepted)
+      if (acceptedLife !== undefined) accepted.push(acceptedLife)
+      else if (current === undefined) copies.push(...gone.slice(0, 1))
+      continue
+    }
 
-    if (latestTopics.leftOut.has(topic)) leftOut.push(lostLife)
+    if (latestState.leftOut.has(topic)) leftOut.push(lostLife)
     else if (isGivenUp(topic, lostLife.at)) givenUp.push(...(restoredIds.has(topic) ? [] : [lostLife]))
     else if (latestAt - lostLife.at > DISASTER_WINDOW_MS) old.push(lostLife)
     else if (current === undefined) lacks.push(describeDeleted(lostLife))
@@ -301,11 +238,11 @@ export const findOmittedTopics = async (
   }
 
   // A truncated topic keeps its id, so the loop above does not find it.
-  const keysToRestore = new Set(wanted.flatMap(({ key }) => (latestTopics.extents.has(key) ? key : [])))
   const recent = await findTruncatedTopics(opened.store, backups, DISASTER_WINDOW_MS, signal)
   for (const found of selectOpenTruncations(recent, lossNotes, backups))
     if (
-      keysToRestore.has(toTopicKey(found.topic, found.topicId)) &&
+      isWanted(found.topic) &&
+      isPresent({ name: found.topic, id: found.topicId }) &&
       !isGivenUp(found.topic, parseInstant(found.last.date))
     )
       lacks.push({
@@ -320,6 +257,7 @@ export const findOmittedTopics = async (
   const notes = compact([
     summarizeOmittedTopics(leftOut, (topics) => `${topics}, which ${latest.name} leaves out`),
     summarizeOmittedTopics(givenUp, (topics) => `${topics}, which an earlier restore has left out`),
+    summarizeOmittedTopics(accepted, (topics) => `the deleted ${topics}, whose loss was accepted`),
     summarizeOmittedTopics(
       copies,
       (topics) => `${plural(copies.length, 'deleted copy', 'deleted copies')} from a restore (${topics})`,

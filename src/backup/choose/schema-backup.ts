@@ -6,6 +6,7 @@ import type { SchemaKey } from '../../model/schema-registry.ts'
 import { toSchemaKey } from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
 import { hours, type Instant, parseInstant } from '../../units.ts'
+import { findLastPassing } from '../history/search.ts'
 import { scanBackupStore, unfoldBackups } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import type { BackupListing } from '../read/links.ts'
@@ -50,19 +51,19 @@ export const findSchemaBackup = async (
 
   if (names.length === 0) return undefined
   let found = await compare(names.length - 1)
+  if (found.versions.length > 0 || names.length === 1) return found
 
-  // The search looks for the last backup that still has lost schemas, between one that has them (`lastWith`) and one
-  // that has none (`firstWithout`). It does not run if the newest backup has some.
-  let [lastWith, firstWithout] = [-1, found.versions.length > 0 ? 0 : names.length - 1]
-  while (lastWith + 1 < firstWithout) {
-    // The oldest backup is tried first. If it has no lost schema either, the search ends at once.
-    const at = lastWith < 0 ? 0 : Math.floor((lastWith + firstWithout) / 2)
-    const older = await compare(at)
-    if (older.versions.length === 0) firstWithout = at
-    else [found, lastWith] = [older, at]
-  }
+  // The oldest backup is tried first. If it has no lost schema either, the search ends at once.
+  const oldest = await compare(0)
+  if (oldest.versions.length === 0) return found
+  found = oldest
+  const lastWith = await findLastPassing(names.length - 1, async (at) => {
+    const older = at === 0 ? oldest : await compare(at)
+    if (older.versions.length > 0) found = older
+    return older.versions.length > 0
+  })
   // A fold may hide later backups that still have the schemas.
-  const fold = backups.find(({ name, folded }) => lastWith >= 0 && name === names[firstWithout] && folded !== undefined)
+  const fold = backups.find(({ name, folded }) => name === names[lastWith + 1] && folded !== undefined)
   if (fold === undefined) return found
   const members = await unfoldBackups(opened.store, [fold], signal)
   const listing = { backups: backups.flatMap((one) => (one === fold ? members : one)), damaged: [] }

@@ -21,7 +21,7 @@ import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { linkBackups } from '../read/links.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { findNotedBackup, isReset, judgeNotedLoss } from '../resets/noted-losses.ts'
-import type { ResetNote } from '../resets/notes.ts'
+import { getRestoredUntil, type ResetNote } from '../resets/notes.ts'
 
 /**
  * A topic that was lost within this time before the latest backup counts as part of the disaster. The time is longer
@@ -43,8 +43,31 @@ interface TruncatedTopic {
 type OpenTruncation = Omit<TruncatedTopic, 'next' | 'readAt'>
 
 /** Whether a note of the kind `truncated` has compared the cluster with a backup of the longer log. */
-export const isNotedAgainst = ({ lastSeenAt }: ResetNote, { readAt, next }: TruncatedTopic): boolean =>
+const isNotedAgainst = ({ lastSeenAt }: ResetNote, { readAt, next }: TruncatedTopic): boolean =>
   lastSeenAt >= readAt && lastSeenAt < parseInstant(next.date)
+
+/** Selects the truncations of which none of the cluster's notes tells, for example because an older kdr has seen them. */
+export const selectUnnotedTruncations = (truncated: readonly TruncatedTopic[], notes: readonly ResetNote[]) => {
+  const mentions = notes
+    .filter(({ kind, lacking }) => kind === 'truncated' || (kind === 'restored' && lacking === undefined))
+    .map((note) => ({ note, topics: new Set((note.truncation ?? note).topics.map(({ name }) => name)) }))
+  return truncated.filter((found) => {
+    const { topic, last, next } = found
+    // A note counts only if it is about the longer log. A restore must have brought that log back to its end.
+    const covers = (note: ResetNote) =>
+      note.kind === 'truncated'
+        ? isNotedAgainst(note, found)
+        : getRestoredUntil(note) >= parseInstant(last.date) &&
+          (note.restore?.backedUpAt ?? note.lastSeenAt) < parseInstant(next.date)
+    return !mentions.some(({ note, topics }) => topics.has(topic) && covers(note))
+  })
+}
+
+/** Whether one of the cluster's notes has a loss of this topic since its logs were last read whole, or accepts all. */
+export const isNotedSinceRead = ({ topic, readAt }: TruncatedTopic, notes: readonly ResetNote[]): boolean =>
+  notes
+    .filter(({ lastSeenAt }) => lastSeenAt >= readAt)
+    .some(({ kind, truncation }) => kind === 'accepted' || truncation?.topics.some(({ name }) => name === topic))
 
 /** Returns the manifest of a backup, or null if it cannot be read. */
 export const tryReadManifest = (

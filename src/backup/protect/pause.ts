@@ -10,7 +10,7 @@ import type { BackupPlan } from '../create/backup-plan.ts'
 import { findLoadingTopics } from '../create/loading-topics.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { getOriginal } from '../read/links.ts'
-import { isReset } from '../resets/noted-losses.ts'
+import { isResetAccepted } from '../resets/noted-losses.ts'
 import { type ResetNote, type RestoreNote, selectRestoreNotes } from '../resets/notes.ts'
 import {
   type BackedUpLog,
@@ -98,19 +98,6 @@ export class LossPause {
     return isOwnData && isIntact && (hasNewIds || at > parseInstant(this.backup.date))
   }
 
-  /** Whether the operator has accepted this reset, and not only a smaller loss before it. */
-  #isAccepted(notes: readonly ResetNote[], cluster: ClusterExtent): boolean {
-    const since = parseInstant(this.backup.date)
-    // If logs did not answer for this backup, their loss is noted against an earlier one.
-    const isRecent = ({ lastSeenAt, at, closes, truncation }: ResetNote) =>
-      lastSeenAt >= since || (this.backup.status !== 'complete' && (truncation ? at : (closes?.at ?? 0)) > since)
-    const own = notes.filter((note) => note.clusterId === cluster.clusterId && isRecent(note))
-    const smaller = new Set(own.flatMap((note) => (isReset(note) ? [] : note.at)))
-    return own.some(
-      ({ kind, closes }) => kind === 'accepted' || (closes?.why === 'accepted' && !smaller.has(closes.at)),
-    )
-  }
-
   /** Whether most topics with records have their old ids, but less than half of their old length. */
   #isEmptied({ topics }: ClusterExtent): boolean {
     const filled = [...this.#before.topics].filter(([name, { end }]) => isUserTopic(name) && end !== 0)
@@ -149,7 +136,7 @@ export class LossPause {
     { notes, showsNoReset }: StoreFindings,
     signal: AbortSignal,
   ): Promise<PauseReason | null> {
-    if (this.#isAccepted(notes, cluster)) return null
+    if (isResetAccepted(notes, cluster.clusterId, this.backup)) return null
     const getId = (topic: string) => cluster.topics.get(topic)?.id
     const loading = findLoadingTopics(plan.metadata.topics)
     for (const topic of loading) if (getId(topic)) this.#seenLoading.add(getId(topic))

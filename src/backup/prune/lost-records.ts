@@ -5,11 +5,12 @@ import { compact, joinTruncated, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
-import { findTruncatedTopics, isNotedAgainst, listBackupsToCompare } from '../choose/truncations.ts'
+import { findTruncatedTopics, listBackupsToCompare, selectUnnotedTruncations } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import { linkBackups } from '../read/links.ts'
 import {
+  isLeftByRestore,
   isOpenReset,
   listLossBackups,
   listNotedLosses,
@@ -92,19 +93,7 @@ const holdWithEvidence = (backup: string, next: string, topics: LossHold['topics
 
 /** Holds the truncations between two backups that no note mentions, for example because an older kdr has made them. */
 const holdUnnotedLosses = (truncated: TruncatedTopics, notes: readonly ResetNote[]): readonly LossHold[] => {
-  const mentions = notes
-    .filter(({ kind, lacking }) => kind === 'truncated' || (kind === 'restored' && lacking === undefined))
-    .map((note) => ({ note, topics: new Set((note.truncation ?? note).topics.map(({ name }) => name)) }))
-  const unnoted = truncated.filter((found) => {
-    const { topic, last, next } = found
-    // A note counts only if it is about the longer log. A restore must have brought that log back to its end.
-    const covers = (note: ResetNote) =>
-      note.kind === 'truncated'
-        ? isNotedAgainst(note, found)
-        : getRestoredUntil(note) >= parseInstant(last.date) &&
-          (note.restore?.backedUpAt ?? note.lastSeenAt) < parseInstant(next.date)
-    return isUserTopic(topic) && !mentions.some(({ note, topics }) => topics.has(topic) && covers(note))
-  })
+  const unnoted = selectUnnotedTruncations(truncated, notes).filter(({ topic }) => isUserTopic(topic))
   return [...Map.groupBy(unnoted, ({ last }) => last.name)].flatMap(([name, found]) => {
     const topics = found.map(({ topic, topicId }) => ({ topic, id: topicId }))
     return holdWithEvidence(name, found[0]?.next.name ?? name, topics)
@@ -147,7 +136,7 @@ const listHolds = (
   truncated: ReadonlyMap<string | null, TruncatedTopics>,
 ): readonly LossHold[] => {
   const holds = listNotedLosses(notes, backups).flatMap((loss): LossHold | LossHold[] => {
-    if (loss.note.kind === 'restored') return hasBackups(loss.note, backups) ? holdUnrestoredTopics(loss, notes) : []
+    if (isLeftByRestore(loss.note)) return hasBackups(loss.note, backups) ? holdUnrestoredTopics(loss, notes) : []
     if (isLossOfMetrics(loss.note, notes)) return []
     const topics = loss.note.truncation?.topics.map(({ name, id }) => ({ topic: name, id })) ?? null
     const names = listLossBackups(loss, notes, backups)
@@ -237,7 +226,7 @@ export const findLossHolds = async (
   // --forget-topic ends some holds, but not the one after a restore.
   const lasting = holds.filter(({ topics }) => topics === null)
   const listSources = ({ note }: UnsavedRestore) =>
-    note.kind !== 'closed' && hasBackups(note, backups) ? listRestoreSources(note, backups) : []
+    note.closes === undefined && hasBackups(note, backups) ? listRestoreSources(note, backups) : []
   const listReleased = (restores: readonly UnsavedRestore[]): readonly string[] => {
     const saved = notes.filter((note) => restores.every((restore) => restore.note !== note))
     const without = restores.length === 0 ? [] : listHolds(saved, backups, truncated)

@@ -1,52 +1,15 @@
 // Finds the restores whose records no later backup has yet. Until one has, the cluster and the old backups are the only
 // two copies, so such a restore releases nothing to the prune. A backup counts only if it has the restored topic
 // itself: a later topic of the same name is no copy of it. All functions are pure.
-import { unique } from '../../collections.ts'
+
 import { type Instant, parseInstant } from '../../units.ts'
+import { listNotedReturns, type NotedReturn, type RestoredTopic } from '../history/noted-returns.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import { countLoadedRecords } from '../recover/topic-loads.ts'
-import { listLeftTopics, listRestoreSources } from '../resets/noted-losses.ts'
-import { getRestoredUntil, type ResetNote } from '../resets/notes.ts'
+import { listRestoreSources } from '../resets/noted-losses.ts'
+import type { ResetNote } from '../resets/notes.ts'
 import { selectStateBackups } from '../resets/states.ts'
 import { groupIntoChains, type InventoriedBackup, type TopicCoverage } from './inventory.ts'
-
-/** A topic that a note says is back. Without an id, any topic of that name counts as this one. */
-type RestoredTopic = Pick<ResetNote['topics'][number], 'name' | 'id' | 'logs'>
-
-/** A note that says that records are back: their topics, and the clusters whose backups can have them. */
-interface Restore {
-  readonly note: ResetNote
-  readonly topics: readonly RestoredTopic[]
-  readonly clusters: readonly (string | null)[]
-  /** The later restores that have brought back the same state again. */
-  readonly repeats: readonly ResetNote[]
-}
-
-const toRestore = (note: ResetNote, notes: readonly ResetNote[]): Restore | [] => {
-  const { kind, closes, clusterId, formerClusterId } = note
-  if (kind === 'loaded') return { note, topics: note.topics, clusters: [clusterId], repeats: [] }
-  if (kind === 'restored') {
-    // The cluster may have been lost again before its first backup, and rebuilt under yet another id.
-    const repeats = notes.filter(
-      (other) =>
-        other.kind === 'restored' &&
-        other.at > note.at &&
-        other.formerClusterId === formerClusterId &&
-        getRestoredUntil(other) >= getRestoredUntil(note),
-    )
-    return { note, topics: note.topics, clusters: unique([note, ...repeats].map((each) => each.clusterId)), repeats }
-  }
-  if (closes?.why !== 'restored') return []
-  const losses = notes.filter(({ at, lastSeenAt }) => at === closes.at && lastSeenAt === note.lastSeenAt)
-  const names = losses.flatMap((loss) =>
-    loss.kind === 'restored' ? listLeftTopics(loss) : (loss.truncation ?? loss).topics.map(({ name }) => name),
-  )
-  const ids = new Map(note.topics.map(({ name, id }) => [name, id]))
-  const topics = names.map((name) => ({ name, id: ids.get(name) ?? null }))
-  // The old disks bring back the former cluster id.
-  const hasOldDisks = losses.some((loss) => loss.kind === 'noticed')
-  return { note, topics, clusters: hasOldDisks ? [clusterId, formerClusterId] : [clusterId], repeats: [] }
-}
 
 /** A topic in the last backup of a chain that has all its records. */
 interface CompleteCopy extends Pick<TopicCoverage, 'topic' | 'id'> {
@@ -84,7 +47,7 @@ export const findUnsavedRestores = (
   inventory: readonly InventoriedBackup[],
   notes: readonly ResetNote[],
 ): readonly UnsavedRestore[] => {
-  const restores = notes.flatMap((note) => toRestore(note, notes))
+  const restores = listNotedReturns(notes)
   if (restores.length === 0) return []
   const copies = mapCompleteCopies(inventory)
   const backups = inventory.map(({ backupManifest }) => backupManifest)
@@ -94,7 +57,7 @@ export const findUnsavedRestores = (
   const complete = selectStateBackups([...readable.keys()]).filter(({ status }) => status === 'complete')
 
   /** Whether a later load has taken at least as many records of this topic from the same backups. It holds them now. */
-  const isLoadedAgain = ({ note, repeats }: Restore, topic: RestoredTopic): boolean =>
+  const isLoadedAgain = ({ note, repeats }: NotedReturn, topic: RestoredTopic): boolean =>
     restores.some(({ note: other, topics }) => {
       const again = other.at > note.at ? topics.find(({ name }) => name === topic.name) : undefined
       if (again === undefined || repeats.includes(other)) return again !== undefined

@@ -1,17 +1,22 @@
 // Opens the incarnations of one topic for a recovery, and compares them: the live topic, those in backups, and those of
 // which only the note of a load knows. topic-sources.ts defines these terms, and chooses among the incarnations.
-import { compact, sumBy } from '../../collections.ts'
+
+import { compact, pick, sumBy } from '../../collections.ts'
 import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { formatInstant, hours, type Instant, parseInstant } from '../../units.ts'
 import { findRemainder } from '../choose/latest.ts'
 import type { BackupManifest, TopicBackup } from '../format/manifest.ts'
+import { createEndFinder } from '../history/lives.ts'
+import type { TopicStateReader } from '../history/topic-states.ts'
 import { readCutTime } from '../moment/rewind.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
+import { findSettlement } from '../resets/notes.ts'
 import type { BrokerConfigDefaults } from '../restore/topic-configs.ts'
 import { type FirstRecord, readFirstRecords } from './compare-records.ts'
 import {
-  createKeyLookup,
+  createStateReader,
+  findTopicKey,
   listIncarnations,
   listUsableBackupsOnce,
   NO_ID_PREFIX,
@@ -22,6 +27,7 @@ import {
   type TopicPart,
 } from './incarnations.ts'
 import { listStoredExtents } from './purged-records.ts'
+import type { JudgedLife } from './recipe.ts'
 import { hadAnyRecord, listTopicChains, type TopicChain } from './topic-history.ts'
 import { countLoadedRecords, type NotedLoad, type StoreWithLoads } from './topic-loads.ts'
 
@@ -31,6 +37,8 @@ export interface TopicSearch {
   readonly toTime: Instant | null
   /** The backup that the operator has named. */
   readonly backup: string | null
+  /** An incarnation that was gone by this time does not belong to the incident. */
+  readonly deletedSince?: Instant | undefined
   readonly retainedOnly?: true | undefined
   /** Set with `--restore-purged`. The brokers' defaults decide the retention of a topic that has none of its own. */
   readonly restorePurged?: { readonly defaults: BrokerConfigDefaults } | undefined
@@ -119,6 +127,17 @@ const createPartDescriber = (
     interrupted,
   })
 
+  /** Describes the lives among these incarnations, oldest first. What a restore was still loading is no life. */
+  const judgeLives = (fates: Iterable<readonly [Candidate, JudgedLife['fate']]>): readonly JudgedLife[] =>
+    [...fates]
+      .filter(([{ interrupted }]) => !interrupted)
+      .sort(([one], [other]) => one.at - other.at)
+      .map(([each, fate]) => ({
+        ...pick(toPart(each), ['backup', 'deletedBy']),
+        records: sumBy(each.extents, ({ start, end }) => Number(end - start)),
+        fate,
+      }))
+
   /** Describes the backups of this period that may hide records: damaged ones, and those that exclude the topic. */
   const listDamage = (since: Instant, until = Infinity): readonly string[] => [
     ...compact([findExcluding(since, until)]).map(
@@ -130,7 +149,7 @@ const createPartDescriber = (
       .map(({ name, why }) => `kdr cannot use the backup ${name}, which may have more records of ${topic}: ${why}`),
   ]
 
-  return { toPart, listDamage }
+  return { toPart, judgeLives, listDamage }
 }
 
 /** The live topic as the search was given it and as a candidate, and the way to its backups. */
@@ -180,7 +199,7 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
   const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
   /** The opened backups that have only the settings of the topic. They show that it still existed then. */
   const excluding = new Set<BackupManifest>()
-  const lookupInManifest = createKeyLookup(opened, new Set([topic]), onDamage, signal, (one) => excluding.add(one))
+  const readState = createStateReader(opened, signal, onDamage)
 
   const open = async ({ key, last }: StoredIncarnation): Promise<Candidate> => {
     const stored = await openStoredTopic(opened, last.name, topic, signal)
@@ -211,7 +230,7 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
 
   const clusterIds = new Set([search.clusterId, ...backups.map(({ cluster_id }) => cluster_id)])
   const loads = opened.loads.filter(({ clusterId }) => clusterIds.has(clusterId))
-  const findLoad = (key: string): NotedLoad | undefined => loads.find(({ id }) => id === key)
+  const findLoad = (key: string | undefined): NotedLoad | undefined => loads.find(({ id }) => id === key)
   const unrepeated = new Set<NotedLoad>()
 
   /** Whether this backup ran while the topic was being loaded, and has no record that the finished load lacks. */
@@ -222,14 +241,21 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
   }
 
   /** A backup that has only a part of a load counts as lacking the topic, so that the load stands in for it. */
-  const lookup: typeof lookupInManifest = async (backup, name) => {
-    const key = await lookupInManifest(backup, name)
-    const load = key === undefined ? undefined : findLoad(key)
-    if (load === undefined || !(await isPartOfLoad(backup, load))) return key
-    if ((await opened.tryOpenLoad(load.name, signal)) !== null) return undefined
+  const read: TopicStateReader = async (backup) => {
+    const state = await readState(backup)
+    if (state?.excluded.has(topic)) excluding.add(backup)
+    const load = findLoad(findTopicKey(state, topic))
+    if (state === null || load === undefined || !(await isPartOfLoad(backup, load))) return state
+    if ((await opened.tryOpenLoad(load.name, signal)) !== null)
+      return {
+        ...state,
+        topics: new Map([...state.topics].filter(([name]) => name !== topic)),
+        deleted: new Set([topic]),
+      }
     unrepeated.add(load)
-    return key
+    return state
   }
+  const findKey = async (backup: BackupManifest) => findTopicKey(await read(backup), topic)
 
   /**
    * Opens the load of this incarnation like a backup of that time. Returns null if there is none that kdr can repeat.
@@ -267,7 +293,7 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
     }
 
     if (current !== null) yield current
-    for await (const found of listIncarnations(backups, topic, lookup)) {
+    for await (const found of listIncarnations(backups, topic, read)) {
       if (found.key === current?.key) continue
       yield* listLoadsAfter(found)
       yield await open(found)
@@ -284,13 +310,32 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
    */
   const wasSaved = async ({ key, at }: Candidate): Promise<boolean> => {
     for (const copy of backups.filter(isSavedCopy))
-      if (at - parseInstant(copy.date) <= INCIDENT_WINDOW_MS && (await lookup(copy, topic)) === key) return true
+      if (at - parseInstant(copy.date) <= INCIDENT_WINDOW_MS && (await findKey(copy)) === key) return true
     return false
+  }
+
+  const findEnd = createEndFinder({ ...opened, clusterId: search.clusterId, backups, read }, signal)
+  const notes = opened.notes.filter(({ clusterId }) => clusterIds.has(clusterId))
+
+  const toLife = ({ key, at }: Candidate) => ({
+    name: topic,
+    id: key.startsWith(NO_ID_PREFIX) ? null : key,
+    seenAt: at,
+  })
+
+  /** Whether a backup or a saved survey from before this time shows a deleted incarnation gone. */
+  const wasGoneBy = async (deleted: Candidate, time: Instant): Promise<boolean> =>
+    deleted.at < time && ((await findEnd(toLife(deleted))).before ?? Infinity) <= time
+
+  /** Returns when the operator has given up a deleted incarnation, or null. */
+  const findAcceptance = (deleted: Candidate): Instant | null => {
+    const settlement = findSettlement(notes, toLife(deleted))
+    return settlement?.how === 'accepted' ? settlement.at : null
   }
 
   /** Yields the chains with this topic id, newest first. The load of the topic counts as the oldest. */
   async function* listChains(id: string): AsyncGenerator<TopicChain> {
-    yield* listTopicChains(opened, backups, { topic, id }, signal, lookup)
+    yield* listTopicChains(opened, backups, { topic, id }, signal, read)
     const loaded = await openLoad(id)
     if (loaded?.stored) yield { first: loaded.last, last: loaded.last, stored: loaded.stored }
   }
@@ -302,7 +347,7 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
   const findLastBefore = async (time: Instant): Promise<StoredIncarnation | undefined> => {
     let earlier = backups.filter(({ date }) => parseInstant(date) <= time)
     for (;;) {
-      const found: StoredIncarnation | undefined = (await listIncarnations(earlier, topic, lookup).next()).value
+      const found: StoredIncarnation | undefined = (await listIncarnations(earlier, topic, read).next()).value
       if (found === undefined) return undefined
       const archive = await readOnce(opened, `archive ${found.last.name}`, () =>
         openArchive(opened.store, found.last.name, opened.keyring, signal),
@@ -316,7 +361,7 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
   const findTopicRemainder = async () => {
     const names = new Set(unusable.map(({ name }) => name))
     const broken = orderBackups(listing.backups.filter(({ name }) => names.has(name))).map(({ backup }) => backup)
-    for await (const { key, last } of listIncarnations(broken, topic, lookup))
+    for await (const { key, last } of listIncarnations(broken, topic, read))
       if (key !== current?.key || toTime !== null || search.restorePurged !== undefined)
         return findRemainder(opened.store, listing, [last], signal)
     return undefined
@@ -324,7 +369,9 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
 
   return {
     backups,
-    lookup,
+    findKey,
+    wasGoneBy,
+    findAcceptance,
     open,
     findLoad,
     openLoad,

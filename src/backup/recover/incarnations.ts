@@ -1,5 +1,5 @@
 // Finds the backups of a topic that was deleted, recreated or written to by mistake. Topics of the same name with
-// different ids are incarnations. Each one lasts for a period, so kdr bisects the backups and opens only a few of them.
+// different ids are incarnations. They are the lives of src/backup/history, opened with their records.
 
 import { compact } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
@@ -8,7 +8,7 @@ import type { Instant } from '../../units.ts'
 import { listClusterHistory } from '../choose/history.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { decodeGap } from '../format/stored-reasons.ts'
+import { listTopicStates, type TopicState, type TopicStateReader, toTopicState } from '../history/topic-states.ts'
 import { type ScanRequest, scanStoreFor } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { isAbandonedCopy } from '../read/chain-ids.ts'
@@ -17,7 +17,6 @@ import { loadManifestPair } from '../read/read-archive.ts'
 import type { ReadLease } from '../read/read-leases.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
-import { listExcludedTopics } from '../topic-selection.ts'
 
 /** A store with the keys for its archives. */
 export interface OpenedStore {
@@ -136,48 +135,34 @@ export const listUsableBackupsOnce = (
     listUsableBackups(opened.store, clusterId, signal, around),
   )
 
-/**
- * Returns the key of a topic in a backup, or undefined if the backup lacks it. The key is the topic id. On a Kafka
- * without topic ids, it is different for each backup.
- */
-type TopicKeyLookup = (backup: BackupManifest, topic: string) => Promise<string | undefined>
+/** Creates a reader of the topics in backups, which reports each damaged backup once. It throws the other errors. */
+export const createStateReader = (
+  opened: OpenedStore,
+  signal: AbortSignal,
+  onDamage?: (backup: BackupManifest, why: string) => void,
+): TopicStateReader => {
+  const states = new Map<string, Promise<TopicState | null>>()
+  const read = (backup: BackupManifest) =>
+    readOnce(opened, `topics of ${backup.name}`, async () =>
+      toTopicState(backup, await readManifestOnce(opened, backup.name, signal)),
+    ).catch((error: unknown) => {
+      if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.code !== 'no-such-backup')) throw error
+      onDamage?.(backup, errorMessage(error))
+      return null
+    })
+  return (backup) => states.getOrInsertComputed(backup.name, () => read(backup))
+}
 
 /** The start of the key of a topic that has no id. */
 export const NO_ID_PREFIX = '?'
 
 /**
- * Creates a lookup that reads each manifest once. It reports damaged backups, and those that exclude one of the topics.
+ * Returns the key of a topic in a backup, or undefined if the backup lacks it. The key is the topic id. On a Kafka
+ * without topic ids, it is different for each backup.
  */
-export const createKeyLookup = (
-  opened: OpenedStore,
-  topics: ReadonlySet<string>,
-  onDamage: (backup: BackupManifest, why: string) => void,
-  signal: AbortSignal,
-  onExcluded: (backup: BackupManifest) => void,
-): TopicKeyLookup => {
-  const cache = new Map<string, ReadonlyMap<string, string>>()
-  const read = async (backup: BackupManifest): Promise<ReadonlyMap<string, string>> => {
-    const keys = new Map<string, string>()
-    try {
-      const manifest = await readManifestOnce(opened, backup.name, signal)
-      if (listExcludedTopics(manifest).some((topic) => topics.has(topic))) onExcluded(backup)
-      const rows = manifest.partitions.filter(({ topic }) => topics.has(topic))
-      for (const { topic, topicId } of rows) keys.set(topic, topicId ?? `${NO_ID_PREFIX}${backup.name}`)
-      // If the topic was deleted while a full backup read it, treat that backup as lacking the topic. The backup before
-      // it has more of the records.
-      for (const { topic, gaps } of backup.type === 'full' ? rows : [])
-        if (gaps.some((gap) => decodeGap(gap) === 'deleted')) keys.delete(topic)
-    } catch (error) {
-      if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.code !== 'no-such-backup')) throw error
-      onDamage(backup, errorMessage(error))
-    }
-    return keys
-  }
-  return async (backup, topic) => {
-    const keys = cache.get(backup.name) ?? (await read(backup))
-    cache.set(backup.name, keys)
-    return keys.get(topic)
-  }
+export const findTopicKey = (state: TopicState | null, topic: string): string | undefined => {
+  const saved = state?.topics.get(topic)
+  return saved && (saved.id ?? `${NO_ID_PREFIX}${state?.backup.name}`)
 }
 
 export interface StoredIncarnation {
@@ -186,32 +171,17 @@ export interface StoredIncarnation {
   readonly last: BackupManifest
 }
 
-/**
- * Yields the incarnations of a topic, newest first, each with its last backup. If a backup lacks the topic, the search
- * assumes that its neighbours in the same chain lack it too, provided that they have the same number of topics.
- */
+/** Yields the incarnations of a topic, newest first, each with its last backup. */
 export async function* listIncarnations(
   backups: readonly BackupManifest[],
   topic: string,
-  lookup: TopicKeyLookup,
+  read: TopicStateReader,
 ): AsyncGenerator<StoredIncarnation> {
-  const keyAt = (at: number) => lookup(backups[at] as BackupManifest, topic)
-  const yieldedKeys = new Set<string>()
-  for (let at = backups.length - 1; at >= 0; at -= 1) {
-    const last = backups[at] as BackupManifest
-    const key = await keyAt(at)
-    if (key !== undefined && !yieldedKeys.has(key)) yield { key, last }
-    if (key !== undefined) yieldedKeys.add(key)
-
-    // Bisect to the oldest backup with the same key, so that the loop continues before it.
-    const isEarlierAndUnlike = (other: BackupManifest, index: number) =>
-      index < at && (other.topics !== last.topics || other.chain.id !== last.chain.id)
-    let low = key === undefined ? backups.findLastIndex(isEarlierAndUnlike) + 1 : 0
-    if ((await keyAt(low)) === key) at = low
-    while (at - low > 1) {
-      const middle = Math.floor((low + at) / 2)
-      if ((await keyAt(middle)) === key) at = middle
-      else low = middle
-    }
+  const yielded = new Set<string>()
+  for await (const state of listTopicStates(backups, read, { topic })) {
+    const key = findTopicKey(state, topic)
+    if (key === undefined || yielded.has(key)) continue
+    yielded.add(key)
+    yield { key, last: state.backup }
   }
 }

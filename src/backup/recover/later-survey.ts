@@ -4,8 +4,8 @@ import { onKdrError } from '../../errors.ts'
 import { iterateSavedPartitions, type SavedGroup } from '../../model/saved-survey.ts'
 import type { Instant } from '../../units.ts'
 import { maxOffset } from '../offsets.ts'
-import { listSavedSurveys, readSavedSurvey } from '../saved-surveys.ts'
-import { findLastSurveyBeforeLoss } from '../survey-history.ts'
+import { listSavedSurveys, readSavedSurvey, type SavedSurveyFile } from '../saved-surveys.ts'
+import { createDeletionDater, findLastSurveyBeforeLoss } from '../survey-history.ts'
 import { type OpenedStore, readManifestOnce, readOnce, type TopicPart } from './incarnations.ts'
 
 interface LaterSurvey {
@@ -28,20 +28,16 @@ const searchLaterSurveys = async (
   const surveys = (await readOnce(opened, 'surveys', () => listSavedSurveys(opened.store, signal))).filter(
     ({ takenAt }) => takenAt > backup.at && takenAt <= deletedBy,
   )
-  const read = async ({ name }: { readonly name: string }) => {
+  const read = async ({ name }: SavedSurveyFile) => {
     const survey = await readOnce(opened, `survey ${name}`, () => readSavedSurvey(opened.store, name, signal))
     return survey.clusterId === clusterId ? survey : null
   }
   const found = await findLastSurveyBeforeLoss({ surveys, read }, [{ name: topic, id, seenAt: backup.at }])
 
-  let goneAt: Instant | null = null
-  for (const next of surveys.filter(({ takenAt }) => takenAt > (found?.stored.takenAt ?? 0))) {
-    const survey = await read(next)
-    // An incomplete survey may lack a topic that exists.
-    if (!survey?.complete || survey.topics.some((each) => each.id === id)) continue
-    goneAt = next.takenAt
-    break
-  }
+  // An incomplete survey may lack a topic that exists.
+  const readComplete = (file: SavedSurveyFile) => read(file).then((survey) => (survey?.complete ? survey : null))
+  const life = { name: topic, id, seenAt: found?.stored.takenAt ?? backup.at }
+  const { before: goneAt } = await createDeletionDater({ surveys, read: readComplete })(life, null)
 
   const rows = found === null ? [] : [...iterateSavedPartitions(found.survey)].filter((row) => row.topic.id === id)
   const groups = (found?.survey.groups ?? []).map(({ group, offsets }) => ({

@@ -7,6 +7,13 @@ import type { TopicOrigin } from '../resets/loaded-topics.ts'
 import type { TopicPart } from './incarnations.ts'
 import type { PurgeSources } from './purged-records.ts'
 
+/** An incarnation that a recovery has come across. The last three fates say why it does not belong to the incident. */
+export interface JudgedLife extends Pick<TopicPart, 'backup' | 'deletedBy'> {
+  /** The number of offsets in its logs. */
+  readonly records: number
+  readonly fate: 'restored' | 'appended' | 'accepted' | 'deleted-before' | 'older'
+}
+
 /** What the recovered topic is made of, in this order. */
 export interface TopicSources {
   /** The backup whose records all come back, or null if there is none from before `--to-time`. */
@@ -17,6 +24,8 @@ export interface TopicSources {
   readonly original: TopicPart
   /** The later incarnations, oldest first. */
   readonly appended: readonly TopicPart[]
+  /** The incarnations for the operator to see, oldest first. */
+  readonly lives: readonly JudgedLife[]
   /**
    * Null without `--restore-purged`. With it, `continuation` is the original, and `base` is only the oldest archive
    * that is used. That archive identifies the choice of records, because it stays the same while its chain grows.
@@ -33,7 +42,7 @@ export interface TopicSources {
 
 /** Reads the sources in a journal. Those of an older kdr lack some fields. */
 export const migrateTopicSources = (journalled: unknown): TopicSources =>
-  ({ purged: null, loads: [], unrepeated: null, ...(journalled as object) }) as unknown as TopicSources
+  ({ purged: null, lives: [], loads: [], unrepeated: null, ...(journalled as object) }) as unknown as TopicSources
 
 const listRecipeBackupNames = (parts: readonly (TopicPart | null)[]) =>
   parts.flatMap((part) => part?.backup?.name ?? [])

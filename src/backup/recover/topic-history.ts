@@ -5,14 +5,12 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { indexArchivePartitions } from '../restore/stored-partitions.ts'
 import { type FirstRecord, hasAnyRecord } from './compare-records.ts'
 import {
-  createKeyLookup,
+  createStateReader,
   listIncarnations,
   type OpenedStore,
   openStoredTopic,
   type StoredTopic,
 } from './incarnations.ts'
-
-const ignoreHistoryEvent = (): void => {}
 
 /** The topic as one chain has it, from the backup `first` up to the backup `last`. */
 export interface TopicChain {
@@ -30,10 +28,10 @@ export async function* listTopicChains(
   backups: readonly BackupManifest[],
   { topic, id }: { readonly topic: string; readonly id: string },
   signal: AbortSignal,
-  lookup = createKeyLookup(opened, new Set([topic]), ignoreHistoryEvent, signal, ignoreHistoryEvent),
+  read = createStateReader(opened, signal),
 ): AsyncGenerator<TopicChain> {
   const findLast = async (among: readonly BackupManifest[]) => {
-    for await (const { key, last } of listIncarnations(among, topic, lookup)) if (key === id) return last
+    for await (const { key, last } of listIncarnations(among, topic, read)) if (key === id) return last
     return undefined
   }
 

@@ -12,7 +12,7 @@ import { scanBackupStore } from '../read/catalog.ts'
 import type { FormerTopic, RecipePart, RecoveryRecipe } from '../resets/load-origin.ts'
 import type { LoadedLogs } from '../resets/loaded-topics.ts'
 import { listRestoreSources } from '../resets/noted-losses.ts'
-import { type ResetNote, readAllNotes } from '../resets/notes.ts'
+import { isLoadNote, type ResetNote, readAllNotes } from '../resets/notes.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { createBacklogFinder } from '../restore/share-backlog.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
@@ -50,7 +50,7 @@ export const listNotedLoads = (
   topic: string,
 ): readonly NotedLoad[] =>
   notes
-    .filter(({ kind, restore }) => kind === 'loaded' || restore !== undefined)
+    .filter(isLoadNote)
     .flatMap((note) => {
       const { id = null, logs, former, origin } = note.topics.find(({ name }) => name === topic) ?? {}
       if (id === null || logs === undefined) return []
@@ -141,6 +141,7 @@ const toCombineRequest = (
     original,
     appended,
     purged: purged && { backups: purged, searched: purged, starts: [], retention: {}, warnings: [] },
+    lives: [],
     damage: [],
     notes: [],
     loads: [],
@@ -263,6 +264,8 @@ type RepeatedLoad = StoredTopic & { readonly sources: LoadSources }
 export interface StoreWithLoads extends OpenedStore {
   /** The newest load of each topic id, newest first. */
   readonly loads: readonly NotedLoad[]
+  /** The notes of all clusters. */
+  readonly notes: readonly ResetNote[]
   /** Returns null if the store no longer has all records of the load with this name. */
   tryOpenLoad(name: string, signal: AbortSignal): Promise<RepeatedLoad | null>
 }
@@ -301,6 +304,6 @@ export const withTopicLoads = async (
     })
   }
   const loads = unique(all.map(({ id }) => id)).flatMap((id) => all.find((load) => load.id === id) ?? [])
-  const extended: StoreWithLoads = { ...opened, loads, tryOpenLoad, openLoad }
+  const extended: StoreWithLoads = { ...opened, loads, notes, tryOpenLoad, openLoad }
   return extended
 }

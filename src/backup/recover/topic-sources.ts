@@ -5,7 +5,8 @@
 // - With --to-time, it is the incarnation of that time, or the first one of the same incident.
 // - With --restore-purged, it is the live topic or the deleted one. Its backups add the records that Kafka has deleted.
 // - Otherwise kdr goes back from the live topic through one incident. It stops at an incarnation that was restored from
-//   an earlier one, or where the next older one ended more than a day earlier.
+//   an earlier one, where the next older one ended more than a day earlier, or at one that was gone before
+//   --deleted-since. It joins no incarnation whose loss was accepted to a later one.
 //
 // An incarnation that kdr has loaded counts even if no backup has it: see topic-loads.ts.
 //
@@ -20,6 +21,7 @@ import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '..
 import type { BackupManifest } from '../format/manifest.ts'
 import { formatGapRestore } from '../read/chain-gaps.ts'
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from './compare-records.ts'
+import { describeLife } from './describe-lives.ts'
 import {
   type Candidate,
   INCIDENT_WINDOW_MS,
@@ -30,16 +32,13 @@ import {
 } from './incarnation-finder.ts'
 import type { OpenedStore, StoredIncarnation } from './incarnations.ts'
 import { choosePurgeSources, resolveRetention } from './purged-records.ts'
-import { listPartNames, type TopicSources } from './recipe.ts'
+import { type JudgedLife, listPartNames, type TopicSources } from './recipe.ts'
 import { countLoadedRecords, type NotedLoad, withTopicLoads } from './topic-loads.ts'
 
 type SearchResult =
   | { readonly target: TopicSources; readonly remainder?: string }
   /** `isIntact`: the live topic needs no such recovery. */
   | { readonly blocked: string; readonly hint: Message; readonly isIntact?: boolean }
-
-const describeOlderTopic = (topic: string, { last }: Candidate): string =>
-  `the store has a still older topic ${topic}; to begin with that one, add --backup ${last?.name}`
 
 const adviseOnBadWrites = (topic: string): Message =>
   advise`to undo bad writes, which removes every record after TIME, also the good ones:
@@ -65,6 +64,13 @@ const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: 
         isIntact: damage.length === 0 && !live.interrupted,
       }
 
+const explainLeftOutTopic = (topic: string, life: JudgedLife): SearchResult => ({
+  blocked: describeLife(topic, life),
+  hint: advise`to bring it back all the same:
+    ${kdrWithout('--deleted-since', 'recover', 'topic', topic, '--backup', life.backup?.name ?? 'NAME')}`,
+  isIntact: true,
+})
+
 /**
  * Whether the notes of whole loads lead from `earlier` to `later`. Their first records may not show that, once the
  * prune has deleted the backups of purged records.
@@ -80,48 +86,84 @@ const isLoadedFrom = (finder: IncarnationFinder, later: Candidate, earlier: Cand
   return later.key !== earlier.key && ids.has(earlier.key)
 }
 
-/**
- * Collects the incarnations of one incident, newest first. It stops at one that was restored from an earlier one, or
- * where the next older one ended more than `INCIDENT_WINDOW_MS` earlier.
- */
-const collectIncident = async (finder: IncarnationFinder, topic: string, usesLoad?: (load: NotedLoad) => boolean) => {
-  const parts: Candidate[] = []
+/** Says why a deleted incarnation does not belong to the incident, or returns null if it does. */
+const findExclusion = async (
+  finder: IncarnationFinder,
+  { deletedSince, toTime }: TopicSearch,
+  earlier: Candidate,
+  hasLater: boolean,
+): Promise<JudgedLife['fate'] | null> => {
+  if (earlier.last === null) return null
+  if (deletedSince !== undefined && (await finder.wasGoneBy(earlier, deletedSince))) return 'deleted-before'
+  const acceptedAt = finder.findAcceptance(earlier)
+  return hasLater && acceptedAt !== null && acceptedAt <= (toTime ?? Infinity) ? 'accepted' : null
+}
+
+/** Collects the incarnations of one incident, newest first, and those that it has come across and leaves out. */
+const collectIncident = async (
+  finder: IncarnationFinder,
+  search: TopicSearch,
+  usesLoad?: (load: NotedLoad) => boolean,
+) => {
+  let seen: Candidate[] = []
+  const reasons = new Map<Candidate, JudgedLife['fate']>()
   // `lost` is the oldest incarnation so far that may be the topic to bring back. The live topic cannot be that one, nor
   // can a topic that an unfinished recovery has loaded, or has saved and deleted.
   let lost: Candidate | undefined
   // A load is of no use once a later one has replaced its topic, or if it belongs to another incident.
   const isWanted = (load: NotedLoad) =>
     usesLoad?.(load) === true &&
-    parts.every(({ key, interrupted }) => interrupted || finder.findLoad(key) === undefined) &&
+    seen.every(({ key, interrupted }) => interrupted || finder.findLoad(key) === undefined) &&
     (lost === undefined || lost.at - load.at <= INCIDENT_WINDOW_MS)
+  const findHeir = async (earlier: Candidate): Promise<number> => {
+    for (const [at, later] of seen.entries())
+      if (isLoadedFrom(finder, later, earlier) || (await finder.isRestoredFrom(later, earlier))) return at
+    return -1
+  }
+
   for await (const earlier of finder.listCandidates(isWanted)) {
-    for (const [at, later] of parts.entries())
-      if (isLoadedFrom(finder, later, earlier) || (await finder.isRestoredFrom(later, earlier)))
-        return { parts: parts.slice(0, at + 1), notes: [] }
-    if (lost !== undefined && lost.at - earlier.at > INCIDENT_WINDOW_MS)
-      return { parts, notes: [describeOlderTopic(topic, earlier)] }
-    parts.push(earlier)
+    const heir = await findHeir(earlier)
+    if (heir >= 0) {
+      seen = seen.slice(0, heir + 1)
+      break
+    }
+    const isOlder = lost !== undefined && lost.at - earlier.at > INCIDENT_WINDOW_MS
+    const hasLater = seen.some(({ interrupted }) => !interrupted)
+    const why = isOlder ? 'older' : await findExclusion(finder, search, earlier, hasLater)
+    seen.push(earlier)
+    if (why !== null) reasons.set(earlier, why)
     // A load already has the records of the earlier incarnations that were wanted.
-    if (earlier.isLoad) break
+    if (earlier.isLoad || why === 'older' || why === 'deleted-before') break
     if (earlier.last !== null && !earlier.interrupted && !(await finder.wasSaved(earlier))) lost = earlier
   }
-  return { parts, notes: [] }
+  return {
+    parts: seen.filter((each) => !reasons.has(each)),
+    leftOut: [...reasons].filter(([each]) => seen.includes(each)),
+  }
 }
+
+type Fates = readonly (readonly [Candidate, JudgedLife['fate']])[]
+
+const listFates = (original: Candidate, appended: readonly Candidate[]): Fates => [
+  [original, 'restored'],
+  ...appended.map((each) => [each, 'appended'] as const),
+]
 
 /** Builds the sources of a recovery without --to-time. `later` has the newest incarnation first. */
 const toSources = (
   finder: IncarnationFinder,
   original: Candidate,
   later: readonly Candidate[],
-  notes: readonly string[],
+  leftOut: Fates = [],
 ) => ({
   base: finder.toPart(original),
   continuation: null,
   original: finder.toPart(original),
   appended: later.toReversed().map((each) => finder.toPart(each)),
+  lives: finder.judgeLives([...leftOut, ...listFates(original, later)]),
   purged: null,
   damage: finder.listDamage(original.at),
-  notes,
+  notes: [],
   loads: [],
   unrepeated: null,
 })
@@ -146,7 +188,7 @@ const chooseNamedSources = async (
   last: BackupManifest,
 ): Promise<SearchResult> => {
   const { topic, live } = search
-  const key = await finder.lookup(last, topic)
+  const key = await finder.findKey(last)
   if (key === undefined)
     return { blocked: `${last.name} has no topic ${topic}`, hint: kdr('backup', 'show', last.name) }
 
@@ -170,7 +212,7 @@ const chooseNamedSources = async (
       }
     later.push(each)
   }
-  return { target: toSources(finder, original, later, []) }
+  return { target: toSources(finder, original, later) }
 }
 
 /** How many backups right after --to-time kdr opens to find the first one with the topic. */
@@ -226,9 +268,10 @@ const hasPurgedRecordsOf = async (
 /** Chooses the sources for --to-time, or returns null if the topic has no incarnation. */
 const chooseSourcesAtTime = async (
   finder: IncarnationFinder,
-  { topic }: TopicSearch,
+  search: TopicSearch,
   toTime: Instant,
 ): Promise<SearchResult | null> => {
+  const { topic } = search
   // List the incarnations from the last one before --to-time up to the newest, oldest first.
   const lastBeforeTime = await finder.findLastBefore(toTime)
   const incarnations: Candidate[] = []
@@ -253,7 +296,9 @@ const chooseSourcesAtTime = async (
     // Keep the incarnation that still existed at --to-time. All later ones were created after that time.
     if (next.isLoad || (appended.at(-1) ?? original).at >= toTime) continue
 
-    const isAnotherIncident: boolean = toTime - original.at > INCIDENT_WINDOW_MS
+    const isAnotherIncident: boolean =
+      toTime - original.at > INCIDENT_WINDOW_MS ||
+      (!next.interrupted && (await findExclusion(finder, search, appended.at(-1) ?? original, true)) !== null)
     let hasRecordsOfParts = false
     for (const part of isAnotherIncident ? [] : [original, ...appended])
       hasRecordsOfParts ||= await finder.hasRecordOf(next, part)
@@ -280,7 +325,7 @@ const chooseSourcesAtTime = async (
     .filter(({ date }) => parseInstant(date) > toTime)
     .slice(0, MAX_CONTINUATION_PROBES)
     .reverse())
-    if ((await finder.lookup(last, topic)) === key) continuation = { ...original, last }
+    if ((await finder.findKey(last)) === key) continuation = { ...original, last }
   if (base === null && loaded !== null && isTrimmed(original)) continuation = { ...original, last: loaded.last }
 
   // Unless incarnations are appended, damaged backups after the continuation hide nothing from before --to-time.
@@ -291,6 +336,7 @@ const chooseSourcesAtTime = async (
     continuation: continuation && finder.toPart(continuation, false),
     original: finder.toPart(original),
     appended: appended.map((each) => finder.toPart(each)),
+    lives: finder.judgeLives(listFates(original, appended)),
     purged: null,
     damage: finder.listDamage(
       base === null ? 0 : parseInstant(base.last.date),
@@ -308,16 +354,17 @@ const chooseSourcesAtTime = async (
  * last one if that is deleted. It is an earlier one if the incident has begun with its deletion, or if an unfinished
  * recovery has saved and replaced it.
  */
-const findPurgedIncarnation = async (finder: IncarnationFinder, { topic, live }: TopicSearch) => {
+const findPurgedIncarnation = async (finder: IncarnationFinder, search: TopicSearch) => {
+  const { live } = search
   if (live !== null && !live.interrupted && isTrimmed(live))
-    for await (const original of finder.listCandidates()) return { original, later: [] }
+    for await (const original of finder.listCandidates()) return { original, later: [], leftOut: [] }
 
-  const { parts } = await collectIncident(finder, topic)
+  const { parts, leftOut } = await collectIncident(finder, search)
   const at = parts.findIndex((each) => !each.interrupted && isTrimmed(each))
   const [original, later] = [parts[at], parts.slice(0, at)]
   if (original === undefined) return null
   const isOldest = at === parts.findLastIndex(({ interrupted }) => !interrupted)
-  return at === 0 || isOldest || (await finder.wasSaved(original)) ? { original, later } : null
+  return at === 0 || isOldest || (await finder.wasSaved(original)) ? { original, later, leftOut } : null
 }
 
 /** Chooses the sources for --restore-purged. `named` is a backup of the oldest chain to use. */
@@ -348,7 +395,7 @@ const choosePurgedSources = async (
     )
 
   const { original, later } = found
-  if (named !== null && (await finder.lookup(named, topic)) !== original.key)
+  if (named !== null && (await finder.findKey(named)) !== original.key)
     return {
       blocked: `${named.name} is no backup of the purged topic ${topic}: it lacks that topic, or has one with another id`,
       hint: advise`leave out --backup: ${kdr('recover', 'topic', topic, '--restore-purged')}`,
@@ -363,7 +410,7 @@ const choosePurgedSources = async (
         'log start offsets (earlier topics of this name do not count)',
     )
 
-  const sources = toSources(finder, original, later, chosen.notes)
+  const sources = toSources(finder, original, later, found.leftOut)
   // A backup that kdr cannot use matters only if it may have offsets that the others lack.
   const olderDamage = chosen.wantsOlder ? finder.listDamage(0, parseInstant(chosen.first.date)) : []
   return {
@@ -372,6 +419,7 @@ const choosePurgedSources = async (
       base: finder.toPart({ ...original, last: chosen.first }, false),
       continuation: sources.original,
       purged: chosen.sources,
+      notes: chosen.notes,
       damage: chosen.hasMissingOffsets ? finder.listDamage(0) : [...olderDamage, ...sources.damage],
     },
   }
@@ -399,12 +447,12 @@ const searchSources = async (
   // With --retained-only, the operator wants less of the old topic than a load with all its records has.
   const usesLoad = ({ recipe }: NotedLoad) =>
     search.retainedOnly !== true || recipe?.purged != null || recipe?.toTime != null
-  const { parts, notes } = await collectIncident(finder, topic, usesLoad)
+  const { parts, leftOut } = await collectIncident(finder, search, usesLoad)
   // The original is the oldest incarnation of the incident that is not the result of an interrupted restore.
   const originalIndex = parts.findLastIndex(({ interrupted }) => !interrupted)
   const original = parts[originalIndex]
   if (original?.last != null) {
-    const target = toSources(finder, original, parts.slice(0, originalIndex), notes)
+    const target = toSources(finder, original, parts.slice(0, originalIndex), leftOut)
     const load = finder.findUnrepeatedLoad(original.at)
     if (load === undefined) return { target }
     const unrepeated = { at: load.at, records: countLoadedRecords(load), isCut: load.former?.toTime !== undefined }
@@ -415,7 +463,9 @@ const searchSources = async (
   const truncations =
     search.live === null ? [] : await findTruncatedTopics(opened.store, finder.backups, Infinity, signal)
   const truncated = truncations.find((each) => each.topic === topic && each.topicId === search.live?.id)
-  return truncated ? { blocked: describeTruncation(truncated), hint: formatRestoreBeside(truncated) } : nothingFound()
+  if (truncated) return { blocked: describeTruncation(truncated), hint: formatRestoreBeside(truncated) }
+  const excluded = finder.judgeLives(leftOut).at(-1)
+  return excluded === undefined ? nothingFound() : explainLeftOutTopic(topic, excluded)
 }
 
 /** A recovery joins no records across a missing archive, so a restore has to load them into another topic. */

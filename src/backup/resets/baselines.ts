@@ -9,6 +9,7 @@ import { type Instant, parseInstant } from '../../units.ts'
 import {
   DISASTER_WINDOW_MS,
   findTruncatedTopics,
+  isNotedSinceRead,
   listBackupsToCompare,
   tryReadManifest,
 } from '../choose/truncations.ts'
@@ -17,7 +18,7 @@ import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { getOriginal, linkBackups, listChain } from '../read/links.ts'
 import { readManifestPair } from '../read/read-archive.ts'
 import { findNotedBackup, hasFormerIds, listNotedLosses } from './noted-losses.ts'
-import { type ResetNote, selectClusterNotes } from './notes.ts'
+import { isLoadNote, type ResetNote, selectClusterNotes } from './notes.ts'
 import { type EarlierLogs, listBackedUpTopics, listLoadedTopics } from './shrunken-logs.ts'
 import { isFileError, isUserTopic, listUserTopics, selectStateBackups } from './states.ts'
 
@@ -63,11 +64,10 @@ const findUnnotedTruncations = async (
   own: readonly BackupManifest[],
 ) => {
   const found = await findTruncatedTopics(store, own, DISASTER_WINDOW_MS, signal, MAX_BASELINE_BACKUPS)
-  return found.flatMap(({ topic, last, readAt }) => {
-    const isNoted = notes
-      .filter((note) => note.clusterId === clusterId && note.lastSeenAt >= readAt)
-      .some(({ kind, truncation }) => kind === 'accepted' || truncation?.topics.some(({ name }) => name === topic))
-    if (isNoted || !isUserTopic(topic)) return []
+  const ownNotes = notes.filter((note) => note.clusterId === clusterId)
+  return found.flatMap((truncation) => {
+    const { topic, last, readAt } = truncation
+    if (isNotedSinceRead(truncation, ownNotes) || !isUserTopic(topic)) return []
     return compact([last, own.findLast(({ date }) => parseInstant(date) === readAt)]).map((backup) => ({
       topic,
       backup,
@@ -115,7 +115,7 @@ const listBackupsBeforeUndoneResets = ({ notes, clusterId, table }: BaselineSear
 const mapNewestLoads = ({ notes, clusterId, table }: BaselineSearch): ReadonlyMap<string, ResetNote> =>
   new Map(
     selectClusterNotes(notes, { clusterId, topics: table.topics })
-      .filter(({ kind, restore }) => kind === 'loaded' || restore !== undefined)
+      .filter(isLoadNote)
       .sort((one, other) => one.at - other.at)
       .flatMap((note) =>
         note.topics.flatMap(({ name, id }) => (table.topic(name)?.id === id ? [[name, note] as const] : [])),
@@ -127,7 +127,7 @@ export const toRestoreBaseline = ({ backups, table }: BaselineSearch, note: Rese
   const backup = findNotedBackup(backups, note)
   if (backup === undefined) return null
   const topics = listLoadedTopics(note, table)
-  const filled = note.kind === 'loaded' ? listUserTopics(table).length : topics.length
+  const filled = note.restore === undefined ? listUserTopics(table).length : topics.length
   return { backup, at: note.at, topics, filled, isRestored: true }
 }
 

@@ -1,6 +1,8 @@
 // Reads from the notes of a store which topics a restore has written under new names, as a trial does. Such a copy has
 // no records of its own, unless a client has written to it or its original has lost records since.
+
 import type { Instant } from '../../units.ts'
+import { type TopicIdentity, toTopicKey } from '../history/topic-states.ts'
 import type { ResetNote } from './notes.ts'
 
 export interface CopiedTopic {
@@ -31,3 +33,9 @@ export const listCopiedTopics = (notes: readonly ResetNote[]): readonly CopiedTo
           : { clusterId, at, name, id, end, original, originalLoss: originalLosses.get(original.name) ?? null },
       )
     })
+
+/** Returns a test for the lives that are one of these copies, and to which no client has written. */
+export const createCopyCheck = (copies: readonly CopiedTopic[]) => {
+  const ends = new Map(copies.map((copy) => [toTopicKey(copy), copy.end]))
+  return (life: TopicIdentity & { readonly end: number }): boolean => life.end <= (ends.get(toTopicKey(life)) ?? -1)
+}

@@ -11,15 +11,22 @@ import { listFormerIds } from '../history/predecessors.ts'
 import type { BackupListing } from '../read/links.ts'
 import { canBelongToCluster, listSavedSurveys, type SavedSurveyFile } from '../saved-surveys.ts'
 import { findBackupBeforeTruncation } from './noted-losses.ts'
-import { hasOpenNote, listSettlingNotes, type ResetNote, readAllNotes, selectClusterNotes } from './notes.ts'
+import {
+  hasOpenNote,
+  hasWitness,
+  listSettlingNotes,
+  type ResetNote,
+  readAllNotes,
+  selectClusterNotes,
+} from './notes.ts'
 import {
   type ClusterIds,
   type EarlierState,
   findStateBeforeReset,
-  isFileError,
   readBackupState,
   type StateFile,
   sharesTopic,
+  skipDamagedFile,
   toBackupFiles,
   toSurveyFile,
 } from './states.ts'
@@ -30,7 +37,7 @@ const MAX_READ_ATTEMPTS = 5
 
 const readNewestEarlierState = async (files: readonly StateFile[]): Promise<EarlierState | null> => {
   for (const file of files.slice(-MAX_READ_ATTEMPTS).reverse()) {
-    const state = await file.read().catch((error: unknown) => (isFileError(error) ? null : Promise.reject(error)))
+    const state = await file.read().catch(skipDamagedFile)
     if (state !== null) return state
   }
   return null
@@ -135,7 +142,7 @@ export const findReset = async (
   // One kind of state can clear the other: a saved survey also has Kafka's own topics, which no backup has.
   const isCleared = (lost: EarlierState): boolean =>
     listSettlingNotes(notes, lost.takenAt, lastStateAt).length > 0 ||
-    notes.some((note) => note.kind === 'seen' && note.lastSeenAt <= lost.takenAt && sharesTopic(note, present)) ||
+    hasWitness(notes, present, lost.takenAt) ||
     continued.some(
       (state) =>
         state.takenAt < lost.takenAt || sharesTopic(state, lost) || (state.hasRecords && state.takenAt <= confirmedAt),

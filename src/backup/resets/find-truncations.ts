@@ -6,8 +6,15 @@ import type { BackupManifest } from '../format/manifest.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { hasUnreadOffsets, listStoredPartitions } from '../restore/stored-partitions.ts'
 import { type BaselineSearch, listBaselines, toRestoreBaseline } from './baselines.ts'
-import { isReset, judgeNotedLoss, listLeftTopics, listNotedLosses, type NotedLoss } from './noted-losses.ts'
-import type { ResetNote, ShrunkenTopic } from './notes.ts'
+import {
+  isLeftByRestore,
+  isReset,
+  judgeNotedLoss,
+  listLeftTopics,
+  listNotedLosses,
+  type NotedLoss,
+} from './noted-losses.ts'
+import { isLoadNote, type ResetNote, type ShrunkenTopic } from './notes.ts'
 import { judgeLostTopic, mapLostOffsets, omitReturnedLogs, selectLostLogs } from './remaining-loss.ts'
 import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics, type ReturnedLog } from './returned-records.ts'
 import { type LeaderPorts, measureTruncation, openChainUnlessDamaged } from './shrunken-logs.ts'
@@ -71,7 +78,7 @@ const selectUnreturnedLoads = async (
 const selectStillLost = async (search: TruncationSearch, { note, backup }: NotedLoss) => {
   const { store, notes, ports, table, signal } = search
   const topics = note.truncation?.topics ?? []
-  const load = notes.find(({ kind, at, restore }) => at === note.lastSeenAt && (kind === 'loaded' || restore))
+  const load = notes.find((each) => isLoadNote(each) && each.at === note.lastSeenAt)
   const baseline = load && toRestoreBaseline(search, load)
   if (!baseline) return selectUnreturned(search, backup, topics)
   const { truncation } = await measureTruncation({ ...ports, store }, table.topics, baseline, signal)
@@ -183,7 +190,7 @@ export const findTruncations = async (search: TruncationSearch) => {
       const lacking = unreturned.flatMap(({ state, left }) => (state === 'lacking' ? left : []))
       const isInDoubt = lacking.length === 0 && (unreturned.length > 0 || (await hasLackingSuspect(search, loss)))
       truncations.push({ ...loss, isNoted: true, lacking, isInDoubt })
-    } else if (loss.note.kind === 'restored' && loss.note.clusterId === clusterId && after === 'restore')
+    } else if (isLeftByRestore(loss.note) && loss.note.clusterId === clusterId && after === 'restore')
       truncations.push({ ...loss, isNoted: true, lacking: await selectStillUnrestored(search, loss) })
 
   const unread: string[] = []

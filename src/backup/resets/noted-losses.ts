@@ -4,7 +4,7 @@ import { unique } from '../../collections.ts'
 import { parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { findArchiveOrStandIn, findMergedInto, linkBackups } from '../read/links.ts'
-import { getRestoredUntil, listSettlingNotes, type ResetNote } from './notes.ts'
+import { getRestoredUntil, isTopicLoadAt, listSettlingNotes, type ResetNote } from './notes.ts'
 import { type ClusterIds, type EarlierState, selectStateBackups, sharesTopic } from './states.ts'
 
 /**
@@ -77,6 +77,9 @@ export const listLeftTopics = ({ lacking = [], restore }: ResetNote): readonly s
   ...(restore?.pending ?? []),
 ]
 
+/** Whether the loss of this note is what a whole restore has left, and no truncation or reset. */
+export const isLeftByRestore = ({ kind }: ResetNote): boolean => kind === 'restored'
+
 export interface NotedLoss {
   readonly note: ResetNote
   /** The backup that has the lost records. */
@@ -90,7 +93,7 @@ export const listLossBackups = (
   notes: readonly ResetNote[],
   backups: readonly BackupManifest[],
 ): readonly string[] => {
-  const load = notes.find(({ kind, at }) => kind === 'loaded' && at === note.lastSeenAt)
+  const load = notes.find((each) => isTopicLoadAt(each, note.lastSeenAt))
   return unique([backup.name, ...(load === undefined ? [] : listRestoreSources(load, backups))])
 }
 
@@ -109,6 +112,10 @@ export const listNotedLosses = (
       return state === 'accepted' || state === 'restored' ? [] : { note, backup, state }
     })
 
+/** Lists the open losses in which a cluster or all its topics have got new ids. */
+export const listOpenIdChanges = (notes: readonly ResetNote[]): readonly ResetNote[] =>
+  notes.filter((note) => note.kind === 'noticed' && judgeNotedLoss(note, notes) === 'open')
+
 export const isOpenReset = ({ note, state }: NotedLoss): boolean => state === 'open' && isReset(note)
 
 /** Whether the cluster has its ids from before this reset again, as on its old disks. Records may still be missing. */
@@ -124,3 +131,14 @@ export const findBackupBeforeTruncation = (
   listNotedLosses(notes, backups)
     .filter(isOpenReset)
     .find(({ note }) => note.kind === 'truncated' && note.clusterId === clusterId && note.lastSeenAt < takenAt)?.backup
+
+/** Whether the operator has accepted a reset of this cluster after this backup, and not only a smaller loss. */
+export const isResetAccepted = (notes: readonly ResetNote[], clusterId: string | null, backup: BackupManifest) => {
+  const since = parseInstant(backup.date)
+  // If logs did not answer for this backup, their loss is noted against an earlier one.
+  const isRecent = ({ lastSeenAt, at, closes, truncation }: ResetNote) =>
+    lastSeenAt >= since || (backup.status !== 'complete' && (truncation ? at : (closes?.at ?? 0)) > since)
+  const own = notes.filter((note) => note.clusterId === clusterId && isRecent(note))
+  const smaller = new Set(own.flatMap((note) => (isReset(note) ? [] : note.at)))
+  return own.some(({ kind, closes }) => kind === 'accepted' || (closes?.why === 'accepted' && !smaller.has(closes.at)))
+}

@@ -1,6 +1,7 @@
 // Keeps notes about the lost data of clusters in the backup store, so that every machine knows which losses are open.
 // The note of a finished restore also ends the pause of kdr protect. A note is never changed, because a store may
 // forbid overwriting.
+
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
 import { compact } from '../../collections.ts'
@@ -9,6 +10,7 @@ import { withChecksum } from '../../model/formats/checksum.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, BackupStoreWriter } from '../../ports/backup-store.ts'
 import { parseChecksummedJson } from '../format/json.ts'
+import type { TopicIdentity } from '../history/topic-states.ts'
 import { listStoredObjects, putIfAbsent, readWholeObject } from '../small-objects.ts'
 import { formerTopicSchema, recipeSchema } from './load-origin.ts'
 import { type ClusterIds, sharesTopic } from './states.ts'
@@ -173,6 +175,13 @@ export const selectClusterNotes = (notes: readonly ResetNote[], cluster: Cluster
     (note) => note.clusterId === cluster.clusterId && (note.kind !== 'restored' || sharesTopic(note, cluster)),
   )
 
+/** Whether a restore or a recovery has written this note, with the topics that it has loaded. */
+export const isLoadNote = ({ kind, restore }: ResetNote): boolean => kind === 'loaded' || restore !== undefined
+
+/** Whether a restore or a recovery of some topics has written this note at this time. */
+export const isTopicLoadAt = ({ kind, at }: ResetNote, time: number | undefined): boolean =>
+  kind === 'loaded' && at === time
+
 export type RestoreNote = ResetNote & { readonly restore: NonNullable<ResetNote['restore']> }
 
 /** Returns the time up to which a note of the kind `restored` has brought the records back. */
@@ -209,6 +218,31 @@ export const listSettlingNotes = (
       note.lastSeenAt >= takenAt &&
       (note.restore?.backedUpAt ?? 0) <= lastSeenAt,
   )
+
+/**
+ * Finds the note that has settled the end of a life. `seenAt` is the last time at which the life was seen.
+ *
+ * - `accepted`: the operator has given the life up, by itself or with a reset.
+ * - `passed-over`: a whole restore has ended the incident without it.
+ */
+export const findSettlement = (
+  notes: readonly ResetNote[],
+  life: TopicIdentity & { readonly seenAt: number },
+): { readonly how: 'accepted' | 'passed-over'; readonly at: number } | null => {
+  const isNamed = ({ topics }: ResetNote) => topics.some(({ name, id }) => name === life.name && id === life.id)
+  // The note of a reset settles only the topics before it, not those that the cluster had afterwards.
+  const settling = listSettlingNotes(notes, life.seenAt).filter((note) => !isNamed(note))
+  const acceptance =
+    // Without an id, only the time tells a life from a later one of its name.
+    notes.find((note) => note.kind === 'given-up' && isNamed(note) && (life.id !== null || life.seenAt <= note.at)) ??
+    settling.find(({ kind }) => kind === 'accepted')
+  if (acceptance !== undefined) return { how: 'accepted', at: acceptance.at }
+  return settling[0] === undefined ? null : { how: 'passed-over', at: settling[0].at }
+}
+
+/** Whether a backup with --topic has noted one of these topics beside its own, by this time. */
+export const hasWitness = (notes: readonly ResetNote[], cluster: ClusterIds, until = Infinity): boolean =>
+  notes.some((note) => note.kind === 'seen' && note.lastSeenAt <= until && sharesTopic(note, cluster))
 
 /** Whether a backup has noticed a reset that is not settled yet. */
 export const hasOpenNote = (notes: readonly ResetNote[]): boolean =>

@@ -1,6 +1,7 @@
 // Searches the earlier states of a cluster, which are its backups or its saved surveys, for the last one before a
 // reset. Schedules keep saving states afterwards, so the newest state proves nothing. The search reads only a few
 // states, and needs no decryption key.
+
 import { hasCode } from '../../errors.ts'
 import { isInfrastructureTopic } from '../../model/contents.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
@@ -8,6 +9,7 @@ import { iterateSavedPartitions, type SavedSurvey } from '../../model/saved-surv
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { findLastPassing } from '../history/search.ts'
 import { isRestoredTopic } from '../protect/lost-cluster.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { readManifestPair } from '../read/read-archive.ts'
@@ -131,16 +133,9 @@ export const isFileError = (error: unknown): boolean =>
   hasCode(error, 'archive-corrupt', 'bad-survey', 'format-unknown', 'object-archived') ||
   hasCode(error, 'no-such-backup', 'no-such-survey', 'no-such-object', 'chain-broken')
 
-/** Returns the index of the last of `count` items that passes the test, or -1. The items that fail must come last. */
-const findLastIndex = async (count: number, test: (at: number) => Promise<boolean>): Promise<number> => {
-  let [passing, failing] = [-1, count]
-  // The steps back double until an item passes. Then the range is halved.
-  for (let step = 1; passing + 1 < failing; step *= 2) {
-    const at = passing < 0 ? Math.max(0, failing - step) : Math.floor((passing + failing) / 2)
-    if (await test(at)) passing = at
-    else failing = at
-  }
-  return passing
+export const skipDamagedFile = (error: unknown): null => {
+  if (isFileError(error)) return null
+  throw error
 }
 
 /** A cluster may be deployed several times before it is restored. kdr looks back over this many resets. */
@@ -197,7 +192,7 @@ export const findStateBeforeReset = async (
 
   let [later, count, newest] = [present, files.length, null as EarlierState | null]
   for (let resets = 0; resets < MAX_RESETS; resets += 1) {
-    const index = await findLastIndex(count, async (at) => {
+    const index = await findLastPassing(count, async (at) => {
       const state = await read(at)
       return state !== null && state.topics.length > 0 && !sharesTopic(state, later)
     })

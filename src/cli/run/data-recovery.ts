@@ -48,17 +48,13 @@ const refuseContradictions = (given: DataRecoveryFlags): void => {
         )
 }
 
-/** Reads the topics to recover: their names, or the time of `--deleted-since`. */
+/** Reads the topics to recover: their names, the time of `--deleted-since`, or both. */
 const readTopicNames = ({ args, options: { deletedSince } }: Invocation<DataRecoveryFlags>) => {
   const names = unique(args[1] ? args[1].split(' ') : [])
   const usage = kdr('recover', 'topic', 'orders', 'payments')
-  if (deletedSince !== undefined) {
-    if (names.length > 0) throw usageError(`--deleted-since takes no names, but got ${names[0]}`, 'use one of the two')
-    if (deletedSince > Date.now())
-      throw usageError(`--deleted-since ${formatExactUtcTime(deletedSince)} is in the future`, 'Z means UTC')
-    return { name: '', deletedSince }
-  }
-  if (names.length === 0)
+  if (deletedSince !== undefined && deletedSince > Date.now())
+    throw usageError(`--deleted-since ${formatExactUtcTime(deletedSince)} is in the future`, 'Z means UTC')
+  if (names.length === 0 && deletedSince === undefined)
     throw usageError('the name of the topic is missing', advise`${usage}, or name a time with --deleted-since`)
   const wrong = names.find((name) => !TOPIC_NAME_PATTERN.test(name))
   if (wrong !== undefined)
@@ -66,7 +62,7 @@ const readTopicNames = ({ args, options: { deletedSince } }: Invocation<DataReco
       `${wrong} is not the name of a topic`,
       advise`name each topic, without wildcards or commas: ${usage}`,
     )
-  return toTopicNames(names)
+  return { ...toTopicNames(names), ...omitUndefined({ deletedSince }) }
 }
 
 /** Builds the options of `--after-loss`. It needs a store only for `--backup`, because the journals have the rest. */

@@ -17,7 +17,7 @@ export const nameDeletedTopics = async (
   options: DataRecoveryOptions,
 ): Promise<DataRecoveryOptions> => {
   const { deletedSince: since } = options
-  if (since === undefined) return options
+  if (since === undefined || options.name !== '') return options
   const { clusterId, partitions, complete } = await kafka.metadata(signal)
   // A topic that kdr may not see would look deleted.
   if (!complete.known)

@@ -10,6 +10,7 @@ import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
 import { isOpenReset, listLossBackups } from '../../backup/resets/noted-losses.ts'
 import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/resets/notes.ts'
+import { isTopicLoadAt } from '../../backup/resets/notes.ts'
 import { isClusterRefilled, isLossCounted } from '../../backup/resets/remaining-loss.ts'
 import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics } from '../../backup/resets/returned-records.ts'
 import { openChainEnd, openChainUnlessDamaged } from '../../backup/resets/shrunken-logs.ts'
@@ -375,7 +376,7 @@ export const compareTopics = async (context: ResetContext, loadedAt?: Instant) =
 
   const cluster = { ports: world.ports, clusterId: present.clusterId }
   // A restore has just noted its load at `loadedAt`. It must still compare its topics with the backups before it.
-  const earlier = search.notes.filter(({ kind, at }) => kind !== 'loaded' || at !== loadedAt)
+  const earlier = search.notes.filter((note) => !isTopicLoadAt(note, loadedAt))
   const finding = findTruncations({ ...context, ...cluster, backups: listing.backups, notes: earlier })
   const { truncations: all, unread } = await raceAbort(finding, signal).catch((error: unknown) =>
     withNewIds === null ? Promise.reject(error) : { truncations: [], unread: errorMessage(error) },

@@ -101,7 +101,7 @@ export const findRecentDeletions = async (
   const read = async (): Promise<TopicDeletions> => {
     const all = await raceAbort(findDeletedTopics(store, search, signal), signal)
     found = {
-      topics: all.filter(({ name, isAccepted }) => !isAccepted && table.topic(name)?.isLoading !== true),
+      topics: all.filter(({ name, isSettled }) => !isSettled && table.topic(name)?.isLoading !== true),
       lost: [],
     }
     return { ...found, lost: await findLostTopics(world, found.topics, timeout, interrupt) }

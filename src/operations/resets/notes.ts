@@ -2,9 +2,10 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { getGeneration } from '../../backup/read/chain-ids.ts'
 import { describeLoadedLogs } from '../../backup/resets/loaded-topics.ts'
-import { hasFormerIds, judgeNotedLoss } from '../../backup/resets/noted-losses.ts'
+import { hasFormerIds, listOpenIdChanges } from '../../backup/resets/noted-losses.ts'
 import {
   type ClosingReason,
+  hasWitness,
   listSettlingNotes,
   type ResetNote,
   selectClusterNotes,
@@ -99,7 +100,7 @@ const listNewIdNotes = async (
 ): Promise<readonly NewNote[]> => {
   const { present, table } = context
   const { clusterId } = present
-  const open = notes.filter((note) => note.kind === 'noticed' && judgeNotedLoss(note, notes) === 'open')
+  const open = listOpenIdChanges(notes)
   if (!hasNewIds && table.topics.some(({ isLoading }) => isLoading === true)) return []
   if (found === null) {
     // The old disks are back, or a wrong clock has dated the restore before the loss. Logs that the old disks lack get a
@@ -178,7 +179,7 @@ const listWitnessNotes = async (
   const state = await readBackupState(store, last.name, signal)
   const saved = new Set(state.topics.map(({ id }) => id))
   const topics = present.topics.filter(({ id }) => id !== null && !saved.has(id)).slice(0, MAX_WITNESS_TOPICS)
-  const isNoted = notes.some((note) => note.kind === 'seen' && sharesTopic(note, { clusterId, topics }))
+  const isNoted = hasWitness(notes, { clusterId, topics })
   if (isNoted || topics.length === 0 || !sharesTopic(state, present)) return []
   return [{ kind: 'seen', at, lastSeenAt: parseInstant(last.date), formerClusterId: clusterId, clusterId, topics }]
 }
@@ -225,7 +226,7 @@ export const noteLosses = (
 
     const deletions =
       occasion === 'restore' ? NO_DELETIONS : await findRecentDeletions(context, comparison, DELETIONS_TIMEOUT_MS)
-    const givenUp = occasion === 'acceptance' ? deletions.topics.map(({ name, id }) => ({ name, id })) : []
+    const givenUp = occasion === 'acceptance' ? deletions.topics.flatMap(({ lives }) => lives) : []
     if (givenUp.length > 0)
       await write([{ kind: 'given-up', at, lastSeenAt: at, formerClusterId: clusterId, clusterId, topics: givenUp }])
     return { ...comparison, deletions }

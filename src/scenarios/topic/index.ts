@@ -22,7 +22,8 @@ export const topicScenario: DrilledScenario = {
   flags: {
     backup: 'the backup of the old topic (default: its last one); kdr saves the present topic in the same store',
     toTime: 'remove the records after this time, as 2026-11-23T03:15:00Z',
-    deletedSince: 'recover all backed-up topics that were deleted since this time, as 2026-11-23T03:15:00Z',
+    deletedSince:
+      'recover only what was deleted since this time, as 2026-11-23T03:15:00Z; without names, all such topics',
     retainedOnly: 'accept that records which Kafka had already deleted stay out, even if a group had not read them',
     restoreRetention: 'restore the retention without a question, even if Kafka then deletes restored records',
     noFence: 'create no DENY ACLs that keep clients away from the topics during the recovery',

@@ -1,6 +1,7 @@
 // Builds the tasks that recover topics, which steps.ts arranges into numbered steps. Most are the tasks of a restore.
 // Their "backup" is made in memory, from the old records of each topic and those that it has now.
 
+import { listLifeLines } from '../../backup/recover/describe-lives.ts'
 import { describeRecoveryOrigin } from '../../backup/recover/recipe.ts'
 import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
@@ -155,7 +156,9 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       keepClientsOut: fence.steps,
       deleteTopic: [unmanageTopics(guarded), replace],
       createTopic: [
-        createRestoredTopics(guarded, { listWarnings: () => listEmptyTopicWarnings(listTopics()) }),
+        createRestoredTopics(guarded, {
+          listWarnings: () => [...listTopics().flatMap(listLifeLines), ...listEmptyTopicWarnings(listTopics())],
+        }),
         enterLoadMode(guarded),
         noteTopicIds(restore),
         restoreAcls(guarded),

@@ -14,7 +14,10 @@ export interface DataRecoveryOptions {
   readonly name: string
   /** The names of all topics, if there are several. */
   readonly topics?: readonly string[]
-  /** If set, kdr finds the topics that were deleted since then before the run begins, and fills in their names. */
+  /**
+   * If set, a topic that was gone by then does not come back. Without a name, kdr finds the topics that were deleted
+   * since then before the run begins, and fills in their names.
+   */
   readonly deletedSince?: Instant
   /** The backup that the operator has named, or null if kdr chooses one. */
   readonly backup: string | null

@@ -2,8 +2,10 @@
 // earlier time. For each topic, it chooses the backups to restore, and finds the periods that no backup covers. The
 // "live topic" is the topic of that name which the cluster has now. kdr backs it up before replacing it; that backup is
 // the "saved copy".
+
 import type { TopicBackup } from '../../backup/format/manifest.ts'
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
+import { listLifeLines } from '../../backup/recover/describe-lives.ts'
 import { type OpenedStore, withSharedReads } from '../../backup/recover/incarnations.ts'
 import { countOffsetsAfterBackup, readLaterSurvey } from '../../backup/recover/later-survey.ts'
 import { listSourceBackups, migrateTopicSources, type TopicSources } from '../../backup/recover/recipe.ts'
@@ -242,7 +244,7 @@ const findUnsavedPeriods = async (
 const resolveIncident = async (
   world: ReadWorld,
   topic: string,
-  { toTime, backup, store, retainedOnly: isRetainedAsked, restorePurged }: DataRecoveryOptions,
+  { toTime, backup, deletedSince, store, retainedOnly: isRetainedAsked, restorePurged }: DataRecoveryOptions,
   { opened, survey, listed: { clusterId, missing }, restores, foundAt }: SharedFacts,
   signal: AbortSignal,
 ): Promise<TopicResolution<TopicIncident>> => {
@@ -279,6 +281,7 @@ const resolveIncident = async (
       clusterId,
       toTime,
       backup,
+      deletedSince,
       retainedOnly: isRetainedAsked,
       restorePurged: restorePurged && { defaults: findBrokerDefaults(survey.contents) },
       live: liveFacts,
@@ -389,7 +392,9 @@ export const migrateTopicIncidents = (
   journalled: object,
   { retainedOnly }: Pick<DataRecoveryOptions, 'retainedOnly'> = {},
 ): TopicIncidents => {
-  if (!('sources' in journalled)) return journalled as TopicIncidents
+  const found = (
+    'sources' in journalled ? { topics: [journalled], obstacles: [], intact: [] } : journalled
+  ) as TopicIncidents
   const added = {
     withheld: [],
     chosenAt: null,
@@ -397,8 +402,8 @@ export const migrateTopicIncidents = (
     rewrittenAt: null,
     retainedOnly: retainedOnly === true,
   }
-  const incident = { ...added, ...journalled, sources: migrateTopicSources(journalled.sources) }
-  return { topics: [incident as unknown as TopicIncident], obstacles: [], intact: [] }
+  const topics = found.topics.map((each) => ({ ...added, ...each, sources: migrateTopicSources(each.sources) }))
+  return { ...found, topics }
 }
 
 /** Says in one sentence each what the backups have of the topic, and what the cluster has. */
@@ -468,6 +473,7 @@ export const findTopicIncidents = (
       const remarks = compact([
         intact.length > 0 && `nothing to recover: ${joinTruncated(intact)}`,
         ...obstacles.map((obstacle) => `WARNING: ${describeTopicObstacle(obstacle)}`),
+        ...topics.flatMap(listLifeLines),
         ...topics.flatMap(({ sources }) => [...sources.damage.map((damage) => `WARNING: ${damage}`), ...sources.notes]),
       ])
       const found = first && topics.length === 1 ? describeIncident(first, options.toTime) : countIncidents(topics)

@@ -2,6 +2,7 @@
 // 1. `saveLiveTopics` backs up the topics that exist.
 // 2. `planTopicRestore` plans the restore as if they were already deleted.
 // 3. `replaceLiveTopics` deletes and recreates them.
+import { listLifeLines } from '../../backup/recover/describe-lives.ts'
 import { withSharedReads } from '../../backup/recover/incarnations.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { NOTE_TOPIC_IDS_STEP_ID } from '../../backup/restore/step-ids.ts'
@@ -315,7 +316,11 @@ export const replaceLiveTopics = (
       return 'target' in late ? { target: { ...target, late: late.target } } : late
     },
     describe: (target) => ({
-      changes: [...describeReplacements(select(target)), ...listEmptyTopicWarnings(select(target))],
+      changes: [
+        ...describeReplacements(select(target)),
+        ...select(target).flatMap(listLifeLines),
+        ...listEmptyTopicWarnings(select(target)),
+      ],
       suffix:
         toTime === null
           ? ''

@@ -307,7 +307,6 @@ describe('flags that apply to some scenarios only', () => {
     ['recover multi-broker --gone 3,/data/kafka', '--gone /data/kafka is not a broker'],
     ['recover single-broker --offsets mapped', '--offsets applies to complete-loss only'],
     ['recover topic orders,payments', 'orders,payments is not the name of a topic'],
-    ['recover topic orders --deleted-since 2026-01-01T00:00:00Z', '--deleted-since takes no names'],
     ['recover topic orders --first orders', '--first applies to complete-loss only'],
     ['recover complete-loss --workers 2', '--workers needs --in-cluster'],
     ['recover complete-loss --image kdr', '--image needs --in-cluster'],

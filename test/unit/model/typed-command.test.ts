@@ -79,7 +79,6 @@ const NOT_REPEATED = [
   ...Object.keys({ ...APPROVAL_FLAGS, ...CLUSTER_FLAGS }).map((syntax) => syntax.replace(/ .*/, '')),
   ...['--cluster', '--config', '--timeout', '--store', '--store-as-of', '--deployment', '--unfenced'],
   ...['--output', '--no-color', '--quiet', '--verbose', '--watch', '--run', '--planned', '--close-only'],
-  '--deleted-since',
 ].filter((flag) => flag !== '--stall-timeout')
 
 it.each(['recover complete-loss', 'backup restore a all', 'failover', 'failback', 'runs abandon', 'verify'])(

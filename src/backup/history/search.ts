@@ -1,0 +1,32 @@
+// Searches a series of saved states without reading them all. A store has tens of thousands, and few of them differ from
+// their neighbours. The callers cache what they read.
+
+/**
+ * Yields the last and the first of `count` indexes, and those on either side of each change, newest first.
+ * `isUnchanged` must be true only if nothing has changed anywhere between its two indexes.
+ */
+export async function* listChanges(
+  count: number,
+  isUnchanged: (from: number, to: number) => Promise<boolean>,
+): AsyncGenerator<number> {
+  async function* listBefore(from: number, to: number): AsyncGenerator<number> {
+    if (to - from < 2 || (await isUnchanged(from, to))) return yield from
+    const middle = Math.floor((from + to) / 2)
+    yield* listBefore(middle, to)
+    yield* listBefore(from, middle)
+  }
+  if (count > 0) yield count - 1
+  if (count > 1) yield* listBefore(0, count - 1)
+}
+
+/** Returns the index of the last of `count` items that passes the test, or -1. The items that fail must come last. */
+export const findLastPassing = async (count: number, test: (at: number) => Promise<boolean>): Promise<number> => {
+  let [passing, failing] = [-1, count]
+  // The steps back double until an item passes. Then the range is halved.
+  for (let step = 1; passing + 1 < failing; step *= 2) {
+    const at = passing < 0 ? Math.max(0, failing - step) : Math.floor((passing + failing) / 2)
+    if (await test(at)) passing = at
+    else failing = at
+  }
+  return passing
+}

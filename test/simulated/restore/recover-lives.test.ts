@@ -1,0 +1,155 @@
+// Which of the topics that have had one name a recovery brings back, and whether the other readers agree.
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { formatInstant } from '../../../src/units.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { useCommandLine } from '../command-line.ts'
+import { createTopics, produce, readValues, stageCluster } from '../lost-data-setup.ts'
+
+const openCommandLine = useCommandLine()
+const GRANTS = '--allow change,delete --confirm prod'
+
+const stage = async () => {
+  const staged = await stageCluster(openCommandLine())
+  const { cluster, run } = staged
+  const { clock } = cluster.ports
+  const pause = () => clock.sleep(2000)
+  const backUp = async (flags = ' --incremental') => {
+    await pause()
+    return staged.backUp(flags).finally(pause)
+  }
+  const drop = (topic = 'orders') => cluster.write.restore.deleteTopics([topic], NO_ABORT)
+  const create = async (values: string, topic = 'orders') => {
+    await createTopics(cluster, [topic])
+    await produce(cluster, [topic], ...values)
+  }
+  const recover = async (words: string, code = 0) =>
+    (await run(code, `recover topic ${words} ${GRANTS}`)).text.replaceAll(/\s+/g, ' ')
+  const read = (topic = 'orders') => readValues(cluster, topic).join('')
+  const first = await backUp('')
+  /** The command line refuses a time in the future, so the machine's clock follows the simulated one. */
+  const now = () => {
+    vi.setSystemTime(clock.now())
+    onTestFinished(() => void vi.useRealTimers())
+    return formatInstant(clock.now())
+  }
+  return { run, first, pause, backUp, drop, create, recover, read, now }
+}
+
+it('finds a topic that came and went while the number of topics stayed the same', async () => {
+  const { run, backUp, drop, create, recover, read } = await stage()
+  await drop()
+  await create('de', 'orders-v2')
+  await backUp()
+  await backUp()
+  await drop('orders-v2')
+  await create('x')
+  await backUp()
+  expect((await run(0, 'diagnose')).text).toContain('orders-v2')
+  await recover('orders-v2')
+  expect(read('orders-v2')).toBe('de')
+})
+
+it('shows each deleted topic of a name with its records and its end, and joins them', async () => {
+  const { backUp, drop, create, recover, read } = await stage()
+  await drop()
+  await create('de')
+  await backUp()
+  await drop()
+  const screen = await recover('orders')
+  expect(screen).toMatch(/orders with about 3 records was deleted between .* UTC and .* UTC: kdr restores it/)
+  expect(screen).toMatch(/orders with about 2 records was deleted between .* UTC and .* UTC: kdr appends it/)
+  expect(read()).toBe('abcde')
+})
+
+describe('--deleted-since', () => {
+  it.each(['', 'orders '])('leaves out a topic that a backup shows gone before that time (%s)', async (names) => {
+    const { first, backUp, drop, create, recover, read, now, pause } = await stage()
+    await drop()
+    await create('de')
+    await backUp()
+    const since = now()
+    await pause()
+    await drop()
+    expect(await recover(`${names}--deleted-since ${since}`)).toContain(
+      `gone before --deleted-since (to begin with it, add --backup ${first})`,
+    )
+    expect(read()).toBe('de')
+  })
+
+  it('leaves out a topic that only a saved state shows gone', async () => {
+    const { run, backUp, drop, create, recover, read, now, pause } = await stage()
+    await drop()
+    await create('de')
+    await run(0, 'assess --save')
+    await pause()
+    const since = now()
+    await backUp()
+    await drop()
+    await recover(`--deleted-since ${since}`)
+    expect(read()).toBe('de')
+  })
+
+  it('brings back a topic of which nothing shows that it was gone by then', async () => {
+    const { backUp, drop, create, recover, read, now } = await stage()
+    const since = now()
+    await backUp(' --topic people')
+    await drop()
+    await create('de')
+    await backUp()
+    await drop()
+    await recover(`--deleted-since ${since}`)
+    expect(read()).toBe('abcde')
+  })
+})
+
+describe('a topic whose loss was accepted', () => {
+  const accept = async () => {
+    const staged = await stage()
+    await staged.drop()
+    await staged.run(0, 'assess --accept-reset')
+    await staged.pause()
+    return staged
+  }
+
+  it('comes back if it is the last of its name', async () => {
+    const { recover, read } = await accept()
+    await recover('orders')
+    expect(read()).toBe('abc')
+  })
+
+  it('is not joined to a later deleted one', async () => {
+    const { backUp, drop, create, recover, read } = await accept()
+    await create('de')
+    await backUp()
+    await drop()
+    expect(await recover('orders')).toContain('kdr leaves it out, because its loss was accepted')
+    expect(read()).toBe('de')
+  })
+
+  it('is joined to the present one only with --backup', async () => {
+    const { first, create, recover, read } = await accept()
+    await create('de')
+    expect(await recover('orders', 5)).toContain(`kdr recover topic orders --backup ${first}`)
+    expect(read()).toBe('de')
+    await recover(`orders --backup ${first}`)
+    expect(read()).toBe('abcde')
+  })
+
+  it('comes back with a time before its deletion', async () => {
+    const { run, create, recover, read, drop, now, pause } = await stage()
+    const time = now()
+    await pause()
+    await drop()
+    await run(0, 'assess --accept-reset')
+    await create('de')
+    await recover(`orders --to-time ${time} --allow lose-data`)
+    expect(read()).toBe('abc')
+  })
+
+  it('leaves a restore of latest complete', async () => {
+    const { run, backUp } = await accept()
+    await backUp()
+    const { text } = await run(0, 'backup restore latest all --topic-prefix trial. --allow change')
+    expect(text.replaceAll(/\s+/g, ' ')).toContain('the deleted orders, whose loss was accepted')
+  })
+})

@@ -6,6 +6,7 @@
 //
 // A saved copy is the backup that `kdr recover topic` makes of a topic before it deletes that topic. It is not one of
 // the cluster's regular backups.
+
 import { unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { type BackupManifest, getBackupStatus } from '../format/manifest.ts'
@@ -19,6 +20,7 @@ import {
   linkBackups,
   omitVerifiedDamage,
 } from '../read/links.ts'
+import type { ResetNote } from '../resets/notes.ts'
 
 /** Returns the time in a name such as `full_backup_20261123_031500`, for a backup whose manifest cannot be read. */
 export const parseBackupNameTime = (name: string): Instant => {
@@ -30,8 +32,9 @@ export const parseBackupNameTime = (name: string): Instant => {
 export const listClusterHistory = (
   backups: readonly BackupManifest[],
   clusterId: string | null,
+  notes: readonly ResetNote[] = [],
 ): readonly BackupManifest[] => {
-  const ids = new Set([clusterId, ...listFormerIds({ backups }, clusterId)])
+  const ids = new Set([clusterId, ...listFormerIds({ backups, notes }, clusterId)])
   return backups.filter(({ cluster_id }) => ids.has(cluster_id))
 }
 

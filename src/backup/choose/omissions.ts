@@ -6,7 +6,7 @@
 // is a deleted copy that kdr had restored under a new name.
 
 import { compact, joinTruncated, omitUndefined, sumBy } from '../../collections.ts'
-import { KdrError, onCode } from '../../errors.ts'
+import { KdrError } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext } from '../../model/advice.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
@@ -27,7 +27,7 @@ import { readFirstRecords } from '../recover/compare-records.ts'
 import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
 import { hadAnyRecord } from '../recover/topic-history.ts'
 import { createCopyCheck, listCopiedTopics } from '../resets/copied-topics.ts'
-import { findSettlement, readAllNotes, selectRestoreNotes } from '../resets/notes.ts'
+import { findSettlement, type ResetNote, selectRestoreNotes, tryReadNotes } from '../resets/notes.ts'
 import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
 import { findBackupAfterReset } from './after-reset.ts'
@@ -73,12 +73,17 @@ const listChainLives = async (
  * first. `end` is the time of `latest`. Damaged backups are skipped, and so are those that a merged archive has
  * replaced.
  */
-const readHistory = async (listing: BackupListing, latest: BackupManifest, read: TopicStateReader) => {
+const readHistory = async (
+  listing: BackupListing,
+  notes: readonly ResetNote[],
+  latest: BackupManifest,
+  read: TopicStateReader,
+) => {
   const skipped = new Set([
     ...findReplacedNames(listing, linkBackups(listing)),
     ...listing.damaged.map(({ name }) => name),
   ])
-  const all = orderBackups(listClusterHistory(listing.backups, latest.cluster_id))
+  const all = orderBackups(listClusterHistory(listing.backups, latest.cluster_id, notes))
   const history = all.slice(0, all.findIndex(({ backup }) => backup.name === latest.name) + 1)
   const readable = history.filter(({ backup }) => !skipped.has(backup.name))
   const chains = Map.groupBy(readable, ({ backup }) => backup.chain.id)
@@ -166,8 +171,9 @@ export const findOmittedTopics = async (
   selection: Pick<RestoreOptions, 'topics'>,
   signal: AbortSignal,
 ) => {
+  const lossNotes = await tryReadNotes(opened.store, signal)
   const read = cacheTopicStates((backup) => tryReadManifest(opened.store, backup, signal))
-  const { lives, end: latestAt, backups } = await readHistory(listing, latest, read)
+  const { lives, end: latestAt, backups } = await readHistory(listing, lossNotes, latest, read)
   const latestState = lives.length === 0 ? null : await read(latest)
   const lacks: NotRestoredItem[] = []
   if (latestState === null) return { lacks, notes: [] }
@@ -180,7 +186,6 @@ export const findOmittedTopics = async (
 
   // With an older backup or --to-time, the operator has chosen to do without some topics and records.
   const ids = { clusterId: latest.cluster_id, topics: [...present.values()] }
-  const lossNotes = await readAllNotes(opened.store, signal).catch(onCode([], 'store-denied', 'object-archived'))
   const note = selectRestoreNotes(lossNotes, ids).find(({ at }) => at <= latestAt)
   const restoredIds = new Map(note?.topics.map(({ name, id }) => [name, id]))
   const isGivenUp = (topic: string, lastSeenAt: Instant): boolean =>

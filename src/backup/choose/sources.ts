@@ -14,6 +14,7 @@ import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { type ChainLinks, linkBackups, listChain } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import type { OpenedStore } from '../recover/incarnations.ts'
+import { tryReadNotes } from '../resets/notes.ts'
 import type { RestoreOptions, RestoreSources } from '../restore/options.ts'
 import { createTopicMatcher, listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import { DEFECT_CODES } from './candidates.ts'
@@ -155,7 +156,9 @@ export const withSources = async (
   // An archive of the old script and a saved copy stand alone.
   if (named === undefined || isSavedCopy(named)) return { ...options, sources: { lenders: [], chosenAt: now } }
 
-  const all = listClusterHistory(listing.backups, named.cluster_id).filter((one) => !isSavedCopy(one))
+  const all = listClusterHistory(listing.backups, named.cluster_id, await tryReadNotes(opened.store, signal)).filter(
+    (one) => !isSavedCopy(one),
+  )
   const search = {
     ...opened,
     named,

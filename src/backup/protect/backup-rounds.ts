@@ -21,7 +21,7 @@ import { getOriginal } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { canDecrypt } from '../read/try-keys.ts'
 import { isOpenReset, isReset, listNotedLosses } from '../resets/noted-losses.ts'
-import { type ResetNote, readAllNotes } from '../resets/notes.ts'
+import { type ResetNote, tryReadNotes } from '../resets/notes.ts'
 import { listBackedUpTopics, measureTruncation, openChainEnd } from '../resets/shrunken-logs.ts'
 import { listExcludedTopics } from '../topic-selection.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
@@ -374,7 +374,7 @@ export class BackupRounds {
   }
 
   #readNotes(signal: AbortSignal): Promise<readonly ResetNote[]> {
-    return readAllNotes(this.#setup.ports.store, signal).catch(onCode([], 'store-denied', 'object-archived'))
+    return tryReadNotes(this.#setup.ports.store, signal)
   }
 
   /**

@@ -83,7 +83,7 @@ export class LossPause {
     this.#groups = manifest?.consumer_groups ?? []
   }
 
-  /** Whether the note is about a restore after this loss, and the cluster still has the topics that it restored. */
+  /** Whether the note is about a restore after this loss, and the cluster has not lost most of its topics again. */
   #matches({ at, formerClusterId, clusterId, topics }: RestoreNote, cluster: ClusterExtent): boolean {
     const before = this.#before
     const isOwnData = formerClusterId === before.clusterId || topics.some(({ name }) => before.topics.has(name))
@@ -91,10 +91,13 @@ export class LossPause {
     const hasNewIds =
       clusterId !== before.clusterId ||
       topics.every(({ name, id }) => id !== null && id !== before.topics.get(name)?.id)
-    const isIntact = topics.every(({ name, id, end = 0 }) => {
+    // As everywhere, the loss of a few topics is no reset.
+    const filled = topics.filter(({ end = 0 }) => end > 0)
+    const lost = filled.filter(({ name, id, end = 0 }) => {
       const topic = cluster.topics.get(name)
-      return end === 0 || (topic?.id === id && (topic.end ?? -1) >= end)
+      return topic?.id !== id || (topic.end ?? -1) < end
     })
+    const isIntact = lost.length <= filled.length / 2
     return isOwnData && isIntact && (hasNewIds || at > parseInstant(this.backup.date))
   }
 

@@ -2,11 +2,11 @@
 // time, and old hours rarely change. So kdr seals such an hour: it folds its backups once, and later listings jump over
 // it. Only a listing of the whole store compares each sealed hour with its digest, and so finds a missing archive.
 import { compact, sumBy, unique } from '../../collections.ts'
-import { onCode } from '../../errors.ts'
+
 import { forEachConcurrently, mapConcurrently, suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { hours as hoursToMillis, type Millis } from '../../units.ts'
-import { listNotedBackups, readAllNotes } from '../resets/notes.ts'
+import { listNotedBackups, tryReadNotes } from '../resets/notes.ts'
 import { listStoredObjects } from '../small-objects.ts'
 import { type CatalogCache, getCatalogCache, type SealedHours, type ShownObjects } from './catalog-cache.ts'
 import {
@@ -42,7 +42,7 @@ export interface ListingRules {
 }
 
 export const readBackupPins = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly BackupPin[]> =>
-  (await readAllNotes(store, signal).catch(onCode([], 'store-denied', 'object-archived'))).flatMap(listNotedBackups)
+  (await tryReadNotes(store, signal)).flatMap(listNotedBackups)
 
 /** One listing of a store. It also brings the cache's sealed hours up to date, which other listings may do meanwhile. */
 class HourSealer {

@@ -15,6 +15,7 @@ import { isAbandonedCopy } from '../read/chain-ids.ts'
 import { getOriginal, linkBackups } from '../read/links.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import type { ReadLease } from '../read/read-leases.ts'
+import { tryReadNotes } from '../resets/notes.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 
@@ -110,7 +111,8 @@ export const listUsableBackups = async (
     ...listing.damaged.map(({ name, why }) => [name, why] as const),
     ...linkBackups(listing).broken,
   ])
-  const clusterBackups = listClusterHistory(listing.backups, clusterId).filter((backup) => !isAbandonedCopy(backup))
+  const history = listClusterHistory(listing.backups, clusterId, await tryReadNotes(store, signal))
+  const clusterBackups = history.filter((backup) => !isAbandonedCopy(backup))
   const backups = clusterBackups.filter(({ name }) => !unusable.has(name))
   // A merged archive and the last backup in it restore the same moment, which is lost only if both are unusable.
   const usableMoments = new Set(backups.map((backup) => getOriginal(backup).name))

@@ -158,6 +158,10 @@ export const readAllNotes = async (store: BackupStoreReader, signal: AbortSignal
   })
 }
 
+/** Like `readAllNotes`, for a reader that can do without the notes if it may not read them. */
+export const tryReadNotes = (store: BackupStoreReader, signal: AbortSignal): Promise<readonly ResetNote[]> =>
+  readAllNotes(store, signal).catch(onCode([], 'store-denied', 'object-archived'))
+
 /** Lists the names and the times by which this note refers to backups. */
 export const listNotedBackups = (note: ResetNote): readonly (string | number)[] => {
   const origins = [note, ...note.topics.map(({ origin }) => origin)]

@@ -163,9 +163,17 @@ it('does not let the note of an earlier restore end the pause after another loss
   const { simulation, protect, lose, rebuild } = await stage()
   await lose()
   await rebuild(MAPPED)
-  await recreateTopics(simulation, { orders: 3 })
+  await recreateTopics(simulation, { orders: 3, late: 1 })
   await produceSampleRecords(simulation, 'orders', 0, 0, 350, 50)
   expect(await protect.round()).toMatch(/^paused/)
+})
+
+it('ends the pause although one of the restored topics has been recreated, which is no reset', async () => {
+  const { simulation, protect, lose, rebuild } = await stage()
+  await lose()
+  await rebuild(MAPPED)
+  await recreateTopics(simulation, { late: 1 })
+  expect(await protect.round()).toBeNull()
 })
 
 it('stays paused after a run that has loaded every record, but has not finished', async () => {

@@ -153,3 +153,14 @@ describe('a topic whose loss was accepted', () => {
     expect(text.replaceAll(/\s+/g, ' ')).toContain('the deleted orders, whose loss was accepted')
   })
 })
+
+it('finds a topic in the backups of the cluster that a restore has replaced', async () => {
+  const { run, cluster, backUp, deploy } = await stageCluster(openCommandLine())
+  await backUp()
+  await cluster.write.restore.deleteTopics(['orders'], NO_ABORT)
+  await backUp(' --incremental')
+  const rebuilt = deploy({ seed: 3 })
+  await run(20, `backup restore latest all ${GRANTS}`)
+  await run(0, `recover topic orders ${GRANTS}`)
+  expect(readValues(rebuilt, 'orders')).toEqual([...'abc'])
+})

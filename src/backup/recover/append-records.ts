@@ -1,16 +1,17 @@
 // Appends the records of a topic's later incarnations to those of the original, and finds where each consumer group
 // continues. An incarnation is a topic of the same name with another id, as when clients recreate a deleted topic and
-// write to it. Appended records get new offsets, so each group's position is worked out record by record.
+// write to it.
+//
+// No group is placed beyond the first appended record. A commit in a later incarnation does not show what the group has
+// read: a consumer that kept running commits its old offset again, and one that restarted may have begun at the end.
 
 import { pushToGroup, sumBy } from '../../collections.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
-import { placeOldOffset } from '../../model/old-offsets.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SavedGroup } from '../../model/saved-survey.ts'
 import { type Instant, plural } from '../../units.ts'
 import { type BackupMetadata, type GroupBackup, isGapBackupFault, listGroupsWithOffsets } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
-import { toPartitionGroupKey } from './carried-commits.ts'
 import type { CombinedPartition } from './combined-manifest.ts'
 import { findLoadedRecords } from './compare-records.ts'
 import type { StoredTopic, TopicPart } from './incarnations.ts'
@@ -35,17 +36,6 @@ export interface CombineContext {
   readonly signal: AbortSignal
 }
 
-/** How far a group has read the appended records of each partition. */
-interface AppendedReads {
-  /** The new offset of the first record that the group has not read, by partition. */
-  readonly firstUnread: Map<number, bigint>
-  /**
-   * By partition, how many of the appended records the group may have read: `all` of them, and the `leading` ones
-   * before its first unread record.
-   */
-  readonly read: Map<number, { all: number; leading: number }>
-}
-
 /** Returns the groups of each topic, with their offsets in that topic only. */
 export const indexGroupsByTopic = (metadata: BackupMetadata): ReadonlyMap<string, readonly GroupBackup[]> => {
   const byTopic = new Map<string, GroupBackup[]>()
@@ -64,9 +54,8 @@ export interface LaterTopic {
   /** Set if its records may come from a restore with other choices. kdr then appends none of them. */
   readonly isWithheld?: boolean
   readonly stored: StoredTopic
+  /** Its groups get offsets in the combined topic. Their offsets in this incarnation do not count. */
   readonly groups: readonly GroupBackup[]
-  /** The commits of `groups` that may belong to an earlier incarnation, by `toPartitionGroupKey`. */
-  readonly carried?: ReadonlySet<string>
 }
 
 /**
@@ -108,15 +97,13 @@ const createPartitionChooser = async (
 
 /**
  * Appends one incarnation. Returns the number of appended records, and of those that were skipped because an
- * interrupted restore had loaded them. It advances `ends`, the next offset of each partition, and notes in `progress`
- * what each group has read.
+ * interrupted restore had loaded them. It advances `ends`, the next offset of each partition.
  */
 const appendLaterTopic = async (
   context: CombineContext,
   combined: readonly CombinedPartition[],
   ends: bigint[],
-  { part, stored, groups, carried, isWithheld = false }: LaterTopic,
-  progress: ReadonlyMap<string, AppendedReads>,
+  { part, stored, isWithheld = false }: LaterTopic,
 ): Promise<{ readonly count: number; readonly loaded: number; readonly withheld: number }> => {
   const { request, rewrite, warnings, signal } = context
   const choose = await createPartitionChooser(context, combined, stored)
@@ -135,36 +122,11 @@ const appendLaterTopic = async (
     if (source.gaps.some(isGapBackupFault))
       warnings.push(`${stored.archive.manifest.name} lacks records of ${formatPartition(source)}`)
 
-    const readers = Array.from(progress, ([name, state]) => {
-      const committed = groups
-        .find(({ group }) => group === name)
-        ?.offsets.find((row) => row.partition === source.partition)
-      const old = BigInt(committed?.offset ?? 0)
-      // A group beyond the end of the log has read none of it.
-      const readUntil = old > source.end ? 0n : old
-      const sameUntil = carried?.has(toPartitionGroupKey(name, source.partition)) ? null : source.end
-      return { ...state, readUntil, next: placeOldOffset(readUntil, { start: 0n, sameUntil }).offset }
-    })
-
-    const onRecord = (sourceOffset: bigint, partition: number, offset: bigint): void => {
-      count += 1
-      for (const { next, readUntil, firstUnread, read } of readers) {
-        if (sourceOffset >= next && !firstUnread.has(partition)) firstUnread.set(partition, offset)
-        if (sourceOffset >= readUntil) continue
-        const counts = read.get(partition) ?? { all: 0, leading: 0 }
-        counts.all += 1
-        if (!firstUnread.has(partition)) counts.leading += 1
-        read.set(partition, counts)
-      }
-    }
-
     const choosePartition = (record: DecodedRecord) => (isKept(record) ? choose(record, source.partition) : null)
-    for (const [partition, segment] of await appendPartition(
-      rewrite,
-      { source, choosePartition, ends, onRecord },
-      signal,
-    ))
+    for (const [partition, segment] of await appendPartition(rewrite, { source, choosePartition, ends }, signal)) {
       combined[partition]?.segments.push(segment)
+      count += segment.segment.records
+    }
   }
   const withheld = isWithheld ? sumBy(stored.partitions, ({ records }) => records) - loaded : 0
   if (withheld > 0)
@@ -176,39 +138,32 @@ const appendLaterTopic = async (
 }
 
 /**
- * Chooses the new offsets of a group, so that it continues at the first record that it has not read, in whichever
- * incarnation that is. `repeats` counts the later records that it may have read already, and will read again.
+ * Chooses the new offsets of a group. It continues at the first record of the original topic that it has not read, or
+ * else at the first appended one. `starts` has the offsets at which the appended records begin.
  */
 const placeGroup = (
   { topic, laterOffsets }: CombineContext['request'],
   combined: readonly CombinedPartition[],
-  ends: readonly bigint[],
-  {
-    group,
-    old,
-    progress,
-  }: { readonly group: GroupBackup; readonly old: GroupBackup | undefined; readonly progress: AppendedReads },
-) => {
+  { starts, ends }: Readonly<Record<'starts' | 'ends', readonly bigint[]>>,
+  group: GroupBackup,
+  old: GroupBackup | undefined,
+): GroupBackup => {
   const surveyed = laterOffsets.find((each) => each.group === group.group)?.offsets ?? []
-  let repeats = 0
   const offsets = combined.flatMap(({ segments, end }, partition) => {
     const backedUp = old?.offsets.find((row) => row.partition === partition)
     const knownOffset = surveyed.find((row) => row.partition === partition)?.offset ?? backedUp?.offset
-    const newEnd = ends[partition] ?? end
     // A group that reads only some partitions stays without an offset in the others.
-    if (knownOffset === undefined && old !== undefined && newEnd === end) return []
+    if (knownOffset === undefined && old !== undefined && ends[partition] === end) return []
 
     // A group without a known offset begins at the first record.
     const committed = BigInt(knownOffset ?? segments[0]?.segment.baseOffset ?? end)
     const lastOriginalOffset = segments.findLast(({ segment }) => BigInt(segment.baseOffset) < end)?.segment.lastOffset
     const hasUnreadOriginal = lastOriginalOffset !== undefined && committed <= BigInt(lastOriginalOffset)
-    const { all = 0, leading = 0 } = progress.read.get(partition) ?? {}
-    repeats += hasUnreadOriginal ? all : all - leading
-    const offset = hasUnreadOriginal ? committed : (progress.firstUnread.get(partition) ?? newEnd)
+    const offset = hasUnreadOriginal ? committed : (starts[partition] ?? end)
     const metadata = backedUp?.metadata ?? ''
     return [{ topic, partition, offset: String(offset), leaderEpoch: -1, metadata, archivedIndex: null }]
   })
-  return { placed: { ...group, offsets }, repeats }
+  return { ...group, offsets }
 }
 
 /**
@@ -225,19 +180,16 @@ export const appendLaterTopics = async (
   // A group that began to read after the last backup may be only in a saved survey.
   for (const { group } of context.request.laterOffsets)
     if (!groups.has(group)) groups.set(group, { group, state: 'Empty', protocolType: 'consumer', offsets: [] })
-  const progress = new Map([...groups.keys()].map((name) => [name, { firstUnread: new Map(), read: new Map() }]))
-  const ends = combined.map(({ end, segments }) =>
+  const starts = combined.map(({ end, segments }) =>
     maxOffset(end, BigInt(segments.at(-1)?.segment.lastOffset ?? -1) + 1n),
   )
+  const ends = [...starts]
   const counts = []
   for (const each of later)
-    counts.push({ stored: each.stored, ...(await appendLaterTopic(context, combined, ends, each, progress)) })
-  const placed = [...groups.values()].map((group) =>
-    placeGroup(context.request, combined, ends, {
-      group,
-      old: oldGroups.find((each) => each.group === group.group),
-      progress: progress.get(group.group) as AppendedReads,
-    }),
-  )
+    counts.push({ stored: each.stored, ...(await appendLaterTopic(context, combined, ends, each)) })
+  const placed = Array.from(groups, ([name, group]) => {
+    const old = oldGroups.find((each) => each.group === name)
+    return placeGroup(context.request, combined, { starts, ends }, group, old)
+  })
   return { counts, placed }
 }

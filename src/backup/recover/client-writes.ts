@@ -146,16 +146,14 @@ export const appendClientWrites = async (
     for (const { backup, id } of copiesByTopic.get(topic) ?? []) {
       const copy = await openCopy(backup)
       const stored = { ...copy.stored, partitions: copy.partitions.get(topic) ?? [] }
-      // Ignore the offsets that groups committed in the copy. A consumer that kept running through the loss commits its
-      // old position or jumps to the end, so its offset does not show what it has read.
-      const groups = (copy.groups.get(topic) ?? []).map((group) => ({ ...group, offsets: [] }))
+      const groups = copy.groups.get(topic) ?? []
       // An earlier attempt may have loaded records into the topic. `interrupted` keeps those from being appended again.
       later.push({ part: { interrupted: true }, stored, groups, isWithheld: withheld.includes(id ?? '') })
     }
     results.push({ combined, ...(await appendLaterTopics(context, combined, later, oldGroups.get(topic) ?? [])) })
   }
 
-  const groups = results.flatMap((result) => result.placed.map((each) => each.placed))
+  const groups = results.flatMap((result) => result.placed)
   const combined = results.map((result) => result.combined)
   const identity = { toTime, base: undefined, saved: null }
 

@@ -26,7 +26,6 @@ import { applyLogStarts } from '../restore/retained.ts'
 import { createBacklogFinder } from '../restore/share-backlog.ts'
 import { listStoredPartitions, readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
 import { appendLaterTopics, type CombineContext, type LaterTopic, listTopicGroups } from './append-records.ts'
-import { findCarriedCommits, listCommits } from './carried-commits.ts'
 import {
   buildCombinedArchive,
   buildCombinedMetadata,
@@ -75,8 +74,8 @@ export interface CombineSummary {
   readonly appended: number
   /** The records of the saved copy that do not come back. */
   readonly removed: number
-  /** `repeats` counts the appended records that the group may read a second time, so that it skips none. */
-  readonly groups: readonly { readonly group: string; readonly repeats: number }[]
+  /** The groups that get offsets. */
+  readonly groups: readonly { readonly group: string }[]
   readonly transactional: boolean
   /** Why the result may not be right for the applications. */
   readonly warnings: readonly string[]
@@ -295,18 +294,12 @@ export const combineTopic = async (
   const oldGroups = (await listTopicGroups(original ?? continuation ?? base ?? purge?.newest ?? null, topic, signal))
     .map((group) => ({ ...group, offsets: group.offsets.filter(({ partition }) => partition < combined.length) }))
     .filter(({ offsets }) => offsets.length > 0)
-  const emptyPartitions = new Set(combined.flatMap(({ segments }, partition) => (segments.length > 0 ? [] : partition)))
   const later: LaterTopic[] = []
-  let [commits, since] = [listCommits([...oldGroups, ...request.laterOffsets], topic), sources.original.backup?.at ?? 0]
   for (const part of sources.appended) {
     const stored = await open(part)
     if (stored === null) continue
     const groups = await listTopicGroups(stored, topic, signal)
-    const earlier = new Map(commits.map(({ key, offset }) => [key, offset]))
-    const carried = await findCarriedCommits(opened, { topic, stored, groups, earlier, since, emptyPartitions }, signal)
-    later.push({ part, stored, groups, carried, isWithheld: request.withheld?.includes(part.id ?? '') === true })
-    commits = [...commits, ...listCommits(groups, topic)]
-    since = part.backup?.at ?? since
+    later.push({ part, stored, groups, isWithheld: request.withheld?.includes(part.id ?? '') === true })
   }
   const { counts, placed } = await appendLaterTopics(context, combined, later, oldGroups)
   const appended = sumBy(counts, ({ count }) => count)
@@ -324,12 +317,7 @@ export const combineTopic = async (
 
   // A topic that was never deleted needs only the ACLs that it has now.
   const acls = sources.original.backup === null ? [] : indexAcls(sourceMetadata?.acls ?? [])('TOPIC', topic)
-  const metadata = buildCombinedMetadata(
-    [topicDescription],
-    placed.map((each) => each.placed),
-    moment ?? sourceMetadata,
-    acls,
-  )
+  const metadata = buildCombinedMetadata([topicDescription], placed, moment ?? sourceMetadata, acls)
   const groupWarnings = compact([original, ...later.map(({ stored }) => stored)]).flatMap(({ archive: { manifest } }) =>
     listUnreadGroupReasons(manifest).map((why) => `${manifest.name}: ${why}`),
   )
@@ -350,7 +338,7 @@ export const combineTopic = async (
       purged: purge?.summary ?? null,
       appended,
       removed,
-      groups: placed.map(({ placed: { group }, repeats }) => ({ group, repeats })),
+      groups: placed.map(({ group }) => ({ group })),
       transactional,
       warnings: [...context.warnings, ...groupWarnings],
     },

@@ -243,7 +243,7 @@ interface AppendRequest {
   /** The next offset of each partition. `appendPartition` advances them. */
   readonly ends: bigint[]
   /** Called once for each record, in the order of the new offsets. */
-  readonly onRecord: (sourceOffset: bigint, partition: number, offset: bigint) => void
+  readonly onRecord?: (sourceOffset: bigint, offset: bigint) => void
 }
 
 /** Moves the records of one stored partition to the ends of the recovered topic. */
@@ -264,7 +264,7 @@ export const appendPartition = async (
         if (!starts.has(partition)) {
           starts.set(partition, start)
           ends[partition] = start + BigInt(share.length)
-          for (const [at, { offset }] of share.entries()) onRecord(offset, partition, start + BigInt(at))
+          for (const [at, { offset }] of share.entries()) onRecord?.(offset, start + BigInt(at))
         }
         routed.set(
           partition,

@@ -6,7 +6,7 @@
 import { sumBy, unique } from '../../collections.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { formatInstant, type Instant, parseInstant } from '../../units.ts'
-import type { BackupManifest, TopicBackup } from '../format/manifest.ts'
+import type { BackupManifest, GroupBackup, TopicBackup } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import type { FormerTopic, RecipePart, RecoveryRecipe } from '../resets/load-origin.ts'
@@ -16,12 +16,12 @@ import { isLoadNote, type ResetNote, readAllNotes } from '../resets/notes.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { createBacklogFinder } from '../restore/share-backlog.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
-import { appendLaterTopics, listTopicGroups } from './append-records.ts'
+import { listTopicGroups } from './append-records.ts'
 import { type CombineRequest, combineTopic } from './combined-archive.ts'
 import { buildCombinedArchive, buildCombinedMetadata, type CombinedPartition } from './combined-manifest.ts'
 import { type OpenedStore, openStoredTopic, readOnce, type StoredTopic } from './incarnations.ts'
 import { readLaterSurvey } from './later-survey.ts'
-import { createSegmentRewriter, toUnchangedSegment } from './route-records.ts'
+import { appendPartition, createSegmentRewriter, type SegmentRewriter, toUnchangedSegment } from './route-records.ts'
 
 const LOAD_NAME_PREFIX = 'load:'
 
@@ -159,6 +159,37 @@ const toStoredTopic = (archive: RestoreArchive, topic: string): StoredTopic => (
   partitions: listStoredPartitions([archive], [topic]),
 })
 
+/** Moves the records of each partition to the offsets from `starts` on, and each group with its next unread record. */
+const renumberRecords = async (
+  rewrite: SegmentRewriter,
+  partitions: readonly StoredPartition[],
+  starts: readonly bigint[],
+  groups: readonly GroupBackup[],
+  signal: AbortSignal,
+) => {
+  const ends = [...starts]
+  const rows: CombinedPartition[] = []
+  const translated = new Map<GroupBackup['offsets'][number], bigint>()
+  for (const source of partitions) {
+    const { partition } = source
+    const start = starts[partition] ?? 0n
+    const commits = groups.flatMap(({ offsets }) => offsets.filter((row) => row.partition === partition))
+    const onRecord = (old: bigint, offset: bigint) => {
+      for (const row of commits) if (old < BigInt(row.offset)) translated.set(row, offset + 1n)
+    }
+    const moved = await appendPartition(rewrite, { source, choosePartition: () => partition, ends, onRecord }, signal)
+    rows.push({ segments: moved.map(([, segment]) => segment), gaps: [], largestBatch: 0, end: start })
+  }
+  const placed = groups.map((group) => ({
+    ...group,
+    offsets: group.offsets.map((row) => ({
+      ...row,
+      offset: String(translated.get(row) ?? starts[row.partition] ?? 0),
+    })),
+  }))
+  return { rows, placed }
+}
+
 /**
  * Returns the combined records as a backup of the loaded topic would have them: under its id, and at its offsets.
  * Returns null if they are not the records of this load.
@@ -209,22 +240,8 @@ const toLoadedTopic = async (
   // The load has given the records other offsets, as if it had appended them to an empty topic.
   const findBacklog = createBacklogFinder(metadata)
   const rewrite = createSegmentRewriter(async (at) => findBacklog(at) !== undefined)
-  const context = { request: { topic, toTime: null, laterOffsets: [] }, rewrite, warnings: [], signal }
-  const moved = starts.map((end): CombinedPartition => ({ segments: [], gaps: [], largestBatch: 0, end }))
-  const source = build(
-    rows.map((row, at) => ({ ...row, end: partitions[at]?.end ?? 0n })),
-    groups,
-  )
-  const { placed } = await appendLaterTopics(
-    context,
-    moved,
-    [{ part: { interrupted: false }, stored: source, groups }],
-    [],
-  )
-  return build(
-    moved,
-    placed.map((each) => each.placed),
-  )
+  const moved = await renumberRecords(rewrite, partitions, starts, groups, signal)
+  return build(moved.rows, moved.placed)
 }
 
 /** The records of a load, at the offsets that they had in the former topic. Appended ones follow those. */

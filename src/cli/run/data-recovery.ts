@@ -121,12 +121,11 @@ export const buildDataOptions = (
 
 type ReportRows = readonly (readonly [label: string, value: string])[]
 
-const describeRepeatingGroups = ({ groups }: Pick<TopicReport, 'groups'>): string =>
-  joinWithLimit(
-    groups.map(({ group, repeats }) =>
-      repeats === 0 ? group : `${group} (reads ${plural(repeats, 'appended record')} again)`,
-    ),
-  )
+const describeRepeatingGroups = (topics: readonly TopicReport[]): string => {
+  const names = joinWithLimit(unique(topics.flatMap(({ groups }) => groups.map(({ group }) => group))))
+  const mayRepeat = topics.some(({ groups, appended }) => groups.length > 0 && appended > 0)
+  return mayRepeat ? `${names}; all appended records may be read a second time` : names
+}
 
 const describeLeftOutRecords = (count: number): string =>
   `${plural(count, 'record')} that Kafka had deleted before the last backup`
@@ -163,7 +162,7 @@ const listTopicRows = (report: TopicReport, selection: CommandSelection | undefi
     leftOut > 0 && ['left out', describeLeftOutRecords(leftOut)],
     saved !== null && ['saved', `the replaced topic, as ${saved}`],
     ...unsaved.map((period) => ['lost', describeUnsavedPeriod(period)] as const),
-    ['groups', groups.length === 0 ? 'none has an offset in the backups' : describeRepeatingGroups(report)],
+    ['groups', groups.length === 0 ? 'none has an offset in the backups' : describeRepeatingGroups([report])],
   ])
 }
 
@@ -197,14 +196,9 @@ const formatTopicTable = ({ topics }: TopicsReport): readonly string[] => {
 /** Lists what the table of several topics has no room for. */
 const listSharedRows = ({ topics, intact }: TopicsReport): ReportRows => {
   const copies = unique(compact(topics.map(({ saved }) => saved)))
-  const byGroup = Map.groupBy(
-    topics.flatMap(({ groups }) => groups),
-    ({ group }) => group,
-  )
-  const groups = Array.from(byGroup, ([group, own]) => ({ group, repeats: sumBy(own, ({ repeats }) => repeats) }))
   return compact<ReportRows[number]>([
     copies.length > 0 && ['saved', `the replaced topics, as ${joinWithLimit(copies)}`],
-    groups.length > 0 && ['groups', describeRepeatingGroups({ groups })],
+    topics.some(({ groups }) => groups.length > 0) && ['groups', describeRepeatingGroups(topics)],
     intact.length > 0 && ['intact', `nothing to recover: ${joinWithLimit(intact)}`],
   ])
 }

@@ -103,7 +103,7 @@ export interface TopicReport extends CommonReport {
   /** Null without --restore-purged. `restored` counts both the purged records and those that the topic still had. */
   readonly purged: PurgeSummary | null
   readonly unsaved: readonly UnsavedPeriod[]
-  /** `repeats` counts the appended records that the group will read a second time. */
+  /** `repeats` counts the appended records that the group may read a second time, which are all of them. */
   readonly groups: readonly { readonly group: string; readonly repeats: number }[]
 }
 

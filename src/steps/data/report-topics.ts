@@ -62,7 +62,7 @@ const toTopicReport = (recovered: RecoveredTopic): TopicReport => {
     leftOut: retainedOnly ? (recovered.deleted?.records ?? 0) : 0,
     purged,
     unsaved,
-    groups,
+    groups: groups.map(({ group }) => ({ group, repeats: appended })),
     warnings,
   }
 }

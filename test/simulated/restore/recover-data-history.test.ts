@@ -222,7 +222,10 @@ describe('the recovery of a topic', () => {
         expect.stringContaining('lacks the offsets of billing'),
         [NEW],
       ])
-      expect((await shop.recover(topicScenario)).report).toMatchObject({ status: 'complete', groups: [{ repeats: 8 }] })
+      expect((await shop.recover(topicScenario)).report).toMatchObject({
+        status: 'complete',
+        groups: [{ repeats: 12 }],
+      })
     },
   )
 })

@@ -1,5 +1,8 @@
-// A consumer that runs through the deletion of its topic commits its old offsets in the new one.
+// A commit in a recreated topic does not show what its group has read. A consumer that runs through the deletion commits
+// its old offsets again, and one that restarts begins at the end.
 import { expect, it } from 'vitest'
+import { createDataRecoveryReporter } from '../../../src/cli/run/data-recovery.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import { topicScenario } from '../../../src/scenarios/topic/index.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { numbered, Shop } from '../data-recovery-setup.ts'
@@ -22,18 +25,18 @@ const openStalled = async (unsaved: readonly string[], isInBackup = true) => {
     ({ partition }) => partition < (shop.simulation.state.topics.get('orders')?.partitions.length ?? 0),
   )
   await shop.simulation.write.restore.commitOffsets('billing', kept, NO_ABORT)
-  return { shop, stale: Number(kept.reduce((sum, { offset }) => sum + offset, 0n)) }
+  return shop
 }
 
 it.each([[[]], [UNSAVED]])('skips no record once the new log has passed the old offset (unsaved: %j)', async (keys) => {
-  const { shop, stale } = await openStalled(keys)
+  const shop = await openStalled(keys)
   await shop.send(NEWER)
-  expect((await shop.recover(topicScenario)).report).toMatchObject({ groups: [{ group: 'billing', repeats: stale }] })
+  expect((await shop.recover(topicScenario)).report).toMatchObject({ groups: [{ group: 'billing', repeats: 96 }] })
   expect(await shop.listUnread('billing')).toEqual(APPENDED)
 })
 
 it('skips no record of a group that began after the backup, and has read on from its old offset', async () => {
-  const { shop } = await openStalled(UNSAVED, false)
+  const shop = await openStalled(UNSAVED, false)
   await shop.saveSurvey()
   await shop.send(NEWER)
   await shop.consume('billing')
@@ -41,15 +44,21 @@ it('skips no record of a group that began after the backup, and has read on from
   expect(await shop.listUnread('billing')).toEqual([...APPENDED, ...OLD].sort())
 })
 
-it.each(['backUp', 'saveSurvey'] as const)('repeats no record if %s shows that the group began again', async (keep) => {
-  const { shop } = await openStalled(UNSAVED)
-  await shop[keep]()
+it('skips no record of a group that has restarted at the end of the new log, and says that all may repeat', async () => {
+  const shop = new Shop()
+  await shop.send(NEWER.map((key) => `old-${key}`))
   await shop.consume('billing')
-  await shop[keep]()
-  await shop.send(NEWER)
+  await shop.backUp()
+  await shop.break('recreate-topic')
+  await shop.send(NEW)
   await shop.consume('billing')
-  expect((await shop.recover(topicScenario)).report).toMatchObject({ groups: [{ repeats: 0 }] })
-  expect(await shop.listUnread('billing')).toEqual([])
+
+  const { deps, events } = await shop.compose(topicScenario)
+  const { exit, why } = await executeRun(deps)
+  expect([exit, await shop.listUnread('billing')], why).toEqual(['ok', NEW])
+  const reporter = createDataRecoveryReporter({ columns: 100 })
+  for (const event of events) reporter.sink(event)
+  expect(reporter.lines().join('\n')).toContain('billing; all appended records may be read a second time')
 })
 
 it('skips no record of a group that has read on from its old offset, if the last backup saw the topic empty', async () => {

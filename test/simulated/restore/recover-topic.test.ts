@@ -111,11 +111,11 @@ describe('the recovery of a deleted topic that a client has recreated', () => {
     const result = await shop.recover(topicScenario)
     expect(result.outcome, result.why).toBe('recovered')
     expect(await shop.readKeys()).toEqual(placeKeys([...OLD, ...NEW]))
-    expect(await shop.listUnread('billing')).toEqual(NEW.slice(-4).sort())
+    expect(await shop.listUnread('billing')).toEqual(NEW.toSorted())
     expect(await shop.listUnread('slow')).toEqual([...placeKeys(OLD).flatMap((keys) => keys.slice(-2)), ...NEW].sort())
     const groups = [
-      { group: 'billing', repeats: 0 },
-      { group: 'slow', repeats: 8 },
+      { group: 'billing', repeats: 12 },
+      { group: 'slow', repeats: 12 },
     ]
     expect(result.report).toMatchObject({ status: 'complete', restored: 30, appended: 12, removed: 0, groups })
     expect(Object.fromEntries(shop.simulation.state.topics.get('orders')?.configs ?? [])).toMatchObject({
@@ -157,7 +157,7 @@ describe('the recovery of a deleted topic that a client has recreated', () => {
     },
   )
 
-  it('lets share groups continue at their next unread record', async () => {
+  it('lets share groups continue at the first appended record', async () => {
     const shop = new Shop()
     await shop.send(OLD)
     const ends = placeKeys(OLD).map(({ length }) => length)
@@ -167,7 +167,7 @@ describe('the recovery of a deleted topic that a client has recreated', () => {
     await shop.send(NEW)
     await shop.setShareOffsets([8])
     await shop.recover(topicScenario)
-    expect(await shop.readShareOffsets()).toEqual(placeKeys([...OLD, ...NEW.slice(0, 8)]).map(({ length }) => length))
+    expect(await shop.readShareOffsets()).toEqual(ends)
   })
 
   it('keeps the records that a producer wrote during the restore', async () => {
@@ -288,7 +288,7 @@ describe('the recovery of a deleted topic that a client has recreated', () => {
       }
       expect([result.outcome, await shop.listUnread('billing')], `${how} ${line}: ${result.why}`).toEqual([
         'recovered',
-        NEW.slice(-4).sort(),
+        NEW.toSorted(),
       ])
       expect(await shop.readKeys(), `${how} ${line}`).toEqual(placeKeys([...OLD, ...NEW]))
     }

@@ -19,7 +19,12 @@ import { RETENTION_RUNBOOK_ID } from '../report/journal-summary.ts'
 import type { PairRunOptions } from '../scenarios/failover/runbook.ts'
 import { RESTORE_RUNBOOK_ID } from '../scenarios/restore/runbook.ts'
 import type { RecoveryOptions } from '../scenarios/shared/scenario.ts'
-import { DATA_REPORT_STEP_ID, type TopicsReport, toTopicNames } from '../steps/data/context.ts'
+import {
+  DATA_REPORT_STEP_ID,
+  type TopicsReport,
+  toTopicNames,
+  UNWRITTEN_TOPICS_STEP_ID,
+} from '../steps/data/context.ts'
 import { runAbandon } from './abandon/abandon.ts'
 import { runPlan } from './plans.ts'
 import type { FoundRun, OperationPorts } from './ports.ts'
@@ -91,12 +96,13 @@ const readRequestPlan = ({ scenario: id, cluster, options }: RunState, extras: P
 }
 
 /**
- * Returns the options for the topics that a finished recovery has left out, or null if there are none. They get a run of
- * their own, because clients use the other topics again.
+ * Returns the options for the topics that a recovery has left out at its end, or null if there are none. They get a run
+ * of their own, because clients use the other topics again.
  */
-const findTopicsLeftOut = ({ scenario, options, finished }: RunState, { lines }: RunSummary) => {
+const findTopicsLeftOut = ({ scenario, options, finished, lastFailure }: RunState, { lines }: RunSummary) => {
   const report = lines.findLast((line) => line.type === 'step.settled' && line.step === DATA_REPORT_STEP_ID)
-  if (scenario !== 'topic' || finished === null || !isRunFinal(finished) || report?.type !== 'step.settled') return null
+  const isAtEnd = finished !== null && (isRunFinal(finished) || lastFailure?.key === UNWRITTEN_TOPICS_STEP_ID)
+  if (scenario !== 'topic' || !isAtEnd || report?.type !== 'step.settled') return null
   const { notRecovered = [] } = report.target as Partial<TopicsReport>
   const { data } = decodeJournalValue(options) as RecoveryOptions
   if (data === undefined || notRecovered.length === 0) return null

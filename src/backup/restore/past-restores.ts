@@ -73,8 +73,9 @@ const findSuccessor = (restore: PastRestore, all: readonly PastRestore[]): PastR
       ({ kind, isFinished, activeAt }) => kind === 'complete-loss' && isFinished && activeAt >= restore.changedAt,
     )
   const isDoneByOthers =
-    [...restore.topics.values()].every(({ isWithoutRecords }) => isWithoutRecords) &&
-    takers.every(({ isFinished, options }) => isFinished && [restore.options.what, 'all'].includes(options.what))
+    [...restore.topics.values()].every(
+      ({ isWithoutRecords, state }) => isWithoutRecords || (restore.kind === 'topic' && state === 'open'),
+    ) && takers.every(({ isFinished, options }) => isFinished && [restore.options.what, 'all'].includes(options.what))
   return isDoneByOthers ? takers.at(-1) : undefined
 }
 

@@ -21,6 +21,7 @@ import {
   NOTE_TOPIC_IDS_STEP_ID,
   PRESERVE_OFFSETS_STEP_ID,
   type StageIdPrefix,
+  TAKEN_TOPICS_STEP_ID,
 } from './step-ids.ts'
 
 /** The scenarios whose runs load records. */
@@ -197,7 +198,12 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
     return names.filter((name) => !setAside.has(name))
   }
 
+  const listLoaded = () => [...loadable].filter((name) => topics.get(name)?.state !== 'written')
+
   const handlers: Record<string, LineHandler> = {
+    [`step.settled ${TAKEN_TOPICS_STEP_ID}`]: (names) => {
+      for (const name of names) loadable.delete(name)
+    },
     'step.settled find-clients': (_, target) =>
       update(toNames(getNestedField(target, 'empty')), ({ name, origin, formerId }) =>
         origin === 'existing' && formerId === null && !setAside.has(name) ? { origin: 'empty' } : {},
@@ -244,10 +250,10 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
       noteIds(getNestedField(target, 'ids'), 'topic', 'id')
     },
     // After its last verification, a restore hands over all topics, even if no step announces them.
-    'step.settled verify-restore': () => advance([...loadable], 'verified'),
+    'step.settled verify-restore': () => advance(listLoaded(), 'verified'),
     [`step.settled ${RESTORE_REPORT_STEP_ID}`]: (_, target) => {
       noteIds(getNestedField(target, 'partitions'), 'topic', 'topicId')
-      advance([...loadable], 'open')
+      advance(listLoaded(), 'open')
     },
   }
 
@@ -344,7 +350,9 @@ export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null
     hasSetGroups: lines.some(
       (line) => (line.type === 'step.settled' || line.type === 'step.nothing') && line.step === COMMIT_GROUPS_STEP_ID,
     ),
-    isRestored: lines.some((line) => line.type === 'step.settled' && line.step === 'verify-restore'),
+    isRestored:
+      lines.some((line) => line.type === 'step.settled' && line.step === 'verify-restore') &&
+      all.every(({ state }) => state !== 'written'),
     changedAt: all.reduce((latest, { changedAt }) => Math.max(latest, changedAt), parseInstant(started.at)),
   }
 }

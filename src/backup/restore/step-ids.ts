@@ -8,6 +8,7 @@ export const MAP_GROUPS_STEP_ID = 'map-groups'
 export const NOTE_SCHEMA_IDS_STEP_ID = 'note-schema-ids'
 export const NOTE_TOPIC_IDS_STEP_ID = 'note-topic-ids'
 export const PRESERVE_OFFSETS_STEP_ID = 'preserve-offsets'
+export const TAKEN_TOPICS_STEP_ID = 'find-taken-topics'
 
 /**
  * A restore repeats its steps in stages, each for a set of topics. Every stage but the main one has its own prefix for

@@ -17,6 +17,8 @@ export interface ClientScope {
    * that does not exist.
    */
   readonly groups: readonly string[]
+  /** Set if the run finds the records of producers by itself, and goes on without their topics. */
+  readonly allowsProducers?: boolean
 }
 
 interface RunningClient {
@@ -79,7 +81,7 @@ export const listRunningClients = (
   { clients, rights }: SurveyWith<'clients'>,
   scope: ClientScope,
 ): readonly RunningClient[] => {
-  const topics = new Set(scope.topics)
+  const topics = new Set(scope.allowsProducers ? [] : scope.topics)
   const writers = clients.value.written
     .filter(({ topic }) => topics.has(topic))
     .map(({ topic, by }) => ({ group: null, topics: [topic], description: `${by} writes to ${topic}` }))

@@ -24,6 +24,8 @@ import {
 } from '../../steps/data/replace-live-topics.ts'
 import { listReplaceObstacles, type ReplaceResult, type SaveResult } from '../../steps/data/replace-topic.ts'
 import { reportTopicRecovery } from '../../steps/data/report-topics.ts'
+import { findTakenTopics, stopForWrittenTopics } from '../../steps/data/unfinished-topics.ts'
+import { watchClientWrites } from '../../steps/restore/client-writes.ts'
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
 import { createRestoreComparison } from '../../steps/restore/comparison.ts'
 import { commitGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
@@ -32,7 +34,7 @@ import { manageTopics, unmanageTopics } from '../../steps/restore/declared-topic
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { noteTopicIds } from '../../steps/restore/earlier-restores.ts'
 import { createClientFence } from '../../steps/restore/fence.ts'
-import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
+import { deleteReturnedFiller, loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { noteLoadedRecords, noteTopicRestore } from '../../steps/restore/note-topic-restore.ts'
 import { checkRestorePermissions, restoreAcls, restoreAclsAfterLoad } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
@@ -51,9 +53,12 @@ export type TopicTasks = ReturnType<ReturnType<typeof wireTopic>>
 
 type Combiner = ReturnType<typeof cacheTopicCombiner>
 
+const NO_TOPICS: readonly string[] = []
+
 /**
- * Builds the steps that decide what each topic gets. Each of them may leave out topics, and so may the replacement.
- * `restore` has the topics that are still part of the run, and `planned` those that were before the replacement.
+ * Builds the steps that decide what each topic gets. Each of them may leave out topics, and so may the replacement and
+ * the load. `restore` has the topics that are still part of the run, and `planned` those that were before the
+ * replacement. `watched` is `restore` with the check for writes of clients.
  */
 const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['openStore'], combiner: Combiner) => {
   const incidents = findTopicIncidents(data, openStore)
@@ -77,7 +82,7 @@ const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['ope
     ...(data.fence === false && { fence: false }),
     get topics() {
       const all = combined.valueOrNull()
-      return all === null ? listNamedTopics(data) : omitObstructed(all, listObstacles()).map(({ topic }) => topic)
+      return all === null ? listNamedTopics(data) : listTopics().map(({ topic }) => topic)
     },
   }
   // The restore's tasks read their archives through `open`, which here gives them the backup that is made in memory.
@@ -85,20 +90,31 @@ const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['ope
     combiner.openChain(world, combined.value(), data.toTime, signal)
   const chosen = chooseBackupChain(options, open)
   const trial = tryTarget({ options, open, chosen })
-  const plan = planTopicRestore(combined.value, { options, open }, trial)
+  const whole = planTopicRestore(combined.value, { options, open }, trial)
 
   const listObstacles = (): readonly TopicObstacle[] => [
     ...(incidents.valueOrNull()?.obstacles ?? []),
     ...(records.valueOrNull()?.obstacles ?? []),
-    ...(plan.valueOrNull()?.obstacles ?? []),
+    ...(whole.valueOrNull()?.obstacles ?? []),
+    ...(taken.valueOrNull()?.obstacles ?? []),
     ...listReplaceObstacles(replaceResult),
+    ...listWritten().map((topic) => ({ topic, why: 'a client wrote to it before its old records were loaded' })),
   ]
+  const taken = findTakenTopics(data, { plan: whole }, { isResumed: whole.isRestored, listObstacles })
+  const listTaken = () => taken.valueOrNull()?.topics ?? NO_TOPICS
+  const plan = narrowPlan(whole, listTaken, 'except')
+  const listOwn = () => combined.value().filter(({ topic }) => !listTaken().includes(topic))
+  const listTopics = (): readonly RecoveredTopic[] => omitObstructed(listOwn(), listObstacles())
   const unreplaced = deriveDecision(
     plan,
     () => [replaceResult.value],
     (value) => listReplaceObstacles({ value }).map(({ topic }) => topic),
   )
-  const restore = { options, open, chosen, plan: narrowPlan(plan, unreplaced.value, 'except') }
+  const replaced = { options, open, chosen, plan: narrowPlan(plan, unreplaced.value, 'except') }
+  const { restore: watched, written } = watchClientWrites(replaced)
+  const listWritten = (): readonly string[] => written.valueOrNull()?.topics ?? []
+  // The steps after the load get no `watch`: with it, they would leave running groups to a later step.
+  const restore = { ...replaced, plan: watched.plan }
   return {
     incidents,
     records,
@@ -107,10 +123,17 @@ const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['ope
     replaceResult,
     planned: { options, open, chosen, plan },
     restore: { ...restore, acls: decideTopicAcls(restore) },
-    listPlanned: () => omitObstructed(combined.value(), plan.value().obstacles),
-    listTopics: () => omitObstructed(combined.value(), listObstacles()),
+    watched,
+    taken,
+    written,
+    listPlanned: () => omitObstructed(listOwn(), whole.value().obstacles),
+    listTopics,
+    listWritten,
     listObstacles,
-    listIntact: () => incidents.value().intact,
+    listIntact: () => [
+      ...incidents.value().intact,
+      ...listTaken().filter((name) => !taken.value().obstacles.some(({ topic }) => topic === name)),
+    ],
   }
 }
 
@@ -119,13 +142,19 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
   const combiner = cacheTopicCombiner(openStore)
   return ({ data = NO_DATA_OPTIONS }: RecoveryOptions) => {
     const recovery = planRecovery(data, openStore, combiner)
-    const { incidents, records, trial, planned, restore, listTopics } = recovery
+    const { incidents, records, trial, planned, restore, watched, listTopics, listWritten } = recovery
     const clients = findRunningClients(restore)
     // The tasks that get `guarded` refuse while clients use the topics.
     const protection = { guards: [refuseRunningClients(restore, clients)] }
     const guarded = { ...restore, protection }
+    // Once the old topics are gone, a producer must not stop the load of the others.
+    const loading = { ...restore, ...watched, protection: { guards: [refuseRunningClients(watched, clients)] } }
+    const stop = stopForWrittenTopics(data, listWritten, recovery)
     // Groups are not fenced, because they may also read other topics.
-    const listFenced = () => ({ topics: listPlannedTopics(planned), groups: [] })
+    const listFenced = () => ({
+      topics: listPlannedTopics(planned).filter((topic) => !listWritten().includes(topic)),
+      groups: [],
+    })
     const fence = createClientFence({ ...guarded, names: async () => listFenced() })
     const groups = translateGroupOffsets(restore, clients)
     const schemaIds = planSchemaIdSkip(restore)
@@ -150,22 +179,33 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       findIncident: incidents.step,
       saveLiveTopic: saveLiveTopics(incidents, recovery.saveResult, openStore),
       combineRecords: [records.step, restore.chosen.step],
-      checkTarget: [trial.step, restore.plan.step, restore.acls.step, checkRestorePermissions(restore), schemaIds.note],
+      checkTarget: [
+        trial.step,
+        restore.plan.step,
+        recovery.taken.step,
+        restore.acls.step,
+        checkRestorePermissions(restore),
+        schemaIds.note,
+      ],
       findClients: clients.step,
 
       keepClientsOut: fence.steps,
       deleteTopic: [unmanageTopics(guarded), replace],
       createTopic: [
-        createRestoredTopics(guarded, {
+        createRestoredTopics(loading, {
+          allowsMismatch: true,
           listWarnings: () => [...listTopics().flatMap(listLifeLines), ...listEmptyTopicWarnings(listTopics())],
         }),
-        enterLoadMode(guarded),
+        enterLoadMode(loading),
         noteTopicIds(restore),
-        restoreAcls(guarded),
+        restoreAcls(loading),
       ],
       loadRecords: [
-        preserveOffsets(guarded),
-        loadRecords(guarded),
+        preserveOffsets(loading),
+        loadRecords(loading),
+        recovery.written.step,
+        stop.afterLoad,
+        deleteReturnedFiller(loading),
         ...noteLoadedRecords(restore, noteLoad, data.toTime),
       ],
       compareRecords: compareRestoredRecords(restore),
@@ -191,6 +231,7 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
         reportRestore({ ...restore, asksForRetention: true }, groups, comparison),
         reportTopicRecovery(data, recovery),
         ...noteTopicRestore(restore, comparison, noteLoad, data.toTime),
+        stop.atEnd,
       ],
     }
   }

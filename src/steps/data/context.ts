@@ -63,6 +63,8 @@ export type RecoveryStoreOpener = () => Promise<RecoveryStore>
 
 /** The id of the step whose result in the journal is the report of the recovery. */
 export const DATA_REPORT_STEP_ID = 'report-recovery'
+/** The id of the last step, which stops the run if a client has written to a topic before its load. */
+export const UNWRITTEN_TOPICS_STEP_ID = 'require-unwritten-topics'
 
 interface CommonReport {
   /** If the status is `incomplete`, `warnings` has the reasons. */

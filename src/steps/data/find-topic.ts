@@ -290,7 +290,10 @@ const resolveIncident = async (
     signal,
   )
   // Once the topic has its settings again, only a resume knows the offsets that its groups still need.
-  const unfinished = liveFacts?.interrupted === false ? findUnfinishedRecovery(world, owner?.restore) : undefined
+  // A run that has stopped for other topics has nothing left to do for one that it has opened.
+  const isDone = owner?.topic.state === 'open' && !owner.restore.isRestored
+  const unfinished =
+    liveFacts?.interrupted === false && !isDone ? findUnfinishedRecovery(world, owner?.restore) : undefined
   const needsOnlyLiveTopic = 'blocked' in search || search.target.original.backup === null
   if (unfinished?.hasSetGroups === false && needsOnlyLiveTopic)
     return {

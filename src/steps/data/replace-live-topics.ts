@@ -108,7 +108,7 @@ export const planTopicRestore = (
   listTopics: () => readonly TopicIncident[],
   { options, open }: Pick<RestoreContext, 'options' | 'open'>,
   trial: TargetTrial,
-): Decision<TopicsPlan> =>
+) =>
   decide<TopicsPlan>({
     id: 'plan-topic',
     title: 'Check whether the cluster can take the topic',

@@ -75,17 +75,17 @@ export const migrateTopicsReport = (journalled: object): TopicsReport => {
 }
 
 /** Returns the words after `kdr` that recover these topics with the choices of this run. */
-const formatRecovery = (options: DataRecoveryOptions, obstacles: readonly TopicObstacle[]): readonly string[] => [
+export const formatRecovery = (options: DataRecoveryOptions, topics: readonly string[]): readonly string[] => [
   'recover',
   'topic',
-  ...obstacles.map(({ topic }) => topic),
+  ...topics,
   ...(options.backup === null ? [] : ['--backup', options.backup]),
   ...formatRestoreFlag(options, 'toTime'),
   ...listSetSwitches(options).map(({ word }) => word),
   ...formatRestoreFlag(options, 'fence'),
 ]
 
-interface RecoveryProgress {
+export interface RecoveryProgress {
   /** The topics that are still part of the run. */
   readonly listTopics: () => readonly RecoveredTopic[]
   readonly listObstacles: () => readonly TopicObstacle[]
@@ -118,7 +118,10 @@ export const reportTopicRecovery = (options: DataRecoveryOptions, progress: Reco
     shortfalls: (_, { notRecovered }) => [
       ...notRecovered.map((obstacle) => ({
         ...shortfall('not-restored', describeTopicObstacle(obstacle)),
-        repair: formatRecovery(options, notRecovered),
+        repair: formatRecovery(
+          options,
+          notRecovered.map(({ topic }) => topic),
+        ),
       })),
       ...progress.listTopics().flatMap((each) => [...listTopicShortfalls(each), ...listCountedLosses(each)]),
     ],

@@ -162,17 +162,21 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
 
 /** Returns the guard against running clients. Every step up to the load needs it, as any may be the first change. */
 export const refuseRunningClients = (restore: RestoreContext, baseline: Decision<ClientBaseline>): Guard<unknown> =>
-  runningClientsGuard((now) => buildScope(listUnfinishedTopics(restore, now), baseline.value().readers))
+  runningClientsGuard((now) => ({
+    ...buildScope(listUnfinishedTopics(restore, now), baseline.value().readers),
+    allowsProducers: restore.watch !== undefined,
+  }))
 
 /** Returns the groups that read the loaded topics before kdr set their offsets. `now` is a survey after the load. */
 export const findEarlyReaders = (
   { plan }: RestoreContext,
-  { loaded, offsets }: ClientBaseline,
+  baseline: ClientBaseline,
   now: Survey,
   liveGroups: ReadonlyMap<string, GroupContents>,
   groups: readonly RunningGroup[],
 ): readonly (NotRestoredItem & { readonly group: string })[] => {
-  const offsetsBeforeLoad = new Set(offsets)
+  const loaded = baseline.loaded.filter((topic) => indexTopicPlans(plan.value()).has(topic))
+  const offsetsBeforeLoad = new Set(baseline.offsets)
   const bases = new PartitionMap(plan.value().partitions.map((each) => [toTargetPartition(each), each.base]))
 
   // A group has read restored records if it has committed a new offset beyond `base`, which is the offset of the first

@@ -1,6 +1,7 @@
 // kdr recover topic with several topics: one run, one question, a fence, and a loss that can be reported.
 import { describe, expect, it } from 'vitest'
 import { createDataRecoveryReporter } from '../../../src/cli/run/data-recovery.ts'
+import type { RunEvent } from '../../../src/engine/events.ts'
 import { readJournal } from '../../../src/engine/journal.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
@@ -8,6 +9,7 @@ import { ALLOW_EVERYONE_KEY, toAclKey } from '../../../src/model/contents.ts'
 import { unknown } from '../../../src/model/known.ts'
 import { recover } from '../../../src/operations/recover/recover.ts'
 import { resume } from '../../../src/operations/resume.ts'
+import { readRunSummary } from '../../../src/report/history.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
 import { topicScenario } from '../../../src/scenarios/topic/index.ts'
 import { toTopicNames } from '../../../src/steps/data/context.ts'
@@ -246,6 +248,147 @@ describe('the recovery of several topics', () => {
       ])
     },
   )
+})
+
+describe('a client that writes to a topic which kdr has just created', () => {
+  const RETRIED = { ...BACK, orders: [...OLD, ...NEW, 'retried'] }
+
+  /** Once kdr has created the topic, the client writes, and with `isSteady` also whenever kdr reads offsets. */
+  const recoverUnderWrites = (mall: Mall, isSteady = false) => {
+    const { write, ports } = mall.simulation
+    const [{ createTopics }, { offsets }] = [write.restore, ports.kafka]
+    const retry = () =>
+      write.kafka.append({ topic: 'orders', partition: 0 }, [{ key: Buffer.from('retried'), value: null }], NO_ABORT)
+    write.restore.createTopics = async (topics, signal) => {
+      const refused = await createTopics(topics, signal)
+      if (!topics.some(({ name }) => name === 'orders')) return refused
+      write.restore.createTopics = createTopics
+      if (isSteady) ports.kafka.offsets = (...given) => retry().then(() => offsets(...given))
+      await retry()
+      return refused
+    }
+    return mall.recoverTopic(ALL).finally(() => {
+      ports.kafka.offsets = offsets
+    })
+  }
+
+  it.each(['the advised command', 'the same command', 'a resume'])(
+    'does not stop the other topics, and %s finishes its own',
+    async (how) => {
+      const mall = await openDeleted([APP_ACL])
+      const first = await recoverUnderWrites(mall)
+      expect([first.exit, await mall.readAll()], first.why).toEqual(['stopped', { ...BACK, orders: ['retried'] }])
+      expect(await mall.readOffsets()).toEqual({ audit: 3, payments: 3 })
+      expect(first.hint).toMatch(/^stop the clients of orders.*: kdr recover topic orders$/)
+      const left = first.verdict.left?.map(({ kind, items }) => [kind, items.map(({ name }) => name)])
+      expect(Object.fromEntries(left ?? [])).toEqual({ fence: ['orders'], 'loading-topics': ['orders'] })
+
+      await mall.simulation.clock.sleep(1000)
+      const next =
+        how === 'a resume'
+          ? await resume({ run: first.run }, await mall.connect())
+          : await mall.recoverTopic(how === 'the same command' ? ALL : toTopicNames(['orders']))
+      expect([next.exit, await mall.readAll(), await mall.readOffsets(), mall.acls], next.why).toEqual([
+        'ok',
+        RETRIED,
+        OFFSETS,
+        [parseAcl(APP_ACL)],
+      ])
+      expect(readRunSummary(mall.simulation.store, first.run).supersededBy).toBe(next.run)
+    },
+  )
+
+  it('stops no step of the others while it keeps writing, and loses no record', async () => {
+    const lost = 'DENY User:vendor READ TOPIC audit'
+    const mall = await openDeleted([APP_ACL, lost])
+    mall.simulation.state.security.acls?.delete(toAclKey(parseAcl(lost)))
+    const { exit, why } = await recoverUnderWrites(mall, true)
+    const written = (await mall.keysOf('orders')) ?? []
+    expect(written.length).toBeGreaterThan(1)
+    expect([exit, await mall.readAll()], why).toEqual(['stopped', { ...BACK, orders: written }])
+    await mall.recoverWell(ALL)
+    expect(await mall.keysOf('orders')).toEqual([...OLD, ...NEW, ...written])
+  })
+
+  it('gets a command that also has the topics which were left out for other reasons', async () => {
+    const mall = await openDeleted()
+    const { restore } = mall.simulation.write
+    const { createTopics } = restore
+    restore.createTopics = async (topics, signal) => {
+      const refused = await createTopics(topics, signal)
+      for (const { name } of topics) if (NAMES.includes(name)) await mall.write(name, ['retried'])
+      return refused
+    }
+    const { exit, hint } = await mall.recoverTopic(toTopicNames([...NAMES, 'ordres']))
+    expect([exit, hint]).toEqual(['stopped', expect.stringMatching(/kdr recover topic ordres audit orders payments$/)])
+  })
+})
+
+describe('the resume of a run from which a later run has taken a topic', () => {
+  const openTaken = async (killAfter: string, laterKill?: string) => {
+    const mall = await openDeleted([APP_ACL])
+    const killAt = (step?: string) => (event: RunEvent) => {
+      if (event.type === 'step.settled' && event.step === step) mall.simulation.kill()
+    }
+    await expect(mall.recoverTopic(ALL, { onEvent: killAt(killAfter) }).then(() => {})).rejects.toThrow('killed')
+    mall.simulation = mall.simulation.reboot()
+    const [run = ''] = mall.simulation.store.list()
+    await mall.simulation.clock.sleep(1000)
+    const later = mall
+      .recoverTopic(toTopicNames(['orders']), { takeOver: run, onEvent: killAt(laterKill) })
+      .then(({ exit }) => exit)
+    if (laterKill === undefined) expect(await later).toBe('ok')
+    else await expect(later).rejects.toThrow('killed')
+    mall.simulation = mall.simulation.reboot()
+    const [takeOver = ''] = mall.simulation.store.list()
+    return { mall, resumeFirst: async () => resume({ run, takeOver }, await mall.connect()) }
+  }
+
+  it.each(['record-fence', 'replace-topic', 'note-topic-ids', 'load-data'])(
+    'finishes the other topics, and leaves that one to its clients (killed after %s)',
+    async (killAfter) => {
+      const { mall, resumeFirst } = await openTaken(killAfter)
+      await mall.write('orders', ['later'])
+      await mall.commit('orders', 9)
+      const { write } = mall.simulation
+      const { alterTopics } = write.restore
+      const altered: string[] = []
+      write.restore.alterTopics = (changes, signal) => {
+        altered.push(...changes.keys())
+        return alterTopics(changes, signal)
+      }
+
+      const { exit, why } = await resumeFirst()
+      expect([exit, await mall.readAll(), await mall.readOffsets(), mall.acls], why).toEqual([
+        'ok',
+        { ...BACK, orders: [...OLD, ...NEW, 'later'] },
+        { ...OFFSETS, orders: 9 },
+        [parseAcl(APP_ACL)],
+      ])
+      expect(altered).toEqual(['audit', 'payments'])
+    },
+  )
+
+  it('advises a new run for the others if it has not raised its fence', async () => {
+    const { mall, resumeFirst } = await openTaken('plan-fence')
+    const { advice } = await resumeFirst()
+    expect([advice?.command?.words, mall.acls]).toEqual([
+      ['recover', 'topic', 'audit', 'payments'],
+      [parseAcl(APP_ACL)],
+    ])
+  })
+
+  it('is incomplete if the later run has not finished the topic', async () => {
+    const { mall, resumeFirst } = await openTaken('replace-topic', 'note-topic-ids')
+    const { exit, why, hint } = await resumeFirst()
+    expect([exit, hint, await mall.readAll()], why).toEqual([
+      'backupIncomplete',
+      'kdr recover topic orders',
+      { ...BACK, orders: [] },
+    ])
+    await mall.recoverWell(toTopicNames(['orders']))
+    expect(await mall.readAll()).toEqual(BACK)
+  })
 })
 
 describe('the fence of a topic recovery', () => {

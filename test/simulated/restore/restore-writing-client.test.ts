@@ -39,7 +39,9 @@ describe.each(['recover topic', 'backup restore'])('kdr %s', (command) => {
   it.each([1, 100])('names a client that writes %i records during the approval, also on a resume', async (count) => {
     const { shop, run, written } = await openDeleted()
     const named = {
-      why: expect.stringMatching(/another client writes to orders-\d/),
+      why: expect.stringMatching(
+        command === 'recover topic' ? /another client writes to orders,/ : /another client writes to orders-\d/,
+      ),
       hint: expect.stringMatching(/stop the clients.*kdr recover topic orders/),
     }
     const first = await run(count)
@@ -71,7 +73,7 @@ it('repeats the choices of a recovery in the advice, which keeps the records of 
   }
 
   expect((await run(6, `recover topic orders --restore-purged ${GRANTS}`)).text).toMatch(
-    /another client writes to orders-0.*kdr recover topic orders --cluster prod --restore-purged/,
+    /another client writes to orders,.*Next: .*kdr recover topic orders --restore-purged --cluster prod/,
   )
   await run(0, `recover topic orders --restore-purged ${GRANTS}`)
   expect(readValues(cluster, 'orders')).toEqual([...'abcde'])

@@ -88,7 +88,7 @@ it('recovers a recreated topic from its earlier backup, although kdr is killed a
     recovery: { restored: 300, appended: 20, unsaved: [{ atLeast: null }] },
   })
   expect(await readAll()).toEqual(placeKeys([...OLD, ...NEW]))
-  expect(await listUnread()).toEqual(NEW.slice(15).sort())
+  expect(await listUnread()).toEqual(NEW.toSorted())
 })
 
 it("restores a group's offsets from before an accidental reset, although the newest backup was made after the reset", async () => {
@@ -97,7 +97,7 @@ it("restores a group's offsets from before an accidental reset, although the new
   await backUp()
   expect(await listUnread()).toEqual([])
   expectExit(await kdr(['recover', 'offsets', '--group', 'billing', ...getGrants()]), 0)
-  expect(await listUnread()).toEqual(NEW.slice(15).sort())
+  expect(await listUnread()).toEqual(NEW.toSorted())
 })
 
 it('removes the records of a topic that were written after --to-time, and counts them', async () => {
@@ -106,5 +106,5 @@ it('removes the records of a topic that were written after --to-time, and counts
   const result = expectExit(await kdr(['recover', 'topic', TOPIC, '--to-time', time, ...getGrants()]), 0)
   expect(flattenOutput(result)).toContain('removed 7 records')
   expect(await readAll()).toEqual(placeKeys([...OLD, ...NEW]))
-  expect(await listUnread()).toEqual(NEW.slice(15).sort())
+  expect(await listUnread()).toEqual(NEW.toSorted())
 })

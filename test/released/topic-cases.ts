@@ -12,6 +12,8 @@ interface TopicCase {
   readonly harm: (shop: Shop) => Promise<Partial<DataRecoveryOptions>>
   /** The keys that the topic has after its recovery. */
   readonly keys: readonly string[]
+  /** The appended keys, of which the group `billing` had read some. */
+  readonly repeated?: readonly string[]
 }
 
 /** Both groups read all but the last 4 records of the new topic. */
@@ -24,11 +26,12 @@ const recreate = async (shop: Shop) => {
 
 export const TOPIC_CASES: readonly TopicCase[] = [
   { id: 'deleted', keys: OLD, harm: (shop) => shop.break('delete-topic').then(() => ({})) },
-  { id: 'recreated', keys: [...OLD, ...NEW], harm: recreate },
+  { id: 'recreated', keys: [...OLD, ...NEW], repeated: NEW, harm: recreate },
   {
     // This kdr keeps clients out with ACLs, which 0.10.0 did not do.
     id: 'acls',
     keys: [...OLD, ...NEW],
+    repeated: NEW,
     harm: async (shop) => {
       await recreate(shop)
       const acls = new Map()

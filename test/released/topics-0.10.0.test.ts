@@ -37,7 +37,12 @@ describe.each(TOPIC_CASES)('an open recovery of the topic in the case $id', (inc
 
     expect(result.exit, result.why).toBe('ok')
     const unread = { billing: await shop.listUnread('billing'), slow: await shop.listUnread('slow') }
-    expect([{ records: await shop.read(), unread }]).toEqual(readRecordedWrites(join(folder, 'result.json')))
+    const [recorded] = readRecordedWrites(join(folder, 'result.json')) as unknown as [{ unread: typeof unread }]
+    // Unless 0.10.0 has planned its offsets already, no group is placed beyond the first appended record.
+    const resumed = readJournal(store.find(run)).lines.slice(cut.lines)
+    const isPlacedNow = resumed.some((line) => line.type === 'step.settled' && line.step === 'map-groups')
+    const repeated = isPlacedNow && incident.repeated ? { billing: incident.repeated.toSorted() } : {}
+    expect({ records: await shop.read(), unread }).toEqual({ ...recorded, unread: { ...recorded.unread, ...repeated } })
     expect((await shop.readKeys()).flat().sort()).toEqual(incident.keys.toSorted())
     expect(shop.simulation.state.security.acls).toEqual(acls)
     const notes = readJournal(store.find(run)).lines.flatMap((line) => (line.type === 'note' ? [line.text] : []))

@@ -20,6 +20,8 @@ interface RestoreFlag {
   readonly advice: 'always' | 'same'
   /** Set if the flag means nothing without a load of records, so that the restore of retention refuses it. */
   readonly needsLoad?: true
+  /** Set if the flag turns its option off. */
+  readonly isOpposite?: true
   /** Set for --in-cluster and the flags that need it. */
   readonly isForPods?: true
 }
@@ -37,7 +39,15 @@ export const RESTORE_OPTIONS = {
   fromTime: { flag: '--from-time <time>', chooses: 'records', workers: true, advice: 'always', needsLoad: true },
   toTime: { flag: '--to-time <time>', chooses: 'records', workers: true, advice: 'always' },
   offsets: { flag: '--offsets <how>', chooses: 'layout', workers: true, advice: 'always', needsLoad: true },
-  retainedOnly: { flag: '--retained-only', chooses: 'records', workers: true, advice: 'always', needsLoad: true },
+  retainedOnly: {
+    flag: '--restore-purged',
+    isOpposite: true,
+    chooses: 'records',
+    workers: true,
+    advice: 'always',
+    needsLoad: true,
+  },
+  acceptsEmptied: { flag: '--retained-only', advice: 'always', needsLoad: true },
   allowGaps: { flag: '--allow-gaps', chooses: 'records', workers: true, advice: 'always' },
   acceptLossy: { flag: '--lossy', advice: 'always' },
   groups: { flag: '--no-groups', advice: 'always' },
@@ -78,8 +88,10 @@ export const getRestoreFlag = (name: RestoreOptionName): string => RESTORE_OPTIO
 
 /** Returns the parsed value of the flag that gives these options. For a flag without a value, it is a boolean. */
 export const readFlagValue = (options: OptionValues, name: RestoreOptionName): unknown => {
-  const [{ flag }, value] = [RESTORE_OPTIONS[name], { ...options, ...(options.pods as OptionValues) }[name]]
+  const { flag, isOpposite }: RestoreFlag = RESTORE_OPTIONS[name]
+  const value = { ...options, ...(options.pods as OptionValues) }[name]
   if (flag.includes(' ')) return value ?? null
+  if (isOpposite) return !value
   return flag.startsWith('--no-') ? value === false : Boolean(value)
 }
 

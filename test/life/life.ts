@@ -295,7 +295,8 @@ export const playLife = async (cluster: LifeCluster, seed: number) => {
       toTime: time,
       // The ledger has the retention of that moment, also where it lets the restored records expire.
       restoreRetention: true,
-      ...(retainedOnly && { retainedOnly }),
+      retainedOnly,
+      acceptsEmptied: retainedOnly,
     })
     const { exit, why, verdict } = await operate({ ...deps, pace: { ...deps.pace, poll: 50 } })
     const found =

@@ -12,13 +12,13 @@ import { parseAcl } from '../simulated/authorizer.ts'
 
 const TIMEOUT_MS = 900_000
 const ABANDON = ['runs', 'abandon', '--topics', 'delete', ...grantRecovery('prod', 'delete')]
-const RECOVER_RETAINED = [...RECOVER, '--retained-only']
+const RECOVER_PURGED = [...RECOVER, '--restore-purged']
 const ACLS = [parseAcl('ALLOW User:rdkafka WRITE TOPIC *')]
 
 /** The records from before the loss. The producer counts from 0, and never gets that far. */
 const OLD = Array.from({ length: 1200 }, (_, at) => 1_000_000 + at)
 const EXPIRED_COUNT = 1000
-/** What each topic has with --retained-only. */
+/** What each topic has without --restore-purged. */
 const CHOSEN = { orders: OLD.slice(EXPIRED_COUNT), payments: OLD }
 const BULK_COUNT = 100_000
 
@@ -61,7 +61,7 @@ const stopRebuild = async (hasAcls: boolean, flags: readonly string[]) => {
   const apps = createApplications(node)
   apps.produce('rdkafka', 'payments')
   let kill = () => {}
-  const rebuild = node.kdr([...RECOVER, ...flags, '--rate', '10KB'], {
+  const rebuild = node.kdr([...RECOVER_PURGED, ...flags, '--rate', '10KB'], {
     started: (child) => {
       kill = () => void child.kill('SIGTERM')
       onTestFinished(kill)
@@ -132,13 +132,13 @@ it('starts a rebuild again behind its DENY ACLs, while the producer keeps runnin
   const { node, apps, waitForRecords, listTopics } = rebuild
   await waitForRecords('payments')
   apps.produce('rdkafka', 'orders')
-  expect(flattenOutput(expectExit(await node.kdr(RECOVER_RETAINED), 5))).toContain('kdr runs abandon')
+  expect(flattenOutput(expectExit(await node.kdr(RECOVER), 5))).toContain('kdr runs abandon')
 
   const abandoned = flattenOutput(expectExit(await node.kdr(ABANDON), 0))
   expect(abandoned).toMatch(/kdr backup restore \S+ all .*--topic payments/)
   expect([await listTopics(), apps.listAcked('orders'), listNamedCopies(abandoned)]).toEqual([['payments'], [], []])
 
-  expectExit(await node.kdr(RECOVER_RETAINED), 0)
+  expectExit(await node.kdr(RECOVER), 0)
   expect(valueOr(await node.kafka.acls(newDeadline()), []).map(toAclKey)).toEqual(ACLS.map(toAclKey))
   await apps.stop()
   apps.produce('rdkafka', 'orders')
@@ -170,7 +170,7 @@ it('starts a rebuild again without an authorizer, and saves what the producer wr
   // The producer comes back too early, and creates its topic again.
   apps.produce('rdkafka', 'orders')
   await waitForRecords('orders')
-  expectExit(await node.kdr(RECOVER_RETAINED), 6)
+  expectExit(await node.kdr(RECOVER), 6)
   await apps.stop()
   const named = listNamedCopies(flattenOutput(expectExit(await node.kdr(RESUME), 0)))
   expect(named).toEqual(expect.arrayContaining([...copies]))

@@ -81,7 +81,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion): void => {
       expect(created.records).toBe(2000 - (1900 - Number(created.gaps[0].from)))
       const verified = await backup(['verify', created.name, '--level', 'record'])
       expectExit(verified, 0)
-      const restored = await restore(created.name, 0, '--topic-prefix', 'gap.')
+      const restored = await restore(created.name, 0, '--topic-prefix', 'gap.', '--restore-purged')
       expect(restored).toMatchObject({ status: 'complete', records: created.records })
     })
 

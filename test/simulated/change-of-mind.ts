@@ -81,6 +81,8 @@ export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant 
   const toOptions = (choice: Choice, more: Partial<RestoreOptions>): RestoreOptions => ({
     ...DEFAULT_RESTORE_OPTIONS,
     name: newest,
+    // Every choice but `retained` has --restore-purged.
+    retainedOnly: false,
     first,
     ...flags[choice],
     ...more,
@@ -108,7 +110,7 @@ export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant 
     }) as RunDeps<unknown>
   const recoverTopic = (choice: Choice) => {
     const [deps, { name: backup, toTime, retainedOnly }] = [rebuild(choice), toOptions(choice, {})]
-    const data = { store: 'memory', name: 'orders', backup, toTime, retainedOnly }
+    const data = { store: 'memory', name: 'orders', backup, toTime, retainedOnly: retainedOnly || undefined }
     return { ...deps, scenario: topicRunbook, options: { ...(deps.options as object), data } } as RunDeps<unknown>
   }
 

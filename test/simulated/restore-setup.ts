@@ -129,6 +129,8 @@ export const DEFAULT_RESTORE_OPTIONS: RestoreOptions = {
   bytesPerSecond: null,
   acceptLossy: false,
   groups: true,
+  retainedOnly: true,
+  acceptsEmptied: false,
 }
 
 export const composeRestore = (

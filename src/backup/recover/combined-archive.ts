@@ -22,7 +22,7 @@ import { decodeIncomplete } from '../format/stored-reasons.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { sumOverSegment } from '../read/segment-parts.ts'
 import type { DeletedRecords, RestoreArchive } from '../restore/options.ts'
-import { applyLogStarts } from '../restore/retained.ts'
+import { applyLogStarts, sumDeletedRanges } from '../restore/retained.ts'
 import { createBacklogFinder } from '../restore/share-backlog.ts'
 import { listStoredPartitions, readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
 import { appendLaterTopics, type CombineContext, type LaterTopic, listTopicGroups } from './append-records.ts'
@@ -255,11 +255,13 @@ export const combineTopic = async (
     return topics.get(name ?? '') ?? null
   }
 
-  // Take the records of the original topic. With `retainedOnly`, `base` lacks those that Kafka had deleted.
+  // Take the records of the original topic. With `retainedOnly`, they lack those that Kafka had deleted.
   const untrimmedBase = sources.purged === null ? await open(sources.base) : null
-  const continuation = await open(sources.continuation)
-  const { archives, deleted } = await applyLogStarts(untrimmedBase?.chain ?? [], new Set([topic]), request, signal)
-  const base = untrimmedBase && { ...untrimmedBase, partitions: listStoredPartitions(archives, [topic]) }
+  const next = await open(sources.continuation)
+  const first = sources.purged === null ? (untrimmedBase ?? next) : null
+  const { archives, deleted } = await applyLogStarts(first?.chain ?? [], new Set([topic]), request, signal)
+  const trimmed = first && { ...first, partitions: listStoredPartitions(archives, [topic]) }
+  const [base, continuation] = untrimmedBase === null ? [null, trimmed ?? next] : [trimmed, next]
   const [original, saved] = [await open(sources.original), await open({ backup: null })]
   const sourceMetadata = await (original ?? continuation ?? base)?.archive.metadata(signal)
   const latest = (
@@ -333,7 +335,7 @@ export const combineTopic = async (
     summary: {
       notes: moment?.notes ?? [],
       restored,
-      deleted: deleted ?? null,
+      deleted: deleted.length === 0 ? null : sumDeletedRanges(deleted),
       unreadBy: listGroupsBeforeCut(request, oldGroups, untrimmedBase, base),
       purged: purge?.summary ?? null,
       appended,

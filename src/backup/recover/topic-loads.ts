@@ -91,10 +91,11 @@ const guessRecipes = async (
     chosenAt: load.at,
   }
   const toTime = load.former?.toTime
-  if (toTime !== undefined) return [{ ...plain, base: null, continuation: original, toTime }]
   const earlier = own.slice(0, -1).map(({ backup }) => backup.name)
-  if (earlier.length > 0) return [{ ...plain, continuation: original, purged: earlier.toReversed() }]
-  return [plain, { ...plain, retainedOnly: true }]
+  if (toTime === undefined && earlier.length > 0)
+    return [{ ...plain, continuation: original, purged: earlier.toReversed() }]
+  const whole = toTime === undefined ? plain : { ...plain, base: null, continuation: original, toTime }
+  return [whole, { ...whole, retainedOnly: true }]
 }
 
 /** Returns null if a source is gone or damaged, and throws any other error. */

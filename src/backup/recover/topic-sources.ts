@@ -385,7 +385,7 @@ const choosePurgedSources = async (
     return {
       blocked: `this Kafka has no topic ids, so kdr cannot tell which backups are of the present ${topic}`,
       hint: advise`restore a backup under another name:
-        ${kdr('backup', 'restore', named?.name ?? 'NAME', 'all', '--topic', topic, '--topic-prefix', 'purged.')}`,
+        ${kdr('backup', 'restore', named?.name ?? 'NAME', 'all', '--topic', topic, '--topic-prefix', 'purged.', '--restore-purged')}`,
     }
 
   const found = await findPurgedIncarnation(finder, search)
@@ -471,7 +471,7 @@ const searchSources = async (
 /** A recovery joins no records across a missing archive, so a restore has to load them into another topic. */
 export const adviseOnRemainder = (backup: string, topic: string, store: string) => ({
   text: `to restore what the store still has of ${backup} into rest.${topic}`,
-  command: formatGapRestore(backup, 'all', store, '--topic', topic, '--topic-prefix', 'rest.'),
+  command: formatGapRestore(backup, 'all', store, '--topic', topic, '--topic-prefix', 'rest.', '--restore-purged'),
 })
 
 /**

@@ -4,15 +4,16 @@
 // Offsets alone prove no return, because new records reach the old offsets too. So kdr also looks for the backup's
 // newest record by its timestamp, which a restore keeps. That needs only manifests, and no permission to read records.
 
-import { inChunks } from '../../collections.ts'
+import { inChunks, sumBy } from '../../collections.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import type { KafkaReader, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
 import { toLogPartition } from '../continuation/compare-logs.ts'
 import { PARTITIONS_PER_EPOCH_REQUEST } from '../create/options.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
-import type { RestoreArchive } from '../restore/options.ts'
-import { listStoredPartitions } from '../restore/stored-partitions.ts'
+import type { DeletedRange, RestoreArchive } from '../restore/options.ts'
+import { mapDeletedRanges } from '../restore/retained.ts'
+import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 
 /** What a chain has of one partition. Offsets and epoch are those of the last archive with any of its records. */
 export interface BackedUpLog extends TopicPartition {
@@ -21,7 +22,7 @@ export interface BackedUpLog extends TopicPartition {
   readonly end: number
   /** The epoch is -1 if the backup does not know it. */
   readonly leaderEpoch: number
-  /** The number of records in the whole chain. */
+  /** The least number of records that a restore of the chain loads. */
   readonly records: number
   /** The latest timestamp in that last archive, or -1 if its records have none. */
   readonly newestAt: Instant
@@ -33,8 +34,14 @@ export interface BackedUpLog extends TopicPartition {
 export const lacksChainStart = ([first]: readonly RestoreArchive[]): boolean =>
   first?.manifest.backup_type === 'incremental'
 
+const countRetainedRecords = ({ records, segments }: StoredPartition, deleted: DeletedRange | undefined): number => {
+  if (deleted === undefined || deleted.isExact) return records - (deleted?.records ?? 0)
+  // The log start divides a segment with offsets that have no record. Only its last record is certain to be left.
+  return 1 + sumBy(segments, ({ segment }) => (BigInt(segment.baseOffset) < deleted.end ? 0 : segment.records))
+}
+
 /**
- * Lists the partitions of these topics that have records in the chain. Without the chain's start, each offset that the
+ * Lists the partitions of these topics with records that Kafka still had at the last backup. Without the chain's start, each offset that the
  * log still had counts as a record, and kdr does not know the newest record of a quiet partition.
  */
 export const listBackedUpLogs = (
@@ -42,13 +49,15 @@ export const listBackedUpLogs = (
   topics: readonly string[],
 ): readonly BackedUpLog[] => {
   const findLast = lacksChainStart(chain) ? createPartitionFinder(chain.at(-1)?.manifest.partitions ?? []) : null
+  const deleted = mapDeletedRanges(chain, topics)
   return listStoredPartitions(chain, topics).flatMap((stored) => {
     const { topic, partition, maxTimestamp, segments } = stored
     const row = segments.at(-1)?.partition ?? findLast?.({ topic, partition })
     if (row === undefined) return []
     const { topicId, leaderEpoch, maxTimestamp: newestAt } = row
     const offsets = { logStart: Number(row.logStart), end: Number(row.end) }
-    const records = findLast === null ? stored.records : offsets.end - offsets.logStart
+    const records =
+      findLast === null ? countRetainedRecords(stored, deleted.get(stored)) : offsets.end - offsets.logStart
     return records <= 0 ? [] : { topic, partition, topicId, ...offsets, leaderEpoch, records, newestAt, maxTimestamp }
   })
 }

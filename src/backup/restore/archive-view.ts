@@ -121,7 +121,7 @@ export const cutArchive = (archive: RestoreArchive, cuts: PartitionMap<Partition
   }
 }
 
-const PARALLEL_CUTS = 8
+export const PARALLEL_CUTS = 8
 
 /** Returns a view of the archive with a filter for some partitions. It reads the segments that the filters divide. */
 export const filterArchive = async (

@@ -15,7 +15,7 @@ import {
   type RestoreWork,
 } from './forecast.ts'
 import type { RestoreArchive, RestoreOptions } from './options.ts'
-import { applyLogStarts } from './retained.ts'
+import { mapDeletedRanges } from './retained.ts'
 import {
   computePreservedBaseOffset,
   computeRaisedBaseOffset,
@@ -84,8 +84,7 @@ const describeFillCost = (
 /** Advises what to do about disks that are too small. The flags that lose least come first. */
 export const adviseOnDiskSpace = (work: RestoreWork): string => {
   const flags = compact([
-    work.expiredBytes > 0 &&
-      `--retained-only (leaves out ${formatBytes(work.expiredBytes)} for each replica that Kafka had already deleted)`,
+    work.expiredBytes > 0 && `no --restore-purged (saves ${formatBytes(work.expiredBytes)} for each replica)`,
     isFillNotable(work) &&
       `--offsets mapped (saves ${formatBytes(estimateFillerBytes(work.filledOffsets))} for each replica)`,
     '--exclude-topic',
@@ -99,7 +98,7 @@ export interface RestoreCostInput {
   readonly disks: readonly BrokerFreeSpace[] | null
   /** Whether the brokers do not run yet and may get other disks. Too little space is then only a warning. */
   readonly areDisksPredicted?: boolean
-  /** The bytes of the chain that --retained-only would leave out. */
+  /** The bytes that only --restore-purged loads. */
   readonly expiredBytes?: number
   /** The shape of each topic's batches, by its name in the backup. */
   readonly shapes?: ReadonlyMap<string, BatchShape>
@@ -137,15 +136,19 @@ export interface ChainCosts {
   readonly needs: readonly PartitionSpaceNeed[]
 }
 
-const listChainCosts = async (archives: readonly RestoreArchive[], globs: readonly string[], signal: AbortSignal) => {
+const listChainCosts = async (
+  archives: readonly RestoreArchive[],
+  { topics: globs, retainedOnly }: Pick<RestoreOptions, 'topics' | 'retainedOnly'>,
+  signal: AbortSignal,
+) => {
   const backedUpTopics = (await archives.at(-1)?.metadata(signal))?.topics ?? []
   const { topics } = selectTopicsToRestore(backedUpTopics, { topics: globs, topicPrefix: null })
   const factors = new Map(topics.map(({ source }) => [source.name, source.replicationFactor]))
-  const { deleted } = await applyLogStarts(archives, new Set(factors.keys()), { toTime: null }, signal)
+  const leftOut = mapDeletedRanges(archives, retainedOnly ? [...factors.keys()] : [])
   const partitions = listStoredPartitions(archives, [...factors.keys()])
   const toCost = (stored: StoredPartition, base: bigint): PartitionCost => ({
     topic: stored.topic,
-    bytes: stored.bytes,
+    bytes: stored.bytes - (leftOut.get(stored)?.bytes ?? 0),
     // Above the limit, a restore writes no filler, and gives the records new offsets.
     filledOffsets: base > MAX_FILLED_OFFSETS ? 0 : Number(base),
     replicationFactor: factors.get(stored.topic) ?? 1,
@@ -155,28 +158,31 @@ const listChainCosts = async (archives: readonly RestoreArchive[], globs: readon
   const compacted = new Set(
     topics.flatMap(({ name, source }) => (source.configs?.['cleanup.policy']?.includes('compact') ? [name] : [])),
   )
-  const findBase = (stored: StoredPartition, raises: boolean): bigint =>
-    computePreservedBaseOffset(stored, stored.records) ??
-    (raises ? computeRaisedBaseOffset(findSourceEnd(stored), stored.records) : 0n)
+  const findBase = (stored: StoredPartition, raises: boolean): bigint => {
+    const base =
+      computePreservedBaseOffset(stored, stored.records) ??
+      (raises ? computeRaisedBaseOffset(findSourceEnd(stored), stored.records) : null)
+    return base === null ? 0n : base + BigInt(leftOut.get(stored)?.records ?? 0)
+  }
   const costs = partitions.map((stored) => toCost(stored, findBase(stored, !compacted.has(stored.topic))))
   // A restore leaves out the filler that only raises offsets if the disks have no room for it.
   const needs = partitions.map((stored) => toSpaceNeed(toCost(stored, findBase(stored, false))))
-  return { partitions, costs, needs, expiredBytes: deleted?.bytes ?? 0 }
+  return { partitions, costs, needs }
 }
 
-/** Returns the disk space that a chain needs in an empty cluster: for the topics that match `globs`, or for all. */
+/** Returns the disk space that all records of a chain need in an empty cluster: for the topics that match `globs`, or for all. */
 export const listChainSpaceNeeds = async (
   archives: readonly RestoreArchive[],
   globs: readonly string[],
   signal: AbortSignal,
-): Promise<readonly PartitionSpaceNeed[]> => (await listChainCosts(archives, globs, signal)).needs
+): Promise<readonly PartitionSpaceNeed[]> => (await listChainCosts(archives, { topics: globs }, signal)).needs
 
-/** Returns the costs of restoring a whole chain into an empty cluster. Reads one segment of each large topic. */
+/** Returns the costs of a rebuild from a chain without flags. Reads one segment of each large topic. */
 export const measureChainCosts = async (
   archives: readonly RestoreArchive[],
   signal: AbortSignal,
 ): Promise<ChainCosts> => {
-  const { partitions, costs, needs, expiredBytes } = await listChainCosts(archives, [], signal)
+  const { partitions, costs, needs } = await listChainCosts(archives, { topics: [], retainedOnly: true }, signal)
   const shapes = await readBatchShapes(partitions, signal, await archives.at(-1)?.metadata(signal))
-  return { work: sumRestoreWork(costs, expiredBytes, shapes), needs }
+  return { work: sumRestoreWork(costs, 0, shapes), needs }
 }

@@ -102,16 +102,16 @@ const measureTopic = async (
   const find = ({ partition }: StoredPartition, runs: readonly RecordRun[]) =>
     findExpiringRecords(settings, defaults, [toPartition(partition, runs)], loadedAt + EXPIRY_GRACE_MS)
   const found: ExpiringRecords[] = []
-  /** For each partition, how many records are restored, and how many of them Kafka deletes at once. */
-  const logs: { readonly stored: StoredPartition; readonly restored: number; readonly deleted: number }[] = []
+  /** How many records are restored, and how many of them Kafka deletes at once. */
+  let [restored, deleted] = [0, 0]
   // The runs of all partitions of a long chain would fill the memory.
   for (const stored of describeRetention(settings, defaults) === '' ? [] : partitions) {
     const runs = await readRuns(stored, settings)
     found.push(find(stored, runs))
-    const deleted = find(stored, toLogSegments(runs, settings)).records
-    logs.push({ stored, restored: sumBy(runs, ({ records }) => records), deleted })
+    restored += sumBy(runs, ({ records }) => records)
+    deleted += find(stored, toLogSegments(runs, settings)).records
   }
-  return { found: addExpiringRecords(found), logs }
+  return { found: addExpiringRecords(found), losesMost: deleted > restored / 2 }
 }
 
 /** Returns a lower bound of the records that are beyond the retention, for each of these topics. */
@@ -125,9 +125,7 @@ export const countExpiringRecords = async (topics: readonly TopicRecords[], scop
 interface ExpiryInput extends ExpiryScope {
   readonly now: Instant
   readonly listPartitions: (topic: string) => readonly StoredPartition[]
-  /** Counts the first records of a partition, which Kafka had already deleted at the time of the backup. */
-  readonly countPurged: (stored: StoredPartition) => number
-  /** Says to which loss the operator must agree first: of `any` record, of `most` that Kafka still had, or `none`. */
+  /** Says to which loss the operator must agree first: of `any` record, of `most`, or `none`. */
   readonly asksFor: (topic: string) => 'any' | 'most' | 'none'
   /** Whether the topic gets its retention from a Kubernetes resource, which has a question of its own. */
   readonly isDeclared: (target: string) => boolean
@@ -135,17 +133,14 @@ interface ExpiryInput extends ExpiryScope {
 
 /** Returns the topics whose retention stays suspended, and a note for each topic with records beyond its retention. */
 export const planExpiry = async (topics: readonly TopicRestorePlan[], input: ExpiryInput) => {
-  const { defaults, now, listPartitions, countPurged, asksFor, isDeclared } = input
+  const { defaults, now, listPartitions, asksFor, isDeclared } = input
   const readRuns = createRunReader(input)
   const [beyond, notes]: [RestorePlan['beyond'][number][], string[]] = [[], []]
   for (const { topic, target, final: settings } of topics) {
     const partitions = listPartitions(topic)
-    const { found, logs } = await measureTopic({ settings, partitions }, readRuns, input)
+    const { found, losesMost } = await measureTopic({ settings, partitions }, readRuns, input)
     if (found.records === 0) continue
 
-    const countUnpurged = (field: 'restored' | 'deleted') =>
-      sumBy(logs, (log) => Math.max(0, log[field] - countPurged(log.stored)))
-    const losesMost = countUnpurged('deleted') > countUnpurged('restored') / 2
     const losesAny = losesMost || findExpiringRecords(settings, defaults, partitions, now).records > 0
     const isSuspended = { any: losesAny, most: losesMost, none: false }[asksFor(topic)]
     if (isSuspended) beyond.push({ topic: target, ...found })

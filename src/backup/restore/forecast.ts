@@ -27,7 +27,7 @@ export interface RestoreWork {
   readonly isWeightGuessed: boolean
   /** The empty records that give the first record of each partition its old offset. */
   readonly filledOffsets: number
-  /** The part of `bytes` that --retained-only would leave out. */
+  /** The part of `bytes` that only --restore-purged loads. */
   readonly expiredBytes: number
   /** The topics with the most bytes, the largest first. */
   readonly largestTopics: readonly { readonly topic: string; readonly bytes: number; readonly weight: number }[]
@@ -233,7 +233,7 @@ export const listForecastRemedies = (forecast: RestoreForecast): readonly string
   return compact([
     isRateLimited ? 'a higher --rate' : byWorkers && `${byWorkers} on Kubernetes, if brokers and store keep up`,
     describeSaving('--offsets mapped', fillSeconds),
-    describeSaving('--retained-only', toSeconds(forecast.expiredBytes)),
+    describeSaving('leaving out --restore-purged', toSeconds(forecast.expiredBytes)),
     largest && second && describeSaving(`--exclude-topic ${largest.topic}`, toSeconds(largest.bytes * largestFactor)),
     second && '--first opens chosen topics early',
   ])

@@ -6,6 +6,7 @@
 
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { formatRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue } from '../../model/restore-flags.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { MetadataPart } from '../format/stored-reasons.ts'
@@ -56,8 +57,13 @@ export interface RestoreOptions {
   readonly earlierTopics?: readonly NotRestoredItem[]
   /** Further topics and records that only other backups of the store have. */
   readonly otherBackups?: readonly NotRestoredItem[]
-  /** Leaves out the records that Kafka had deleted by the restored moment. */
-  readonly retainedOnly?: true | undefined
+  /** Leaves out the records that Kafka had deleted by the restored moment. --restore-purged turns it off. */
+  readonly retainedOnly?: boolean | undefined
+  /**
+   * Whether the operator has accepted with --retained-only that a topic then comes back empty. A run of kdr 0.11.0 or
+   * older lacks the field, and accepts it.
+   */
+  readonly acceptsEmptied?: boolean
   /** Restores the remaining archives of a chain that lacks some. */
   readonly allowGaps?: true | undefined
   /** Turns the retention of the topics back on without asking, even if restored records then expire at once. */
@@ -150,7 +156,7 @@ RESTORE_OPTIONS satisfies Record<
   unknown
 >
 
-/** The options to restore a backup completely and unchanged. */
+/** The options to restore a whole cluster as its backup saw it. */
 export const DEFAULT_RESTORE_OPTIONS: Omit<RestoreOptions, 'store' | 'name' | 'topics'> = {
   what: 'all',
   topicPrefix: null,
@@ -161,6 +167,8 @@ export const DEFAULT_RESTORE_OPTIONS: Omit<RestoreOptions, 'store' | 'name' | 't
   bytesPerSecond: null,
   acceptLossy: false,
   groups: true,
+  retainedOnly: true,
+  acceptsEmptied: false,
 }
 
 export interface ChosenBackup {
@@ -210,6 +218,23 @@ export interface DeletedRecords {
   readonly isExact: boolean
 }
 
+/** Those records in one partition. They lie before the offset `end`. */
+export interface DeletedRange extends TopicPartition, Omit<DeletedRecords, 'topics'> {
+  readonly end: bigint
+  /** None of them has a later timestamp. */
+  readonly maxTimestamp: number
+}
+
+/** The deleted records that a restore leaves out. */
+export interface LeftOutRecords extends DeletedRecords {
+  /** The topics that come back without any record. */
+  readonly emptied: readonly string[]
+  /** Those of them whose records were not yet past their retention. */
+  readonly unexpired: readonly string[]
+  /** The groups that had not read all of these records. */
+  readonly unreadBy: readonly string[]
+}
+
 export interface PrecheckRequest {
   readonly archives: readonly RestoreArchive[]
   /** The topics whose records to read, or `all` for every byte. */
@@ -253,7 +278,7 @@ export interface RestoreChain {
   /** The topics with borrowed settings whose compaction is postponed. */
   readonly postponed?: readonly string[]
   /** What Kafka had deleted by the restored moment. With `retainedOnly`, `archives` no longer has it. */
-  readonly deleted?: DeletedRecords
+  readonly deleted?: readonly DeletedRange[]
   /** The check to run before the first change. It is missing if opening the chain has already read its records. */
   readonly precheck?: ChainPrecheck
 }
@@ -356,6 +381,8 @@ export interface RestoreReport {
   readonly records: number
   /** At least this many of these records are beyond their topic's retention; missing in reports of an older kdr. */
   readonly expiring: number
+  /** Null if the restore has left out no record that Kafka had deleted; missing in reports of an older kdr. */
+  readonly leftOut: LeftOutRecords | null
   /** `preserved` only if every partition has its old offsets. */
   readonly offsets: 'preserved' | 'mapped'
   readonly groups: number

@@ -26,7 +26,7 @@ import type { TopicToRestore } from '../topic-selection.ts'
 import type { RestoreCheckpoint } from './checkpoint.ts'
 import { MAX_FILLED_OFFSETS, type PartitionCost, planCosts, type RestoreCostInput } from './costs.ts'
 import type { RestoreForecast } from './forecast.ts'
-import type { NotRestoredItem } from './options.ts'
+import type { LeftOutRecords, NotRestoredItem } from './options.ts'
 import { describeRefusedSetting, type RefusedSetting } from './refused-settings.ts'
 import { planSettingsOnly } from './setting-changes.ts'
 import type { StoredPartition } from './stored-partitions.ts'
@@ -112,6 +112,8 @@ export interface RestorePlan {
    * once (see expiry.ts).
    */
   readonly beyond: readonly (ExpiringRecords & { readonly topic: string })[]
+  /** Null unless the restore leaves out records that Kafka had deleted. */
+  readonly leftOut: LeftOutRecords | null
   readonly records: number
   /** The size of one copy, as stored. */
   readonly bytes: number
@@ -657,6 +659,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       topics,
       partitions,
       beyond: [],
+      leftOut: null,
       records: sumBy(partitions, ({ records }) => records),
       bytes: sumBy(partitionFacts, ({ stored }) => stored.bytes),
       reporterTopics: [],

@@ -125,7 +125,8 @@ const readOptions = (kind: RestoreRun['kind'], journalled: unknown): RestoreOpti
   const found = getNestedField(journalled, ...path)
   // A rebuild on volumes that have survived restores nothing.
   if (!isPlainObject(found) || getNestedField(journalled, 'rebuild', 'fromBackup') === 'kept') return null
-  const options = { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [], ...found }
+  // A journal without `retainedOnly` is that of a run which loads the whole chain.
+  const options = { ...DEFAULT_RESTORE_OPTIONS, retainedOnly: false, store: '', name: '', topics: [], ...found }
   if (kind !== 'topic') return options
   const topics = options.topics.length > 0 ? options.topics : [options.name]
   return { ...options, name: toStringOrNull(found['backup']) ?? 'latest', topics, isTopicRecovery: true }

@@ -1,15 +1,14 @@
-// Handles the records in a chain that retention or DeleteRecords has since removed from Kafka. A restore brings them
-// back, because a wrong retention is a disaster too. This file counts them, and hides them from a restore with
-// --retained-only.
+// Handles the records in a chain that retention or DeleteRecords had removed from Kafka by the restored moment. A restore
+// leaves them out, unless it has --restore-purged. This file finds them, and hides them from the restore.
 
-import { compact, joinTruncated, sumBy } from '../../collections.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
 import { PartitionMap } from '../../model/partitions.ts'
-import type { TopicPartition } from '../../ports/kafka.ts'
-import { formatBytes, parseInstant, plural } from '../../units.ts'
+import { forEachConcurrently } from '../../ports/async.ts'
+import { parseInstant } from '../../units.ts'
 import type { ArchiveSegment, PartitionBackup } from '../format/manifest.ts'
 import { decodeGap } from '../format/stored-reasons.ts'
-import { cutArchive, keepFromOffset, measureRest, type PartitionCut } from './archive-view.ts'
-import type { DeletedRecords, RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
+import { cutArchive, keepFromOffset, measureRest, PARALLEL_CUTS, type PartitionCut } from './archive-view.ts'
+import type { DeletedRange, DeletedRecords, RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
 import {
   type ArchivePartitionRef,
   indexArchivePartitions,
@@ -35,74 +34,72 @@ const countSegmentOffsets = ({ baseOffset, lastOffset }: ArchiveSegment): number
 
 /** Returns the share of a segment's offsets that lie before `logStart`. */
 const computeDeletedShare = (segment: ArchiveSegment, logStart: bigint): number =>
-  Math.max(0, Math.min(1, Number(logStart - BigInt(segment.baseOffset)) / countSegmentOffsets(segment)))
+  Math.min(1, Number(logStart - BigInt(segment.baseOffset)) / countSegmentOffsets(segment))
 
-/** Returns an estimator of how many records of a partition Kafka had deleted by the restored moment. */
-export const createDeletedCounter = (
-  archives: readonly RestoreArchive[],
-  topics: ReadonlySet<string>,
-  toTime: RestoreOptions['toTime'],
-) => {
-  let index: ReturnType<typeof indexArchivePartitions<RestoreArchive>> | undefined
-  return ({ topic, partition }: TopicPartition): number => {
-    index ??= indexArchivePartitions(archives, topics)
-    const parts = index.get(topic)?.get(partition) ?? []
-    const logStart = findLogStart(parts, toTime)
-    const countIn = ({ segment }: StoredSegment) => computeDeletedShare(segment, logStart) * segment.records
-    return Math.round(sumBy(iterateSegments(parts), countIn))
-  }
+/** Yields each partition that has records before its log start offset, with the segments that have them. */
+function* iterateDeleted(archives: readonly RestoreArchive[], topics: ReadonlySet<string>, toTime: number | null) {
+  for (const [topic, rows] of indexArchivePartitions(archives, topics))
+    for (const [partition, parts] of rows) {
+      const logStart = findLogStart(parts, toTime)
+      const deleted: StoredSegment[] = []
+      for (const stored of logStart === 0n ? [] : iterateSegments(parts)) {
+        if (BigInt(stored.segment.baseOffset) >= logStart) break
+        deleted.push(stored)
+      }
+      const last = deleted.at(-1)?.segment
+      if (last === undefined) continue
+      const share = computeDeletedShare(last, logStart)
+      const sum = (field: 'records' | 'bytes') =>
+        sumBy(deleted, ({ segment }) => segment[field]) - Math.round((1 - share) * last[field])
+      const range: DeletedRange = {
+        topic,
+        partition,
+        end: share < 1 ? logStart : BigInt(last.lastOffset) + 1n,
+        records: sum('records'),
+        bytes: sum('bytes'),
+        isExact: share === 1 || countSegmentOffsets(last) === last.records,
+        maxTimestamp: deleted.reduce((latest, { segment }) => Math.max(latest, segment.maxTimestamp), -1),
+      }
+      yield { range, deleted }
+    }
 }
 
+/** Finds the records of a chain that Kafka had deleted by its last backup. It reads only the manifests. */
+export const mapDeletedRanges = (archives: readonly RestoreArchive[], topics: readonly string[]) =>
+  new PartitionMap(Array.from(iterateDeleted(archives, new Set(topics), null), ({ range }) => [range, range]))
+
+export const sumDeletedRanges = (ranges: readonly DeletedRange[]): DeletedRecords => ({
+  topics: unique(ranges.map(({ topic }) => topic)),
+  records: sumBy(ranges, ({ records }) => records),
+  bytes: sumBy(ranges, ({ bytes }) => bytes),
+  isExact: ranges.every(({ isExact }) => isExact),
+})
+
 /**
- * Counts the records that lie before each partition's log start offset, and so were deleted in Kafka. With
- * `retainedOnly`, the archives in the result no longer have these records. For that, it reads at most one segment of
- * each partition.
+ * Finds the records that lie before each partition's log start offset. With `retainedOnly`, the archives in the result
+ * no longer have these records. For that, it reads at most one segment of each partition.
  */
 export const applyLogStarts = async (
   archives: readonly RestoreArchive[],
   topics: ReadonlySet<string>,
   { toTime, retainedOnly }: Pick<RestoreOptions, 'toTime' | 'retainedOnly'>,
   signal: AbortSignal,
-): Promise<Pick<RestoreChain, 'archives' | 'deleted'>> => {
+): Promise<Required<Pick<RestoreChain, 'archives' | 'deleted'>>> => {
   const cuts = new Map<RestoreArchive, PartitionMap<PartitionCut>>()
-  const deleted = { topics: new Set<string>(), records: 0, bytes: 0, isExact: true }
-
-  /** Counts the deleted records of a segment that begins before `logStart`, and with `retainedOnly` notes the cut. */
-  const cutSegment = async (stored: StoredSegment, logStart: bigint): Promise<void> => {
-    const { archive, partition, segment } = stored
-    const deletedShare = computeDeletedShare(segment, logStart)
-    const filter = keepFromOffset(logStart)
-    const rest = deletedShare < 1 && retainedOnly ? await measureRest(stored, filter, signal) : undefined
-    deleted.topics.add(partition.topic)
-    deleted.records +=
-      rest === undefined ? Math.round(deletedShare * segment.records) : segment.records - rest.segment.records
-    deleted.bytes += Math.round(deletedShare * segment.bytes)
-    deleted.isExact &&= deletedShare === 1 || rest !== undefined || countSegmentOffsets(segment) === segment.records
-    if (!retainedOnly) return
-    if (!cuts.has(archive)) cuts.set(archive, new PartitionMap())
-    cuts.get(archive)?.set(partition, { filter, rests: compact([rest]) })
-  }
-
-  for (const rows of indexArchivePartitions(archives, topics).values())
-    for (const parts of rows.values()) {
-      const logStart = findLogStart(parts, toTime)
-      for (const stored of logStart === 0n ? [] : iterateSegments(parts)) {
-        if (BigInt(stored.segment.baseOffset) >= logStart) break
-        await cutSegment(stored, logStart)
-      }
+  const ranges: DeletedRange[] = []
+  await forEachConcurrently(iterateDeleted(archives, topics, toTime), PARALLEL_CUTS, async ({ range, deleted }, at) => {
+    ranges[at] = range
+    const filter = keepFromOffset(range.end)
+    for (const stored of retainedOnly ? deleted : []) {
+      const rest = filter.keeps(stored.segment) === 'some' && (await measureRest(stored, filter, signal))
+      cuts.getOrInsertComputed(stored.archive, () => new PartitionMap()).set(range, { filter, rests: compact([rest]) })
+      if (!rest) continue
+      const records = sumBy(deleted, ({ segment }) => segment.records) - rest.segment.records
+      ranges[at] = { ...range, records, isExact: true }
     }
-  if (deleted.topics.size === 0) return { archives }
-
+  })
   return {
-    archives: archives.map((archive) => cutArchive(archive, cuts.get(archive))),
-    deleted: { ...deleted, topics: [...deleted.topics] },
+    archives: cuts.size === 0 ? archives : archives.map((archive) => cutArchive(archive, cuts.get(archive))),
+    deleted: ranges.filter(({ records }) => records > 0),
   }
 }
-
-export const describeDeletedRecords = (
-  { topics, records, bytes, isExact }: DeletedRecords,
-  { retainedOnly }: Pick<RestoreOptions, 'retainedOnly'>,
-): string =>
-  `Kafka had already deleted ${isExact ? '' : 'about '}${plural(records, 'record')} (${formatBytes(bytes)}) ` +
-  `of ${joinTruncated(topics)}: ` +
-  (retainedOnly ? 'kdr leaves them out' : 'they come back, unless you add --retained-only')

@@ -18,6 +18,7 @@ const EMPTY_RESTORE_JSON = {
   topics: null,
   records: null,
   expiring: null,
+  leftOut: null,
   offsets: null,
   groups: null,
   partitions: [],

@@ -72,7 +72,15 @@ export const restoreIntoLab = async (
       openOperator: async () => ({ approver: createDrillApprover(), failureHandler, mode: 'drill' }),
     },
     runbook: buildRestoreRunbook({ open: async () => chain }),
-    options: { ...DEFAULT_RESTORE_OPTIONS, store: '', name: backup.name, topics: backup.globs, ignoresSchemas: true },
+    options: {
+      ...DEFAULT_RESTORE_OPTIONS,
+      store: '',
+      name: backup.name,
+      topics: backup.globs,
+      ignoresSchemas: true,
+      // The drill proves every stored record, also those that only --restore-purged loads.
+      retainedOnly: false,
+    },
     need: null,
     skipsBaseline: true,
   }))

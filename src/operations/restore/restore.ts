@@ -66,7 +66,9 @@ export const chooseRestoreOptions = async (
   requireCopyForWindow(choices)
   const { signal } = ports.interrupt
   const chosen = ports.stores.choose(backup)
-  const stored = withRestoreStore(ports, chosen, choices)
+  // A window has every stored record of its time, unless the operator has typed --retained-only.
+  const isWholeWindow = choices.fromTime !== undefined && !choices.acceptsEmptied
+  const stored = withRestoreStore(ports, chosen, isWholeWindow ? { ...choices, retainedOnly: false } : choices)
   const what = retentionOnly ? 'retention' : choices.what
   const command = (name: string) => kdr('backup', 'restore', name, what)
   const identify = async () => {

@@ -48,6 +48,7 @@ import { surveyUntil } from '../polling.ts'
 import { listMissingRecords } from '../restore/consistency.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { getChainChoices, listPastRestores } from '../restore/earlier-restores.ts'
+import { describeLeftOut } from '../restore/left-out-records.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { selectTopicsWithoutRecords } from '../restore/topics-without-records.ts'
 import type { StillLostCheck } from './applications.ts'
@@ -320,6 +321,8 @@ interface RebuildCoverage extends Pick<RestorePlan, 'forecast' | 'diskWarning'> 
   readonly leftOut: readonly string[]
   /** Topics that come back empty, because backups exclude their records. */
   readonly emptied: readonly string[]
+  /** The records that stay out because Kafka had deleted them. */
+  readonly deleted: RestorePlan['leftOut']
 }
 
 /** Stands in for the cluster that is not built yet. It has no topics, and enough brokers for any replication factor. */
@@ -382,12 +385,14 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
           diskWarning,
           leftOut,
           emptied: backup === undefined ? [] : listExcludedTopics(backup),
+          deleted: planned.target.leftOut,
         },
       }
     },
     migrate: (journalled) => ({
       diskWarning: null,
       emptied: [],
+      deleted: null,
       ...journalled,
       forecast: migrateForecast(journalled['forecast']),
     }),
@@ -498,6 +503,7 @@ export const acceptLossSinceBackup = ({
       allPartitions: true,
       statement: [
         ...describeWindowLoss(target, chosen.value().name, coverage.value().emptied),
+        ...describeLeftOut(coverage.value().deleted),
         ...listGapWarnings(chosen.value().gaps),
         ...describeNewerFolders(newerFolders.value()),
         ...describeBorrowedParts(chosen.value().borrowed).map((origin) => `Later changes are lost too: ${origin}`),

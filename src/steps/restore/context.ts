@@ -5,6 +5,7 @@
 // partitions to restore, and the "load" writes their records. A partition's `base` is the offset that its first
 // restored record gets. To reach it, kdr writes filler records and deletes them again.
 
+import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
 import {
   type ArchiveSource,
   adviseOnForeignRecords,
@@ -46,6 +47,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
 import { hours, MIB, minutes, plural } from '../../units.ts'
+import { describeLeftOut } from './left-out-records.ts'
 import { requireLibraries } from './libraries.ts'
 import { createReadReporter, precheckReplacedTopics } from './precheck.ts'
 
@@ -379,6 +381,12 @@ export const needsReplacement = (now: Survey, { target, was, replaces }: TopicRe
 
 export const restoresData = ({ options }: Pick<RestoreContext, 'options'>): boolean => options.what !== 'metadata'
 export const restoresMetadata = ({ options }: Pick<RestoreContext, 'options'>): boolean => options.what !== 'data'
+
+/** Says for a question which records of the backup do not come back. */
+export const listLoadWarnings = ({ chosen, plan }: RestoreContext): readonly string[] => [
+  ...listGapWarnings(chosen.valueOrNull()?.gaps),
+  ...describeLeftOut(plan.valueOrNull()?.leftOut),
+]
 
 /** Returns the settings that kdr removes after the load, unless the topic's final settings include them. */
 export const listLoadOnlyConfigs = ({ load }: Pick<TopicRestorePlan, 'load'>): readonly string[] => [

@@ -5,7 +5,6 @@
 // backup (its "base offset"), and then deletes them. Kafka then gives the first restored record its old offset. If the
 // old offsets have gaps, as from transactions, the base offset is so high that no record moves to a lower offset.
 
-import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
 import { estimateFillerBytes, estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions } from '../../backup/restore/load.ts'
@@ -34,6 +33,7 @@ import {
   findTargetExtent,
   formatTargetPartition,
   getPlannedEndOffset,
+  listLoadWarnings,
   listPartitionsBeforeBaseOffset,
   maxBigInt,
   noForeignRecordsGuard,
@@ -340,7 +340,7 @@ export const loadRecords = (restore: RestoreContext): Step => {
     preview: ({ partitions, records }) => ({
       sentence: `load ${plural(records, 'record')} into ${plural(partitions, 'partition')}${describeTimeLimit(restore.options)}`,
       outcome: describeLoadRate(restore.options),
-      changes: listGapWarnings(restore.chosen.valueOrNull()?.gaps),
+      changes: listLoadWarnings(restore),
     }),
     act: (world, _, signal) => loadAllRecords(withPlannedProducer(world, restore), restore, signal),
     expect: (now) =>

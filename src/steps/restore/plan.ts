@@ -18,7 +18,7 @@ import {
   planRestore,
   type RestorePlan,
 } from '../../backup/restore/plan.ts'
-import { createDeletedCounter, describeDeletedRecords } from '../../backup/restore/retained.ts'
+import { sumDeletedRanges } from '../../backup/restore/retained.ts'
 import { findRestartsInChain } from '../../backup/restore/stored-partitions.ts'
 import {
   getBackupScope,
@@ -60,6 +60,7 @@ import {
 } from './earlier-restores.ts'
 import { describeTargetLimits, fitSizeLimits, fitToTarget } from './fit-target.ts'
 import { findTopicsWrittenSince, inspectChosenPartitions } from './inspect-target.ts'
+import { describeDeletedRecords, describeLeftOut, findLeftOutRecords } from './left-out-records.ts'
 import { canBuildFiller, refuseMissingLibrary } from './libraries.ts'
 import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
@@ -374,7 +375,8 @@ export const resolveRestorePlan = async (
   const backupPartitions = indexStoredPartitions(chain, listSources(chosen))
   const inspection = { world, options, contents, signal }
   const inspected = await inspectChosenPartitions(inspection, chosen, backupPartitions)
-  if (restoresData({ options }) && isCutToNothing(inspected))
+  const deleted = sumDeletedRanges(chain.deleted ?? [])
+  if (restoresData({ options }) && isCutToNothing(inspected) && !(options.retainedOnly && deleted.records > 0))
     return {
       blocked: 'every record of these topics is younger than --to-time: there is nothing to restore',
       hint: formatShowCommand(options),
@@ -439,8 +441,7 @@ export const resolveRestorePlan = async (
     ...(getRebuiltContents === null || hasAnsweringDisks(now)
       ? { disks: now.brokers.known ? listReportedSpace(now) : null }
       : { disks: predictEmptyDisks(now), areDisksPredicted: true }),
-    // `chain.deleted` has the records of the backup that Kafka had already deleted, as by retention.
-    expiredBytes: options.retainedOnly ? 0 : (chain.deleted?.bytes ?? 0),
+    expiredBytes: options.retainedOnly ? 0 : deleted.bytes,
     replicas: mapReplicasByPartition(now, selected),
     rto: world.rto,
     emptyTopics: emptySchemaTopics,
@@ -473,12 +474,12 @@ export const resolveRestorePlan = async (
     loadedAt: now.takenAt + seconds(planned.plan.forecast?.seconds ?? 0),
     signal,
     listPartitions: (topic) => (partitions.get(topic) ?? []).map(({ stored }) => stored),
-    countPurged: createDeletedCounter(chain.archives, new Set(partitions.keys()), options.toTime),
     asksFor: (topic) => chooseExpiryQuestion(options, isRebuild || chain.unprovenSettings?.has(topic) === true),
     isDeclared: input.isDeclared,
   })
   const backedUpTopics = metadata.topics.map(({ name }) => name)
   const consistency = await judgeRestoreConsistency(chain, planned.plan, signal)
+  const leftOut = findLeftOutRecords(options, chain, metadata, planned.plan)
   const { earlierTopics = [], otherBackups = [] } = options
   const notes = compact([
     ...consistency.notRestored.map(({ what, why }) => advise`not restored: ${what}: ${why}`),
@@ -504,13 +505,15 @@ export const resolveRestorePlan = async (
     ...earlierTopics.slice(0, 3).map(({ why }) => why),
     earlierTopics.length > 3 && `also not restored: ${joinTruncated(earlierTopics.slice(3).map(({ what }) => what))}`,
     ...otherBackups.map(({ what, why }) => advise`not restored: ${what}: ${why}`),
-    chain.deleted && describeDeletedRecords(chain.deleted, options),
+    ...describeLeftOut(leftOut),
+    !options.retainedOnly && deleted.records > 0 && `${describeDeletedRecords(deleted)}: they come back`,
   ])
   return {
     target: {
       ...planned.plan,
       earlier,
       beyond: expiry.beyond,
+      leftOut,
       notRestored: [...notRestored, ...excluded, ...planned.plan.notRestored],
       reporterTopics,
       notes,
@@ -525,6 +528,7 @@ export const resolveRestorePlan = async (
 export const migrateRestorePlan = ({ topics, ...journalled }: Readonly<Record<string, unknown>>) => ({
   earlier: NO_EARLIER_LOADS,
   beyond: [],
+  leftOut: null,
   reporterTopics: [],
   diskWarning: null,
   producer: 'unassigned',

@@ -20,6 +20,7 @@ import {
   type RestoreContext,
   sumPlannedRecords,
 } from './context.ts'
+import { adviseOnLeftOut } from './left-out-records.ts'
 import { findRetentionCommand } from './topic-configs.ts'
 
 export const listUnsavedParts = ({ borrowed = [] }: RestoreChain): readonly NotRestoredItem[] =>
@@ -84,7 +85,9 @@ export const listStateFollowUps = (restore: RestoreContext): readonly FollowUp<M
   const unknown = borrowed.flatMap(({ part, from, names }) => (part === 'settings' && from === null ? names : []))
   const suspended = asksForRetention ? [] : plan.value().beyond.map(({ topic }) => topic)
   const renumbered = plan.value().partitions.filter(({ how, records }) => how === 'mapped' && records > 0)
+  const { leftOut } = plan.value()
   return compact([
+    leftOut && adviseOnLeftOut(restore.options, leftOut),
     renumbered.length > 0 && {
       text:
         `the records of ${unique(renumbered.map(({ target }) => target)).join(', ')} have new offsets: ` +

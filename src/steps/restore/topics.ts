@@ -1,6 +1,5 @@
 // The steps of a restore that delete the topics which the backup replaces, and create the missing topics.
 
-import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import { describeUnsavedRecords, type TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { compact, inChunksBySize, pick } from '../../collections.ts'
@@ -20,6 +19,7 @@ import { projectTopics } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
 import {
   indexTopicPlans,
+  listLoadWarnings,
   needsReplacement,
   protectStep,
   type RestoreContext,
@@ -28,6 +28,7 @@ import {
   TOPICS_UNREADABLE,
   toTopicShapes,
 } from './context.ts'
+import { describeLeftOut } from './left-out-records.ts'
 
 export interface RestoreTopicsTarget {
   readonly topics: readonly string[]
@@ -134,6 +135,7 @@ export const deleteReplacedTopics = (
           ? `only the records of ${joinTruncated(topics.filter(needsCopy))} stay in a saved copy; kdr creates the topics again from the backup`
           : 'their records are lost for good; kdr creates the topics again from the backup',
         describeUnsavedRecords(getTopicPlans(restore, { topics: topics.filter((topic) => !needsCopy(topic)) })),
+        ...describeLeftOut(restore.plan.value().leftOut),
       ]),
       commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
     }),
@@ -223,7 +225,7 @@ export const createRestoredTopics = (
       outcome: restoresData(restore)
         ? 'they keep every record until loading is finished'
         : 'they are empty and have their old settings',
-      changes: restoresData(restore) ? [...listGapWarnings(restore.chosen.valueOrNull()?.gaps), ...listWarnings()] : [],
+      changes: restoresData(restore) ? [...listLoadWarnings(restore), ...listWarnings()] : [],
       commands: toNewTopics(restore, getTopicPlans(restore, { topics }).slice(0, 5)).map((topic) =>
         formatCreateCommand(commands, topic),
       ),

@@ -72,6 +72,7 @@ import {
 } from './context.ts'
 import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
+import { listLeftOutShortfalls } from './left-out-records.ts'
 import { type LoadSource, type LoadWorld, samplePartitionPlans } from './loader.ts'
 import { findAccessEvidence } from './metadata-only.ts'
 import { listOmittedResources } from './omitted-resources.ts'
@@ -435,6 +436,7 @@ export const reportRestore = (
         consistency.inconsistent.length > 0 &&
           shortfall('inconsistent', `${joinTruncated(consistency.inconsistent)} may be inconsistent`),
         ...listStateShortfalls(chain, world.hasSettled('accept-loss')),
+        ...listLeftOutShortfalls(restore.options, plan.leftOut),
         groupsBehind.length > 0 &&
           shortfall('not-restored', `not restored: the offsets of ${joinTruncated(groupsBehind)}`),
         ...[...undone, ...shareGroups, ...settings.lost, ...(restore.options.earlierTopics ?? [])].map(({ what }) =>
@@ -455,6 +457,7 @@ export const reportRestore = (
         topics: plan.topics.length,
         records: plan.records - expired,
         expiring: expiring.records,
+        leftOut: plan.leftOut,
         offsets: plan.partitions.every(({ how }) => how === 'preserved') ? 'preserved' : 'mapped',
         groups: groupPlan.value().groups.length - shareGroups.length,
         partitions: await listRestoredPartitions(restore, world, now, signal),
@@ -489,7 +492,7 @@ export const reportRestore = (
     shortfalls: (_, { shortfalls }) => shortfalls,
     followUps: () => listStateFollowUps(restore),
     preview: ({ notRestored }) => `write the report; ${plural(notRestored.length, 'item')} cannot be restored`,
-    migrate: (journalled) => ({ expiring: 0, ...journalled }),
+    migrate: (journalled) => ({ expiring: 0, leftOut: null, ...journalled }),
     summary: ({ records, expiring, topics, notRestored }) => {
       const restored = `${plural(topics, 'topic')}, ${plural(records - expiring, 'record')}`
       const names = notRestored.slice(0, 5).map(({ what }) => what)

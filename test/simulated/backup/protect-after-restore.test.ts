@@ -89,7 +89,7 @@ type Rebuild = [name: string, keepsId: boolean, toFlags: (older: string) => Flag
 // CI plays each kind of rebuild once, and both answers for the cluster id with new offsets and with an earlier state.
 it.each<Rebuild>([
   ['new offsets', false, () => MAPPED],
-  ['new offsets and --retained-only', true, () => ({ ...MAPPED, retainedOnly: true })],
+  ['new offsets and --restore-purged', true, () => ({ ...MAPPED, retainedOnly: false })],
   ['--to-time', true, () => ({ toTime: FIRST_TIMESTAMP + 20 })],
   ['an older backup', false, (name) => ({ name })],
   ...sampleOrAll<Rebuild[]>(

@@ -137,7 +137,7 @@ it('a rebuild applies the restore flags, and forecasts its duration in the first
   expect(toRestoreRecord({ ...summary, lines }, 'memory')?.load).toBeNull()
 })
 
-it("kdr readiness and the recovery advise --retained-only if a backup chain is larger than the brokers' disks", async ({
+it("kdr readiness counts no deleted records against the brokers' disks, and a rebuild with them advises to leave them out", async ({
   onTestFinished,
 }) => {
   const first = await openBackedUpCluster(CLUSTER)
@@ -154,14 +154,29 @@ it("kdr readiness and the recovery advise --retained-only if a backup chain is l
   // What the running cluster uses does not count.
   Object.assign(SIM_DISK_BYTES, { usable: 1 })
   expect(await findIssue()).toBeUndefined()
+  const whole = await readRestoreFacts({ store, keyring: null }, first.name, [], NO_ABORT)
+  expect(restore.work.bytes).toBeLessThan(whole.work.bytes)
+  expect(restore.work.filledOffsets).toBe(whole.work.filledOffsets + 100)
   Object.assign(SIM_DISK_BYTES, { total: restore.work.bytes - 1, usable: restore.work.bytes - 1 })
   expect(spellCommands(await findIssue())).toMatchObject({
     result: 'FAIL',
-    fix: expect.stringContaining('--retained-only'),
+    fix: expect.stringContaining('larger disks'),
   })
   getDisasters(simulation).loseEverything()
   await simulation.clock.sleep(seconds(30))
-  const { hint, gates } = await recover(loss)
-  expect(gates[0]?.text.join('\n')).toMatch(/the disks are TOO SMALL.*--retained-only/)
-  expect(hint).toContain('--retained-only')
+  const { hint, gates } = await recover(loss, { retainedOnly: false })
+  expect(gates[0]?.text.join('\n')).toMatch(/the disks are TOO SMALL.*no --restore-purged/)
+  expect(hint).toContain('no --restore-purged')
+})
+
+it('a rebuild counts the records that Kafka had deleted when it asks to accept the loss', async () => {
+  const first = await openBackedUpCluster(CLUSTER)
+  const { simulation, store } = first
+  await simulation.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 100n }], NO_ABORT)
+  const loss = { ...first, name: await backUpSimulation(simulation, store, 'incremental') }
+  getDisasters(simulation).loseEverything()
+  await simulation.clock.sleep(seconds(30))
+  const { gates, verdict } = await recover(loss)
+  expect(gates[0]?.text.join('\n')).toMatch(/already deleted 100 records .* of orders.*group billing had not read/s)
+  expect(verdict.followUps?.map(({ command }) => command)).toContainEqual(expect.stringContaining('--restore-purged'))
 })

@@ -105,7 +105,7 @@ describe('restore of a backup', () => {
     await first.write.restore.commitOffsets('billing', committed, NO_ABORT)
     const name = await backUpSimulation(first, store, 'incremental')
     const second = openSimulation({ topics: [] })
-    const { deps, events } = composeRestore(second, store, { name })
+    const { deps, events } = composeRestore(second, store, { name, retainedOnly: false })
     const result = await executeRun(deps)
     expect(result.exit, result.why).toBe('ok')
     expect(findRestoreReport(events)).toMatchObject({

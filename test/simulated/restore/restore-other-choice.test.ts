@@ -206,7 +206,7 @@ describe('after `kdr runs abandon --topics keep`', () => {
       await lost.abandon(run, 'keep')
       await produceSampleRecords(lost.getSimulation(), 'orders', 0, 9000, 1, 1)
       const { hint } = await finish(lost[command]('retained'), 'refused')
-      expect(hint).toMatch(/^stop the clients.*--topic orders --retained-only --existing recreate/)
+      expect(hint).toMatch(/^stop the clients.*--topic orders --existing recreate/)
       await finish(lost[command]('newest'))
       const [records, old] = [await lost.describe(), await describeFirstRun('newest')].map(
         ({ topics }) => topics['orders']?.records[0]?.slice(1) ?? [],

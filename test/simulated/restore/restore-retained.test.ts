@@ -1,4 +1,4 @@
-// Records that Kafka deleted after the full backup: they come back, or stay out with --retained-only.
+// Records that Kafka deleted after the full backup: they stay out, or come back with --restore-purged.
 // And records that --to-time cannot reach after a merge.
 import { expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
@@ -18,9 +18,9 @@ import {
 } from '../restore-setup.ts'
 
 it.each([
-  [{}, '0 to 110', 55n],
-  [{ retainedOnly: true }, '25 to 110', 55n],
-  [{ retainedOnly: true, offsets: 'mapped' }, '0 to 85', 30n],
+  [{ retainedOnly: false }, '0 to 110', 55n],
+  [{}, '25 to 110', 55n],
+  [{ offsets: 'mapped' }, '0 to 85', 30n],
 ] as const)(
   'a restore counts the backed-up records that Kafka has since deleted, and with the options %o restores the offsets %s',
   async (options, range, position) => {

@@ -110,7 +110,7 @@ it('has no default for the topics of an unfinished restore', async () => {
   const mend = breakCall(deploy({ seed: 2, topics: [OFFSETS] }).write.restore, 'alterTopics')
   const id = JSON.parse((await run(1, 'backup restore latest all --allow change -o json')).out).run
   mend()
-  expect((await run(2, 'runs resume --retained-only')).text).toContain(`abandon ${id} --topics delete`)
+  expect((await run(2, 'runs resume --restore-purged')).text).toContain(`abandon ${id} --topics delete`)
   expect((await run(2, 'runs resume --no-groups')).text).not.toContain('abandon')
   expect((await run(2, 'runs abandon --allow change')).text).toMatch(/--topics keep.*--topics delete/)
   await run(0, 'runs abandon --topics delete --producers-stopped --allow change,delete --confirm prod')

@@ -48,7 +48,7 @@ it('lists each scenario with its own flags in the help of kdr recover, within 60
   for (const { id, title } of SCENARIOS) expect(out).toMatch(new RegExp(`^ {2}${id} +${title.slice(0, 30)}`, 'm'))
   expect(out.trimEnd().split('\n').length).toBeLessThanOrEqual(60)
   expect(out).toMatch(
-    /^ {2}complete-loss .*\n +--gone, --backup, --to-time, --retained-only,\s+--restore-retention, --no-fence, --connect-stopped,\s+--streams-state-empty$/m,
+    /^ {2}complete-loss .*\n +--gone, --backup, --to-time, --retained-only,\s+--restore-purged, --restore-retention, --no-fence,\s+--connect-stopped, --streams-state-empty$/m,
   )
 })
 

@@ -90,6 +90,8 @@ const deriveFlagValues = ({ scenario, options }: RunStarted): Readonly<Record<st
 
   return {
     ...Object.fromEntries(values),
+    'restore-purged': data ? data.restorePurged : restore.name !== undefined && !restore.retainedOnly,
+    'retained-only': data ? data.retainedOnly : ((rebuild?.backup ?? all).acceptsEmptied ?? restore.retainedOnly),
     broker: all.broker,
     'if-needed': all.ifNeeded,
     gone: [...(all.gone ?? []), ...(rebuild?.goneNodes ?? [])],

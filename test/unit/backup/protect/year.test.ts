@@ -150,7 +150,7 @@ class Year {
 
   async #checkRestore(): Promise<void> {
     const { kdr } = this
-    const restoring = kdr.restoreLatest({ retainedOnly: true })
+    const restoring = kdr.restoreLatest()
     const restore = await (kdr.isHealthy
       ? restoring
       : restoring.catch(onCode(null, 'no-such-backup', 'wrong-key', 'several-clusters')))

@@ -70,7 +70,7 @@ it("kdr does not forecast a restore's duration from a very small past restore, a
 it.each([
   [
     [TRIAL],
-    { severity: 'high', fix: expect.stringMatching(/--workers 7 .*--offsets mapped.*--retained-only.*clicks/) },
+    { severity: 'high', fix: expect.stringMatching(/--workers 7 .*--offsets mapped.*--restore-purged.*clicks/) },
   ],
   [[], { severity: 'low', commands: [expect.stringContaining('--topic orders')] }],
   [[{ ...TRIAL, seconds: 1, offsetsPerSecond: 1e8 }], undefined],

@@ -1,6 +1,7 @@
 // The flags that kdr backup restore and kdr recover complete-loss share, and their conversion to restore options.
 import { DEFAULT_RESTORE_OPTIONS } from '../../../../backup/restore/options.ts'
 import { omitUndefined } from '../../../../collections.ts'
+import { usageError } from '../../../../errors.ts'
 import type { RestoreChoices } from '../../../../operations/requests.ts'
 import type { Instant } from '../../../../units.ts'
 import { type CommonOptions, collectRepeated, createIntegerParser, type OptionsOf } from '../../../flags.ts'
@@ -46,21 +47,29 @@ export const RESTORE_FLAGS = { ...LOAD_FLAGS, ...LOAD_POD_FLAGS } as const
 
 export const RESTORE_FLAG_NAMES = Object.keys(RESTORE_FLAGS).map((syntax) => syntax.replace(/ .*/, ''))
 
-/** The parsed flags. Each command declares --to-time and --retained-only itself, with its own help text. */
+/** The parsed flags. Each command declares the last three itself, with its own help text. */
 type RestoreFlagValues = CommonOptions &
-  OptionsOf<typeof RESTORE_FLAGS> & { readonly toTime?: Instant; readonly retainedOnly?: boolean }
+  OptionsOf<typeof RESTORE_FLAGS> & {
+    readonly toTime?: Instant
+    readonly retainedOnly?: boolean
+    readonly restorePurged?: boolean
+  }
 
 /** Turns the flags into the options of a restore, without its store and its backup. */
 export const readRestoreFlags = (invocation: Invocation<RestoreFlagValues>): RestoreChoices => {
   const { workers = 1, image = null, secret = null, claim = null, runAs, cpuLimit, mesh } = invocation.options
-  const { toTime, offsets, replicationFactor, rate, excludeTopic, retainedOnly, inCluster } = invocation.options
+  const { toTime, offsets, replicationFactor, rate, excludeTopic, inCluster } = invocation.options
+  const { retainedOnly = false, restorePurged = false } = invocation.options
+  if (retainedOnly && restorePurged)
+    throw usageError('--restore-purged and --retained-only contradict each other', 'use one of them')
   const first = invocation.options.first ?? readRestoreSettings(invocation).first
   return {
     topics: [],
     ...DEFAULT_RESTORE_OPTIONS,
     ...omitUndefined({ toTime, offsets, replicationFactor, bytesPerSecond: rate, excludeTopics: excludeTopic }),
     ...(first.length > 0 && { first }),
-    ...(retainedOnly && { retainedOnly }),
+    retainedOnly: !restorePurged,
+    acceptsEmptied: retainedOnly,
     ...(invocation.options.allowGaps && { allowGaps: true as const }),
     ...(invocation.options.verifyFirst && { verifyFirst: true as const }),
     ...(inCluster && { pods: { workers, image, secret, claim, ...omitUndefined({ runAs, cpuLimit, mesh }) } }),

@@ -57,7 +57,8 @@ export const spec = defineCommand({
         help: 'only records from this time on, into a copy; needs --topic-prefix',
         parse: parseTimeFlag,
       },
-      '--retained-only': 'leave out the records that retention or DeleteRecords had already removed from Kafka',
+      '--restore-purged': 'also restore the records that retention or DeleteRecords had already removed from Kafka',
+      '--retained-only': 'accept that a topic comes back empty because Kafka had deleted its records early',
       '--restore-retention':
         'give each topic its retention without a question, even if most restored records then expire',
       ...LOAD_FLAGS,

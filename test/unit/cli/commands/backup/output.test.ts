@@ -112,6 +112,7 @@ describe('the report of a restore', () => {
     topics: 2,
     records: 1234,
     expiring: 0,
+    leftOut: null,
     offsets: 'preserved',
     groups: 1,
     partitions: [],

@@ -1,10 +1,10 @@
 // Defines the temporary changes that a run may leave behind if it ends early. A finished run takes them back, apart
-// from `moved-leaders`. A repair, such as the start of a broker, is not among them.
+// from `moved-leaders` and `suspended-retention`. A repair, such as the start of a broker, is not among them.
 //
 // The list is made in three parts: engine/left-changes/journal.ts reads it from a journal, check.ts compares it with a
 // survey, and describe.ts adds the sentences and commands.
 
-import type { Message } from './advice.ts'
+import { kdr, type Message } from './advice.ts'
 import type { ClientQuota } from './contents.ts'
 import type { PairRunKind } from './pair/pair.ts'
 
@@ -116,7 +116,11 @@ export type DescribedChange<Text = Message> = LeftChange & {
 }
 
 /** Whether the change is still to be taken back after its run has finished. */
-export const outlastsRun = ({ kind }: TemporaryChange): boolean => kind === 'moved-leaders'
+export const outlastsRun = ({ kind }: TemporaryChange): boolean =>
+  kind === 'moved-leaders' || kind === 'suspended-retention'
+
+/** The command that turns retention on again for all topics on which a run has left it off. */
+export const formatRetentionReturn = (): Message => kdr('backup', 'restore', 'latest', 'retention')
 
 export const formatLeftChange = (change: DescribedChange<unknown>): string =>
   change.state === 'unchecked' ? `${change.what} (not checked: ${change.why})` : change.what

@@ -11,14 +11,17 @@ import {
   type RestoreReport,
 } from '../backup/restore/options.ts'
 import type { RestorePlan } from '../backup/restore/plan.ts'
+import { RESTORE_KINDS, type RestoreRun, readRestoreRun } from '../backup/restore/restore-run.ts'
 import { LOAD_STEP_ID, listStageStepIds, PRESERVE_OFFSETS_STEP_ID } from '../backup/restore/step-ids.ts'
 import { listStoredObjects, putIfAbsent, readWholeObject } from '../backup/small-objects.ts'
-import { compact, sumBy, unique } from '../collections.ts'
+import { compact, pick, sumBy, unique } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { decodeJournalValue } from '../engine/journal-values.ts'
+import { readTemporaryChanges } from '../engine/left-changes/journal.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { KdrError, onCode } from '../errors.ts'
 import { withChecksum } from '../model/formats/checksum.ts'
+import { listLeftItems } from '../model/left-changes.ts'
 import { isRunOfScenario } from '../model/run-id.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { BackupStoreReader, BackupStoreWriter } from '../ports/backup-store.ts'
@@ -50,6 +53,11 @@ const recordSchema = v.object({
       toTime: v.nullable(v.number()),
       topicPrefix: v.optional(v.string()),
       topicIds: v.array(v.string()),
+      /**
+       * The settings that turn it on, by topic id, or by name on a Kafka without ids. A record that kdr 0.11.0 or older
+       * has stored lacks them.
+       */
+      settings: v.optional(v.record(v.string(), v.record(v.string(), v.nullable(v.string())))),
     }),
   ),
 })
@@ -115,41 +123,28 @@ const measureLoad = ({ run, lines }: RunSummary, options: RestoreOptions, plan: 
 /** Finds the topics on which the restore has left retention suspended. Returns null if there are none. */
 const findJournalledSuspension = (
   { lines }: RunSummary,
-  { name, toTime, topicPrefix }: RestoreOptions,
+  { options: { name: backup, toTime, topicPrefix }, topics }: RestoreRun,
 ): RestoreRecord['heldRetention'] => {
-  // The step `expire-old` lets the old records expire, so no retention stays suspended after it.
-  if (listSettledTargets(lines, 'expire-old').length > 0) return null
-  // The step `check-target` makes the restore's plan, whose field `beyond` lists the topics with suspended retention.
-  const plans = listSettledTargets<Partial<RestorePlan>>(lines, 'check-target')
-  const suspended = new Set(plans.flatMap(({ beyond = [] }) => beyond.map(({ topic }) => topic)))
-  const restored = listSettledTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).flatMap(
-    ({ partitions }) => partitions,
-  )
-  const topicIds = unique(compact(restored.map(({ topic, topicId }) => suspended.has(topic) && topicId)))
-  return topicIds.length === 0 ? null : { backup: name, toTime, ...(topicPrefix && { topicPrefix }), topicIds }
-}
-
-/** Returns the options of the run's restore. The rebuild after a complete loss has them inside its own options. */
-const readRestoreOptions = ({ replayed }: RunSummary): RestoreOptions | null => {
-  const options = decodeJournalValue(replayed?.options ?? null) as
-    | (RestoreOptions & { readonly rebuild?: { readonly backup: RestoreOptions | null } })
-    | null
-  return options?.rebuild === undefined ? options : options.rebuild.backup
+  const left = listLeftItems(readTemporaryChanges(lines), 'suspended-retention')
+  if (left.length === 0) return null
+  const topicIds = compact(left.map(({ name }) => topics.get(name)?.id))
+  const settings = Object.fromEntries(left.map(({ name, settings }) => [topics.get(name)?.id ?? name, settings]))
+  return { backup, toTime, ...(topicPrefix && { topicPrefix }), topicIds, settings }
 }
 
 /**
  * Builds the record of a run, or returns null if the run did not get as far as planning a restore. The speed is
- * included only if the run loaded from the store at `where`.
+ * included only if the run loaded from the store at `where`. The recovery of a topic loads from memory.
  */
 export const toRestoreRecord = (summary: RunSummary, where: string | null): RestoreRecord | null => {
-  const options = readRestoreOptions(summary)
-  const [plan] = listSettledTargets<RestorePlan>(summary.lines, 'check-target')
-  if (options === null || plan === undefined) return null
+  const restore = readRestoreRun(summary.lines)
+  if (restore?.plan == null) return null
+  const { kind, options, plan } = restore
   return {
     schema: 'kdr/restore-record/1',
     run: summary.run,
-    load: options.store === where ? measureLoad(summary, options, plan) : null,
-    heldRetention: findJournalledSuspension(summary, options),
+    load: kind !== 'topic' && options.store === where ? measureLoad(summary, options, plan) : null,
+    heldRetention: findJournalledSuspension(summary, restore),
   }
 }
 
@@ -159,10 +154,13 @@ export const toRestoreRecord = (summary: RunSummary, where: string | null): Rest
  */
 const MAX_RECORDS = 10
 
-/** Selects the recent restores and complete losses from `names`, which has the newest first. */
-const selectRecent = (names: readonly string[]): readonly string[] =>
-  ['restore-backup', 'complete-loss'].flatMap((scenario) =>
-    names.filter((name) => isRunOfScenario(name, scenario)).slice(0, MAX_RECORDS),
+/** One incident may need a recovery for each topic. The store has only those that have left retention suspended. */
+const MAX_STORED_TOPIC_RECORDS = 200
+
+/** Selects the recent runs that load records from `names`, which has the newest first. */
+const selectRecent = (names: readonly string[], ofTopics = MAX_RECORDS): readonly string[] =>
+  RESTORE_KINDS.flatMap((kind) =>
+    names.filter((name) => isRunOfScenario(name, kind)).slice(0, kind === 'topic' ? ofTopics : MAX_RECORDS),
   )
 
 export const listLocalRestoreRecords = (runs: RunStore, where: string | null): readonly RestoreRecord[] =>
@@ -170,10 +168,10 @@ export const listLocalRestoreRecords = (runs: RunStore, where: string | null): r
 
 /** Lists the finished restores that have loaded all topics of a backup under their own names. */
 export const listWholeRestores = (runs: RunStore) =>
-  selectRecent(runs.list()).flatMap((run) => {
+  selectRecent(runs.list(), 0).flatMap((run) => {
     const summary = readRunSummary(runs, run)
-    const [{ started, finished, lines }, options] = [summary, readRestoreOptions(summary)]
-    if (started === null || finished === null || !isRunFinal(finished) || options === null) return []
+    const [{ started, finished, lines }, options] = [summary, readRestoreRun(summary.lines)?.options]
+    if (started === null || finished === null || !isRunFinal(finished) || options === undefined) return []
     if (options.what === 'metadata' || options.topics.length > 0 || options.topicPrefix !== null) return []
     return listSettledTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).map((report) => ({
       cluster: started.cluster,
@@ -192,7 +190,7 @@ export const listStoredRestoreRecords = async (
   signal: AbortSignal,
 ): Promise<readonly RestoreRecord[]> => {
   const objects = await listStoredObjects(store, RECORD_FOLDER, signal)
-  const recent = selectRecent(objects.map(({ name }) => name).toReversed())
+  const recent = selectRecent(objects.map(({ name }) => name).toReversed(), MAX_STORED_TOPIC_RECORDS)
   const files = await mapConcurrently(
     objects.filter(({ name }) => recent.includes(name)),
     PARALLEL_RESTORE_RECORD_READS,
@@ -209,8 +207,13 @@ export const listStoredRestoreRecords = async (
   })
 }
 
-export const isWorthSharing = ({ load, heldRetention }: RestoreRecord): boolean =>
-  heldRetention !== null || (load?.bytes ?? 0) >= MIN_TRIAL_BYTES
+/** Returns the record for the store, without the name of any topic, or null if other machines have no use for it. */
+export const toSharedRecord = (record: RestoreRecord): RestoreRecord | null => {
+  const { load, heldRetention: held } = record
+  if (held?.topicIds.length)
+    return { ...record, heldRetention: { ...held, settings: pick(held.settings ?? {}, held.topicIds) } }
+  return (load?.bytes ?? 0) >= MIN_TRIAL_BYTES ? { ...record, heldRetention: null } : null
+}
 
 /** Writes a record to the store. After a resume it gets a new name, because a store may forbid overwriting. */
 export const storeRestoreRecord = (

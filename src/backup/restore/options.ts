@@ -85,6 +85,8 @@ export interface RestoreOptions {
   readonly isTopicRecovery?: boolean
   /** Set while the restore of retention opens its backup, so that advice repeats that command. */
   readonly isRetentionOnly?: true
+  /** For the restore of retention: the settings that runs have left off, by topic id, or by name without an id. */
+  readonly leftRetention?: Readonly<Record<string, Readonly<Record<string, string | null>>>>
   /** The rates of earlier loads from this store, newest first. Without this field, the plan has no forecast. */
   readonly measuredLoads?: readonly MeasuredLoad[]
   /** The number of workers that load the records together. The default is one. */
@@ -148,7 +150,7 @@ export interface RestorePodOptions {
 
 /** The options that no flag sets: kdr reads them from the store, or they depend on who runs the restore. */
 type StoreOption = 'store' | 'sources' | 'earlier' | 'earlierTopics' | 'otherBackups' | 'measuredLoads'
-type CallerOption = 'what' | 'ignoresSchemas' | 'isTopicRecovery' | 'isRetentionOnly'
+type CallerOption = 'what' | 'ignoresSchemas' | 'isTopicRecovery' | 'isRetentionOnly' | 'leftRetention'
 
 // Every other option needs a row in the table of flags.
 RESTORE_OPTIONS satisfies Record<
@@ -308,9 +310,7 @@ export interface ArchiveSource {
 export const adviseOnForeignRecords = ([topic = 'NAME', ...more]: readonly string[]): Message =>
   advise`${kdr('recover', 'topic', more.length === 0 ? topic : 'NAME')} keeps its records, a restore with --existing recreate deletes them`
 
-/**
- * Returns the command that turns retention on again for all topics on which the restore of this backup has left it off.
- */
+/** Returns the command that gives the topics without a retention the one that they have in this backup. */
 export const formatRetentionCommand = (
   options: Pick<RestoreOptions, 'name' | 'toTime'> & Partial<RestoreOptions>,
 ): Message =>

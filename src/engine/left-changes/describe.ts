@@ -10,6 +10,7 @@ import { valueForDisplay } from '../../model/known.ts'
 import {
   CLEANER_BACKOFF,
   type DescribedChange,
+  formatRetentionReturn,
   type LeftChange,
   type LeftKind,
   type TemporaryChange,
@@ -132,10 +133,10 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
         commands: [openRun ? kdr('runs', 'abandon', openRun) : kdr('recover', 'complete-loss')],
       }
     },
-    'suspended-retention': ({ items }, context) => ({
-      what: `the retention of ${context.names} is off`,
+    'suspended-retention': (_, { names }) => ({
+      what: `the retention of ${names} is off`,
       undo: 'To turn it on, which deletes the older records',
-      commands: items.map(({ name, settings }) => alterTopic(context, name, settings)),
+      commands: [formatRetentionReturn()],
     }),
     'unmanaged-topics': ({ items }, { names, survey }) => {
       const declared = survey?.declarations ? valueForDisplay(survey.declarations, null) : null

@@ -78,6 +78,8 @@ export interface SuspendedRetentionFacts {
   readonly backup: string
   readonly toTime: Instant | null
   readonly topicPrefix?: string | undefined
+  /** Whether the record of the restore has the settings. Otherwise only its backup has them. */
+  readonly hasSettings: boolean
   /** The retention is still suspended. */
   readonly isSuspended: boolean
 }

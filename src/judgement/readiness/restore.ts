@@ -8,6 +8,7 @@ import { formatRetentionCommand } from '../../backup/restore/options.ts'
 import { joinTruncated, unique } from '../../collections.ts'
 import { kdr } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { formatRetentionReturn } from '../../model/left-changes.ts'
 import { plural } from '../../units.ts'
 import { describeUnfinishedRestore, findUnfinishedRestore } from '../diagnosis/unfinished-restore.ts'
 import { type CheckOutcome, failCheck } from '../findings.ts'
@@ -67,8 +68,8 @@ const checkSuspendedRetention = ({ suspendedRetention }: ReadinessFacts): CheckO
   return failCheck(
     `since a restore, the retention of ${plural(names.length, 'topic')} is off, so the disks fill up: ${joinTruncated(names)}`,
     'restore their retention; the backup keeps the restored records that then expire',
-    suspended.map(({ backup, toTime, topicPrefix = null }) =>
-      formatRetentionCommand({ name: backup, toTime, topicPrefix }),
+    suspended.map(({ backup, toTime, topicPrefix = null, hasSettings }) =>
+      hasSettings ? formatRetentionReturn() : formatRetentionCommand({ name: backup, toTime, topicPrefix }),
     ),
   )
 }

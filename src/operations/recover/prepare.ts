@@ -23,6 +23,7 @@ import { openRecoveryStore, openRestoreSources, releaseLeasesOfEndedRun } from '
 import { compareWithStore } from '../diagnose/evidence.ts'
 import type { OperationPorts } from '../ports.ts'
 import type { RecoveryPlan } from '../requests.ts'
+import { shareRestoreRecord } from '../restore/records.ts'
 import type { PreparedRun, RunScope } from '../run.ts'
 import type { World } from '../world.ts'
 import { nameDeletedTopics } from './deleted-since.ts'
@@ -155,6 +156,9 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
     ...run,
     runbook: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, openStore, noteLosses }),
     readsEarlierRun: data.fromRun !== undefined,
-    conclude: (result) => releaseLeasesOfEndedRun(ports, data.store, result),
+    conclude: async (result) => {
+      await shareRestoreRecord(ports, data.store, result.run)
+      return releaseLeasesOfEndedRun(ports, data.store, result)
+    },
   }
 }

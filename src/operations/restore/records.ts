@@ -5,13 +5,13 @@ import type { MeasuredLoad } from '../../backup/restore/options.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { readRunSummary } from '../../report/history.ts'
 import {
-  isWorthSharing,
   listLocalRestoreRecords,
   listMeasuredLoads,
   listStoredRestoreRecords,
   type RestoreRecord,
   storeRestoreRecord,
   toRestoreRecord,
+  toSharedRecord,
 } from '../../report/restore-records.ts'
 import { seconds } from '../../units.ts'
 import type { OperationPorts, StoreAccess } from '../ports.ts'
@@ -43,14 +43,22 @@ export const readMeasuredLoads = async (
   chosen: StoreAccess,
 ): Promise<readonly MeasuredLoad[]> => listMeasuredLoads(await readRestoreRecords(localState, chosen, interrupt.signal))
 
+/** Returns the retention that past runs have left off. Of two runs on one topic, the later one counts. */
+export const readLeftRetention = async ({ localState, interrupt }: OperationPorts, chosen: StoreAccess) => {
+  const records = await readRestoreRecords(localState, chosen, interrupt.signal)
+  const sorted = records.toSorted((a, b) => a.run.localeCompare(b.run))
+  return Object.fromEntries(sorted.flatMap(({ heldRetention }) => Object.entries(heldRetention?.settings ?? {})))
+}
+
 /** Saves the record of a restore in the store `where`, for other machines. A failure only prints a note. */
 export const shareRestoreRecord = async (ports: OperationPorts, where: string, run: string): Promise<void> => {
   const { store: runs, clock } = ports.localState
   try {
     if (!runs.list().includes(run)) return
     const summary = readRunSummary(runs, run)
-    const record = toRestoreRecord(summary, where)
-    if (record === null || !isWorthSharing(record)) return
+    const local = toRestoreRecord(summary, where)
+    const record = local && toSharedRecord(local)
+    if (record === null) return
     await ports.stores
       .at(where)
       .withoutOutageWait()

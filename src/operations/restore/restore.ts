@@ -9,7 +9,7 @@ import { describeKnownDamage, findBackup } from '../../backup/read/catalog.ts'
 import { doubtIndex } from '../../backup/read/catalog-cache.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { RunResult } from '../../engine/interaction.ts'
-import { usageError } from '../../errors.ts'
+import { type KdrError, onKdrError, usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { identifyCluster, resolveBackupName, toBackupName } from '../backup-names.ts'
@@ -17,7 +17,7 @@ import { runPlan } from '../plans.ts'
 import type { OperationPorts } from '../ports.ts'
 import type { RestoreChoices, RunRequest } from '../requests.ts'
 import { withRestoreStore } from './choices.ts'
-import { readMeasuredLoads } from './records.ts'
+import { readLeftRetention, readMeasuredLoads } from './records.ts'
 
 interface RestoreRequest extends RunRequest {
   /** The name or the path of a backup, or `latest`. */
@@ -100,11 +100,29 @@ export const chooseRestoreOptions = async (
   })
 }
 
+/**
+ * `latest` stands for all that runs have left off. The newest backup may already have seen those topics without their
+ * retention, and they need none.
+ */
+const chooseRetentionOptions = async (request: RestoreRequest, ports: OperationPorts): Promise<RestoreOptions> => {
+  const [{ backup, choices }, chosen] = [request, ports.stores.choose(request.backup)]
+  const takesAll = toBackupName(backup) === 'latest' && choices.topicPrefix === null
+  const leftRetention = takesAll ? await readLeftRetention(ports, chosen) : {}
+  const withoutBackup = (error: KdrError): RestoreOptions => {
+    if (Object.keys(leftRetention).length === 0) throw error
+    return { ...choices, store: chosen.where, name: 'latest' }
+  }
+  const options = await chooseRestoreOptions(request, ports, true).catch(
+    onKdrError(ports.interrupt.signal, withoutBackup),
+  )
+  return { ...options, what: 'metadata', leftRetention }
+}
+
 /** If the same restore was interrupted earlier, this resumes that run instead of starting one. */
 export const restore = async (request: RestoreRequest, ports: OperationPorts): Promise<RunResult> => {
-  const options = await chooseRestoreOptions(request, ports, true)
   if (request.retentionOnly)
-    return runPlan(ports, { kind: 'retention', options: { ...options, what: 'metadata' } }, request)
+    return runPlan(ports, { kind: 'retention', options: await chooseRetentionOptions(request, ports) }, request)
+  const options = await chooseRestoreOptions(request, ports, true)
   const measuredLoads = await readMeasuredLoads(ports, ports.stores.choose(request.backup))
   return runPlan(ports, { kind: 'restore', options: { ...options, measuredLoads } }, request)
 }

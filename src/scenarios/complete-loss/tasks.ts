@@ -356,7 +356,7 @@ const wireRebuildAndRestore = (
       noteDeferredTopics(restore),
       waitForOperators(result),
       verifyRestoredTopics(result, (now) => findApplicationSkipReason(now, applications)),
-      reportRestore({ ...result, asksForRetention: true }, stages.groups, comparison),
+      reportRestore(result, stages.groups, comparison),
       restoreNote.step,
       expireOldRecords(result),
       checkStillStopped(),

@@ -1,4 +1,4 @@
-// Builds the steps of `kdr backup restore NAME retention`. A recovery from a complete loss may leave the retention of
+// Builds the steps of `kdr backup restore NAME retention`. A restore or a recovery may leave the retention of
 // some topics suspended, because it would delete old restored records at once. This command gives those topics their
 // original retention back. It loads no records.
 import { RESTORE_RTO_MS } from '../../backup/restore/forecast.ts'
@@ -29,9 +29,9 @@ export const buildRetentionRunbook = (source: ArchiveSource): Runbook<RestoreOpt
     id: RETENTION_RUNBOOK_ID,
     title: 'Restore the retention of topics',
     verdict: 'complete-loss',
-    symptoms: ['Topics keep every record since the cluster was rebuilt'],
+    symptoms: ['Topics keep every record since they were restored'],
     objectives: { rto: RESTORE_RTO_MS, rpoRecords: 0 },
-    aspects: ['contents', 'declarations'],
+    aspects: ['partitions', 'contents', 'declarations'],
     outline: toOutline(RETENTION_STEPS),
     steps: (options) => {
       const suspended = findSuspendedRetention({ options, open: getChainOpener({ ...options, isRetentionOnly: true }) })

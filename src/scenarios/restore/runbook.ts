@@ -235,7 +235,7 @@ const wireRestore = (
     ],
     report: [
       expireOldRecords(restore),
-      reportRestore({ ...restore, asksForRetention: true }, stages.groups, comparison),
+      reportRestore(restore, stages.groups, comparison),
       ...noteTopicRestore(restore, comparison, noteLosses),
       ...noteCopiedTopics(restore, openStore),
       noteFinishedRestore(restore, comparison, openStore).step,

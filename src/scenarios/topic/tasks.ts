@@ -228,7 +228,7 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       openTopic: fence.lift('lift-fence', listFenced),
       report: [
         expireOldRecords(restore),
-        reportRestore({ ...restore, asksForRetention: true }, groups, comparison),
+        reportRestore(restore, groups, comparison),
         reportTopicRecovery(data, recovery),
         ...noteTopicRestore(restore, comparison, noteLoad, data.toTime),
         stop.atEnd,

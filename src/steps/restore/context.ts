@@ -109,8 +109,6 @@ export interface RestoreContext {
    * users' configuration refer to them.
    */
   readonly idPrefix?: StageIdPrefix
-  /** Set if the run ends with a question about the retention that it has suspended. */
-  readonly asksForRetention?: true
   /** The safety measures for every step that creates, deletes or loads something. */
   readonly protection?: WriteProtection | undefined
 }

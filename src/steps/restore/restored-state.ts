@@ -21,7 +21,6 @@ import {
   sumPlannedRecords,
 } from './context.ts'
 import { adviseOnLeftOut } from './left-out-records.ts'
-import { findRetentionCommand } from './topic-configs.ts'
 
 export const listUnsavedParts = ({ borrowed = [] }: RestoreChain): readonly NotRestoredItem[] =>
   borrowed.flatMap((one) => (one.from ? [] : { what: describeParts([one]), why: 'no backup could read them' }))
@@ -80,10 +79,9 @@ export const findExpiring = async (restore: RestoreContext, world: ReadWorld, no
 }
 
 export const listStateFollowUps = (restore: RestoreContext): readonly FollowUp<Message>[] => {
-  const { plan, chosen, asksForRetention } = restore
+  const { plan, chosen } = restore
   const { borrowed, postponed } = chosen.value()
   const unknown = borrowed.flatMap(({ part, from, names }) => (part === 'settings' && from === null ? names : []))
-  const suspended = asksForRetention ? [] : plan.value().beyond.map(({ topic }) => topic)
   const renumbered = plan.value().partitions.filter(({ how, records }) => how === 'mapped' && records > 0)
   const { leftOut } = plan.value()
   return compact([
@@ -102,10 +100,6 @@ export const listStateFollowUps = (restore: RestoreContext): readonly FollowUp<M
     postponed.length > 0 && {
       text: `reset the compaction lags of ${joinTruncated(postponed)}: kdr has raised min.compaction.lag.ms, so that borrowed settings delete no record`,
       command: null,
-    },
-    suspended.length > 0 && {
-      text: `turn on the retention of ${joinTruncated(suspended)}, which deletes restored records`,
-      command: findRetentionCommand(restore),
     },
   ])
 }

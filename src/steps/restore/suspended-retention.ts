@@ -1,6 +1,6 @@
 // After a restore, kdr suspends the retention of topics whose restored records would expire at once, unless the
 // operator accepts that loss. The steps in this file can run at any later time, and give those topics the retention
-// that they have in the backup.
+// that their run has left off, or else the one that they have in the backup.
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import {
   describeRetention,
@@ -9,12 +9,13 @@ import {
   pickRetention,
   RETENTION_KEYS,
 } from '../../backup/restore/topic-configs.ts'
-import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
+import { createTopicMatcher, selectTopicsToRestore } from '../../backup/topic-selection.ts'
 import { joinTruncated, joinTruncatedBy } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution, verify } from '../../engine/step.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { findBrokerDefaults, hasLoadModeConfigs } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { listVisibleTopics } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -53,10 +54,48 @@ const isRetentionSuspended = (now: Survey, topic: string): boolean => {
   return hasUnlimitedRetention(current) && !hasLoadModeConfigs(current) && findDeclaredTopic(now, topic) === undefined
 }
 
+/** The topics that may lack their retention, each with the settings that it should have. */
+type RetentionCandidates = readonly (readonly [topic: string, settings: Readonly<Record<string, string | null>>])[]
+
+const listLeftCandidates = (now: Survey, options: RetentionSource['options']): RetentionCandidates => {
+  const [left, matches] = [new Map(Object.entries(options.leftRetention ?? {})), createTopicMatcher(options)]
+  return listVisibleTopics(now).flatMap(({ name, id }) => {
+    const settings = left.get(id ?? name)
+    return settings && matches(name) ? [[name, settings] as const] : []
+  })
+}
+
+const selectSuspended = (now: Survey, candidates: RetentionCandidates): readonly SuspendedTopic[] =>
+  candidates.flatMap(([topic, settings]) => {
+    if (!now.contents.known || !isRetentionSuspended(now, topic)) return []
+    const retention = pickRetention(settings)
+    const policy = findTopicOverrides(now, topic)?.get('cleanup.policy')
+    const configs = { ...retention, ...(policy && { 'cleanup.policy': policy }) }
+    const limits = describeRetention(configs, findBrokerDefaults(now.contents))
+    const partitions = now.contents.value.topics.get(topic)?.partitions.length ?? 0
+    // A topic without limits had no retention before either.
+    return limits === '' ? [] : [{ topic, partitions, retention, limits }]
+  })
+
 const resolveSuspendedTopics = async (
   world: ReadWorld,
   { options, open }: RetentionSource,
 ): Promise<StepResolution<SuspendedTopics>> => {
+  const now = await surveyWithDefaults(world)
+  if (!now.contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.contents.why}`, hint: kdr('diagnose') }
+  if (!now.partitions.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.partitions.why}`, hint: kdr('diagnose') }
+  if (now.declarations?.known === false) return { unknown: `the declared topics: ${now.declarations.why}` }
+  const liveTopics = now.contents.value.topics
+  const refuseUnreadable = (candidates: RetentionCandidates) => {
+    const [name] = candidates.find(([topic]) => liveTopics.get(topic)?.overrides.known === false) ?? []
+    return name === undefined ? null : { unknown: `the settings of ${name} could not be read` }
+  }
+
+  const left = listLeftCandidates(now, options)
+  const stillLeft = selectSuspended(now, left)
+  const resolution = refuseUnreadable(left) ?? (stillLeft.length > 0 ? { target: { topics: stillLeft } } : null)
+  if (resolution !== null) return resolution
+
   const signal = world.clock.deadline(hours(1))
   const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
   const { topics: backupTopics, unmatchedGlobs } = selectTopicsToRestore(metadata?.topics ?? [], options)
@@ -66,31 +105,15 @@ const resolveSuspendedTopics = async (
       hint: kdr('backup', 'show', options.name),
     }
 
-  const now = await surveyWithDefaults(world)
-  if (!now.contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.contents.why}`, hint: kdr('diagnose') }
-  if (now.declarations?.known === false) return { unknown: `the declared topics: ${now.declarations.why}` }
-
-  const liveTopics = now.contents.value.topics
-  const unreadable = backupTopics.find(({ name }) => liveTopics.get(name)?.overrides.known === false)
-  if (unreadable !== undefined) return { unknown: `the settings of ${unreadable.name} could not be read` }
-
-  const defaults = findBrokerDefaults(now.contents)
-  const suspended = backupTopics.filter(
-    ({ name, source }) => source.configs !== null && isRetentionSuspended(now, name),
-  )
-
   // A topic may have inherited its retention from the old brokers. The number of replicas matters only for
   // min.insync.replicas, which is not restored here.
+  const defaults = findBrokerDefaults(now.contents)
   const facts = { inherited: metadata?.inheritedSettings ?? {}, defaults, countReplicas: () => 1 }
-  const topics = applyInheritedConfigs(suspended, facts).topics.flatMap(({ name, source }) => {
-    const retention = pickRetention(source.configs ?? {})
-    const policy = findTopicOverrides(now, name)?.get('cleanup.policy')
-    const limits = describeRetention({ ...retention, ...(policy && { 'cleanup.policy': policy }) }, defaults)
-    // A topic without limits had no retention in the backup either.
-    return limits === ''
-      ? []
-      : [{ topic: name, partitions: liveTopics.get(name)?.partitions.length ?? 0, retention, limits }]
-  })
+  const backedUp = applyInheritedConfigs(backupTopics, facts).topics.flatMap(({ name, source: { configs } }) =>
+    configs === null ? [] : [[name, configs] as const],
+  )
+  const [unreadable, topics] = [refuseUnreadable(backedUp), selectSuspended(now, backedUp)]
+  if (unreadable !== null) return unreadable
   if (topics.length > 0) return { target: { topics } }
 
   return {
@@ -107,7 +130,7 @@ export const findSuspendedRetention = (source: RetentionSource): Decision<Suspen
   decide<SuspendedTopics>({
     id: 'find-held-retention',
     title: 'Find the topics whose retention is off',
-    why: 'They keep every record, although the backup has a retention for them. Their disks fill up.',
+    why: 'They keep every record, although they had a retention. Their disks fill up.',
     budget: { expected: seconds(10), deadline: hours(1) },
     resolve: (world) => resolveSuspendedTopics(world, source),
     summary: (suspended) => `${plural(suspended.topics.length, 'topic')}: ${joinSuspendedTopicNames(suspended)}`,
@@ -122,7 +145,7 @@ const checkRetention = (now: Survey, { topics }: SuspendedTopics) =>
       const current = findTopicOverrides(now, topic)
       return current && diffTopicConfigs(current, retention, RETENTION_KEYS)
     }),
-    `${plural(topics.length, 'topic has', 'topics have')} the retention of the backup`,
+    `${plural(topics.length, 'topic has', 'topics have')} the old retention`,
     (left) => `${plural(left, 'topic does', 'topics do')} not have it yet`,
   )
 

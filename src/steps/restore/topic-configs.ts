@@ -4,7 +4,6 @@
 //    size, their topic's retention stays suspended. The restore's plan lists these topics in `beyond`.
 // 3. `expireOldRecords` restores the retention of those topics too, if the operator accepts the loss.
 
-import { formatRetentionCommand } from '../../backup/restore/options.ts'
 import type { RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import {
   diffTopicConfigs,
@@ -13,14 +12,14 @@ import {
   RETENTION_KEYS,
   UNLIMITED_RETENTION,
 } from '../../backup/restore/topic-configs.ts'
-import { compact, pick, sumBy } from '../../collections.ts'
+import { pick, sumBy } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import type { Message } from '../../model/advice.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { known } from '../../model/known.ts'
+import { formatRetentionReturn } from '../../model/left-changes.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { askForRecordLoss } from '../../model/typed-answers.ts'
@@ -255,10 +254,6 @@ const computeRetentionChanges = (restore: RestoreContext, now: Survey, topic: st
   return current === null ? null : diffTopicConfigs(current, getBackupRetention(restore, topic), RETENTION_KEYS)
 }
 
-/** Returns kdr's command that turns the retention on later, or null if no single backup has that retention. */
-export const findRetentionCommand = ({ options }: RestoreContext): Message | null =>
-  options.isTopicRecovery || options.what === 'data' ? null : formatRetentionCommand(options)
-
 export const expireOldRecords = (restore: RestoreContext): Step =>
   act<{ readonly topics: RestorePlan['beyond'] }>({
     id: 'expire-old',
@@ -305,7 +300,7 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
         sentence: `restore the retention of ${joinTruncated(names)} and let older records expire`,
         changes: ['if you decline, these topics keep every restored record'],
         // Keep kdr's own command first: a run that skips this step prints the first command in its summary.
-        commands: compact([findRetentionCommand(restore), ...names.slice(0, 5).map(formatCommand)]),
+        commands: [formatRetentionReturn(), ...names.slice(0, 5).map(formatCommand)],
       }
     },
     act: async (world, { topics }, signal) => {

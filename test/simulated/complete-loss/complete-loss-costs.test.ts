@@ -74,8 +74,8 @@ const takeSurvey = ({ simulation }: CompleteLossSetup) =>
 
 it('a rebuild that has switched retention off prints one command to turn it back on, and kdr readiness lists the topics until that command has run', async () => {
   const loss = await openLostCluster(CLUSTER)
-  const { simulation, store, name } = loss
-  const command = `kdr backup restore ${name} retention`
+  const { simulation, store } = loss
+  const command = 'kdr backup restore latest retention'
   expect(await recover(loss)).toMatchObject({ exit: 'ok', hint: expect.stringContaining(command) })
   // Another machine has only the store, where one record is damaged.
   for (const record of listLocalRestoreRecords(simulation.store, 'memory'))

@@ -137,7 +137,7 @@ describe('a backup that lacks only metadata', () => {
     })
     expect(questions).toContain(`the ACLs are from the earlier backup ${first}, of 2026-`)
     expect(toDo).toMatch(/group offsets.*topic settings.*ACLs.*compaction lags of people/s)
-    expect(hint).toContain(`kdr backup restore ${last} retention`)
+    expect(hint).toContain('kdr backup restore latest retention')
   })
 
   it('borrows nothing from an earlier topic of the same name, and lets no record expire', async () => {

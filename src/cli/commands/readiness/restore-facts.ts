@@ -46,8 +46,12 @@ export const readSuspendedRetention = async (
   if (!partitions.known) throw new Error(partitions.why)
 
   const names = new Map(partitions.value.topics.map(({ id, name }) => [id, name]))
-  const topics = restores.flatMap(({ topicIds, ...source }) =>
-    compact(topicIds.map((id) => names.get(id))).map((topic) => ({ topic, ...source })),
+  const topics = restores.flatMap(({ topicIds, settings, ...source }) =>
+    compact(topicIds.map((id) => names.get(id))).map((topic) => ({
+      topic,
+      ...source,
+      hasSettings: settings !== undefined,
+    })),
   )
   if (topics.length === 0) return []
 

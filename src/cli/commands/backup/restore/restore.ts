@@ -36,7 +36,7 @@ export const spec = defineCommand({
     what: {
       help:
         'metadata: topics, ACLs and quotas; data: records and consumer groups; ' +
-        'retention: only the retention that a restore has left off',
+        'retention: only the retention that a restore has left off (with latest: that any run has left off)',
       choices: ['metadata', 'data', 'all', 'retention'],
     },
   },
@@ -86,7 +86,7 @@ export const spec = defineCommand({
     'kdr backup restore latest all --dry-run',
     'kdr backup restore full_backup_20261123_031500 metadata --cluster new',
     "kdr backup restore latest metadata --exclude-topic '*'",
-    'kdr backup restore full_backup_20261123_031500 retention --cluster prod',
+    'kdr backup restore latest retention --cluster prod',
     'kdr backup restore full_backup_20261123_031500 data --cluster new',
     "kdr backup restore latest all --topic 'orders.*' --topic-prefix restored. --to-time 2026-11-23T03:00:00Z",
     'kdr backup restore latest all --topic orders --topic-prefix copy. --from-time 2026-11-23T02:00:00Z',

@@ -70,6 +70,12 @@ it.each([
   })
 })
 
+it('leaves the retention off for the records that --restore-purged brings back, and only with that flag', async () => {
+  const story = { batches: MOSTLY_OLD, logStart: 70n }
+  expect(await restore({ ...story, options: { retainedOnly: false } })).toMatchObject({ retention: '-1', expiring: 0 })
+  expect(await restore(story)).toMatchObject({ exit: 'ok', retention: RETENTION, expiring: 0 })
+})
+
 it.each<[string, Story, number]>([
   ['the operator accepts their loss', { batches: MOSTLY_OLD, acceptsLoss: true }, 70],
   ['--restore-retention is given', { batches: MOSTLY_OLD, options: { restoreRetention: true } }, 70],
@@ -83,7 +89,6 @@ it.each<[string, Story, number]>([
     },
     30,
   ],
-  ['Kafka had deleted them before the last backup', { batches: MOSTLY_OLD, logStart: 70n }, 70],
   [
     'they share their log segment with young records',
     {

@@ -118,7 +118,7 @@ describe('a restore with other choices than an unfinished one', () => {
     expect((await finish(lost.rebuild('to-time'), 'refused')).why).toContain(second)
     await lost.abandon(second, 'delete')
     expect(listToDos(await finish(lost.rebuild('to-time')))).toMatch(
-      /all --topic orders --to-time \S+ --existing recreate/,
+      /all --topic orders --to-time \S+ --restore-purged --existing recreate/,
     )
     await expectOrders(lost, 'newest')
     expect(readRunSummary(lost.getSimulation().store, run).supersededBy).toBeDefined()

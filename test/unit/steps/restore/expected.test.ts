@@ -21,8 +21,8 @@ const topics = [{ name: 'orders', partitions: 1, configs: {} }]
 const metadata = { topics, groups: [], acls: [], quotas: [], scramUsers: [], brokerSettings: null, schemas: null }
 
 it.each([
-  ['increments', 30, [archive([0, 10]), archive([20], { logStart: 13 })], {}],
-  ['--retained-only', 17, [archive([0, 10]), archive([20], { logStart: 13 })], { retainedOnly: true }],
+  ['--restore-purged', 30, [archive([0, 10]), archive([20], { logStart: 13 })], { retainedOnly: false }],
+  ['increments', 17, [archive([0, 10]), archive([20], { logStart: 13 })], {}],
   ['an overlap', 30, [archive([0, 10], { overlaps: [{}] }), archive([10, 20])], {}],
   ['a restart', 20, [archive([0, 10]), archive([0], { restarts: [{ topic: 'orders' }] }), archive([10])], {}],
   ['a deletion', 10, [archive([0, 10]), archive([], { partitions: [] }), archive([0])], {}],

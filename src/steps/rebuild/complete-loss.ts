@@ -48,7 +48,7 @@ import { surveyUntil } from '../polling.ts'
 import { listMissingRecords } from '../restore/consistency.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { getChainChoices, listPastRestores } from '../restore/earlier-restores.ts'
-import { describeLeftOut } from '../restore/left-out-records.ts'
+import { listLeftOutFacts } from '../restore/left-out-records.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { selectTopicsWithoutRecords } from '../restore/topics-without-records.ts'
 import type { StillLostCheck } from './applications.ts'
@@ -503,7 +503,7 @@ export const acceptLossSinceBackup = ({
       allPartitions: true,
       statement: [
         ...describeWindowLoss(target, chosen.value().name, coverage.value().emptied),
-        ...describeLeftOut(coverage.value().deleted),
+        ...listLeftOutFacts(coverage.value().deleted),
         ...listGapWarnings(chosen.value().gaps),
         ...describeNewerFolders(newerFolders.value()),
         ...describeBorrowedParts(chosen.value().borrowed).map((origin) => `Later changes are lost too: ${origin}`),

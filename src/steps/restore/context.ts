@@ -47,7 +47,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
 import { hours, MIB, minutes, plural } from '../../units.ts'
-import { describeLeftOut } from './left-out-records.ts'
+import { listLeftOutFacts } from './left-out-records.ts'
 import { requireLibraries } from './libraries.ts'
 import { createReadReporter, precheckReplacedTopics } from './precheck.ts'
 
@@ -383,7 +383,7 @@ export const restoresMetadata = ({ options }: Pick<RestoreContext, 'options'>): 
 /** Says for a question which records of the backup do not come back. */
 export const listLoadWarnings = ({ chosen, plan }: RestoreContext): readonly string[] => [
   ...listGapWarnings(chosen.valueOrNull()?.gaps),
-  ...describeLeftOut(plan.valueOrNull()?.leftOut),
+  ...listLeftOutFacts(plan.valueOrNull()?.leftOut),
 ]
 
 /** Returns the settings that kdr removes after the load, unless the topic's final settings include them. */

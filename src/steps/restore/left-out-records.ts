@@ -59,7 +59,7 @@ export const describeDeletedRecords = ({ topics, records, bytes, isExact }: Dele
   `of ${joinTruncated(topics)}`
 
 /** Returns one line for each fact, and none for a plan that leaves nothing out. */
-export const describeLeftOut = (leftOut: LeftOutRecords | null = null): readonly string[] => {
+export const listLeftOutFacts = (leftOut: LeftOutRecords | null = null): readonly string[] => {
   if (leftOut === null) return []
   const { emptied, unreadBy } = leftOut
   return compact([
@@ -84,7 +84,7 @@ const MAX_PURGED_TOPIC_FLAGS = 10
 export const adviseOnLeftOut = (options: RestoreOptions, leftOut: LeftOutRecords): FollowUp<Message> => {
   const copy = { retainedOnly: false, acceptsEmptied: false, topicPrefix: `purged.${options.topicPrefix ?? ''}` }
   const topics = leftOut.topics.length > MAX_PURGED_TOPIC_FLAGS ? options.topics : leftOut.topics
-  const facts = describeLeftOut(leftOut).with(0, `${describeDeletedRecords(leftOut)}, so kdr has left them out`)
+  const facts = listLeftOutFacts(leftOut).with(0, `${describeDeletedRecords(leftOut)}, so kdr has left them out`)
   return {
     text: `${facts.join('; ')}. If you need them, restore them into new topics`,
     command: formatRestoreOfTopics({ ...options, ...copy, groups: false }, 'all', topics),

@@ -60,7 +60,7 @@ import {
 } from './earlier-restores.ts'
 import { describeTargetLimits, fitSizeLimits, fitToTarget } from './fit-target.ts'
 import { findTopicsWrittenSince, inspectChosenPartitions } from './inspect-target.ts'
-import { describeDeletedRecords, describeLeftOut, findLeftOutRecords } from './left-out-records.ts'
+import { describeDeletedRecords, findLeftOutRecords, listLeftOutFacts } from './left-out-records.ts'
 import { canBuildFiller, refuseMissingLibrary } from './libraries.ts'
 import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
@@ -505,7 +505,7 @@ export const resolveRestorePlan = async (
     ...earlierTopics.slice(0, 3).map(({ why }) => why),
     earlierTopics.length > 3 && `also not restored: ${joinTruncated(earlierTopics.slice(3).map(({ what }) => what))}`,
     ...otherBackups.map(({ what, why }) => advise`not restored: ${what}: ${why}`),
-    ...describeLeftOut(leftOut),
+    ...listLeftOutFacts(leftOut),
     !options.retainedOnly && deleted.records > 0 && `${describeDeletedRecords(deleted)}: they come back`,
   ])
   return {

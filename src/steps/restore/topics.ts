@@ -28,7 +28,7 @@ import {
   TOPICS_UNREADABLE,
   toTopicShapes,
 } from './context.ts'
-import { describeLeftOut } from './left-out-records.ts'
+import { listLeftOutFacts } from './left-out-records.ts'
 
 export interface RestoreTopicsTarget {
   readonly topics: readonly string[]
@@ -135,7 +135,7 @@ export const deleteReplacedTopics = (
           ? `only the records of ${joinTruncated(topics.filter(needsCopy))} stay in a saved copy; kdr creates the topics again from the backup`
           : 'their records are lost for good; kdr creates the topics again from the backup',
         describeUnsavedRecords(getTopicPlans(restore, { topics: topics.filter((topic) => !needsCopy(topic)) })),
-        ...describeLeftOut(restore.plan.value().leftOut),
+        ...listLeftOutFacts(restore.plan.value().leftOut),
       ]),
       commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
     }),

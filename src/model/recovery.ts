@@ -12,6 +12,15 @@ export interface Recovery {
   readonly cluster?: string
 }
 
+/** Whether this is the repair of a slow broker, which moves leaderships and touches no node. */
+export const needsOnlyKafka = ({
+  scenario,
+  broker,
+}: {
+  readonly scenario: string
+  readonly broker: unknown
+}): boolean => scenario === 'partitions' && broker != null
+
 /** Returns the arguments after `kdr recover` or `kdr show`. */
 export const listRecoveryArguments = ({ scenario, broker, ifNeeded, cluster }: Recovery): readonly string[] => [
   scenario,

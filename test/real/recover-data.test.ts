@@ -108,3 +108,13 @@ it('removes the records of a topic that were written after --to-time, and counts
   expect(await readAll()).toEqual(placeKeys([...OLD, ...NEW]))
   expect(await listUnread()).toEqual(NEW.toSorted())
 })
+
+it('moves the leaderships off a slow broker, which needs no platform', async () => {
+  const listLeaders = async () =>
+    [...(await lab.clients.kafka.metadata(signal)).partitions.rows()]
+      .filter(({ topic }) => topic === TOPIC)
+      .map(({ leader }) => leader)
+  const [slow] = await listLeaders()
+  expectExit(await kdr(['recover', 'partitions', '--broker', String(slow), ...getGrants()]), 0)
+  expect(await listLeaders()).not.toContain(slow)
+})

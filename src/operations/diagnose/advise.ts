@@ -3,7 +3,7 @@
 import { adviseOnGivenUpNodes } from '../../judgement/brokers/gone-brokers.ts'
 import { advise, formatKdrCommand, spellCommands } from '../../model/advice.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
-import { listRecoveryArguments, NO_RECOVERY } from '../../model/recovery.ts'
+import { listRecoveryArguments, NO_RECOVERY, needsOnlyKafka } from '../../model/recovery.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, type DiagnosisAdvice, type Survey } from '../../model/survey.ts'
 import { needsRetain } from '../../model/volume-deletion.ts'
 import { raceAbort } from '../../ports/async.ts'
@@ -26,7 +26,7 @@ const LEFT_CHANGES_TIMEOUT_MS: Millis = seconds(3)
 
 /** Replaces an advised `kdr recover`, which kdr would refuse, by `kdr show` with the same arguments. */
 const toManualAdvice = <T extends DiagnosisAdvice>(advice: T): T => {
-  if (advice.recovery === null) return advice
+  if (advice.recovery === null || needsOnlyKafka(advice.recovery)) return advice
   const show = formatKdrCommand(['show', ...listRecoveryArguments({ ...advice.recovery, ifNeeded: false })])
   return {
     ...advice,

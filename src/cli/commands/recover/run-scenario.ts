@@ -4,6 +4,7 @@ import { pick } from '../../../collections.ts'
 import type { ExitName } from '../../../errors.ts'
 import { canStartOnKeptDisks } from '../../../judgement/diagnosis/missing-sets.ts'
 import { advise, kdrNext } from '../../../model/advice.ts'
+import { needsOnlyKafka } from '../../../model/recovery.ts'
 import { type OperationPorts, onOpenWorld } from '../../../operations/ports.ts'
 import { type RecoverRequest, recover } from '../../../operations/recover/recover.ts'
 import type { RecoveryChoices } from '../../../operations/requests.ts'
@@ -47,8 +48,9 @@ export const recoverOrExplain = async (
   const { scenario, choices, dryRun } = request
   const world = await ports.openWorld(dryRun ? 'read' : 'write', scenario.rebuilds)
   try {
-    if (world.settings.platform.kind === 'none' && scenario.subject === undefined) {
-      const named = typed.broker ?? choices.broker
+    const named = typed.broker ?? choices.broker
+    const needsPlatform = scenario.subject === undefined && !needsOnlyKafka({ scenario: scenario.id, broker: named })
+    if (world.settings.platform.kind === 'none' && needsPlatform) {
       const broker = named === undefined ? [] : ['--broker', named]
       // Without a survey, kdr does not know the kind of the quorum. `quorum` names the recovery of both kinds.
       const name = scenario.aliases?.includes('quorum') ? 'quorum' : scenario.id

@@ -8,6 +8,7 @@ import { openSimulatedWorld } from '../../../../src/cli/wiring/labs.ts'
 import { openNoPlatform, withKafkaNodeList } from '../../../../src/cli/wiring/no-platform.ts'
 import { EXAMPLE_CONFIG } from '../../../../src/config/templates.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
+import { nameRecovery } from '../../../../src/model/recovery.ts'
 import { STANDARD_ASPECTS } from '../../../../src/model/survey.ts'
 import { withManualRecovery } from '../../../../src/operations/diagnose/advise.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
@@ -109,5 +110,9 @@ describe('a cluster without a platform such as Kubernetes or Docker', () => {
     })
     expect(told.because).toContain('does not answer')
     expect(JSON.stringify(told)).not.toContain('kdr recover')
+
+    // The repair of a slow broker uses only Kafka's API.
+    const repair = nameRecovery({ scenario: 'partitions', broker: 2, ifNeeded: true })
+    expect(withManualRecovery({ ...told, ...repair, instead: null })).toMatchObject({ ...repair, instead: null })
   })
 })

@@ -20,6 +20,8 @@ export interface TopicDeletions {
   readonly topics: readonly DeletedTopic[]
   /** The deleted topics that count as a loss. */
   readonly lost: readonly DeletedTopic[]
+  /** The consumer groups with members. */
+  readonly running?: readonly RunningGroup[]
   /** Why kdr cannot tell whether there are deleted topics, or whether they are a loss. */
   readonly unread?: string
 }
@@ -93,12 +95,16 @@ const adviseOnLostTopics = (lost: readonly DeletedTopic[]): Message =>
     the groups. If the deletion was intended: ${kdr('assess', '--accept-reset')}`
 
 /** Adds the deleted topics to a diagnosis. The lost ones are already in its line `Lost:`. */
-export const addDeletedTopics = (diagnosis: Diagnosis, { topics, lost }: TopicDeletions): Diagnosis => {
+export const addDeletedTopics = (diagnosis: Diagnosis, { topics, lost, running = [] }: TopicDeletions): Diagnosis => {
   if (topics.length === 0) return diagnosis
   const wanted = selectRecoverable(topics)
   const isAdvised = lost.length > 0 && diagnosis.recovery === null && diagnosis.instead === null
   const others = wanted.filter((topic) => !isAdvised || !lost.includes(topic))
-  const recovery = others.length > 0 && `${describeDeletedTopics(others)}. If that was not intended:`
+  const readers = running.flatMap(({ group, topics: read }) =>
+    others.some(({ name }) => read?.includes(name)) ? group : [],
+  )
+  const subscribed = readers.length === 0 ? '' : `; still subscribed: running group ${joinTruncated(readers)}`
+  const recovery = others.length > 0 && `${describeDeletedTopics(others)}${subscribed}. If that was not intended:`
   const text = compact([describeLeftOutTopics(topics), recovery]).join('; ')
   return {
     ...diagnosis,
@@ -111,6 +117,7 @@ export const addDeletedTopics = (diagnosis: Diagnosis, { topics, lost }: TopicDe
         isLost: lost.some((topic) => topic.name === name),
       })),
       text: text === '' ? null : text,
+      hasReaders: readers.length > 0,
       command: others.length === 0 ? null : formatTopicRecovery(others),
     },
   }

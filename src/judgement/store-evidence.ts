@@ -308,10 +308,12 @@ export const addLostRecordsLine = (diagnosis: Diagnosis, { topics }: StoreEviden
   if (!topics.known) return diagnosis
   const lostRecords = describeOpenLosses(topics.value)
   const withLoss = lostRecords === null ? diagnosis : { ...diagnosis, lostRecords }
-  const { smallLoss, deletions: { topics: gone, lost } = NO_DELETIONS } = topics.value
+  const { smallLoss, deletions = NO_DELETIONS } = topics.value
   // A rollback also removes topics. The advice on that loss covers them.
-  const deleted = gone.filter((topic) => lost.includes(topic) || !smallLoss?.suspected.includes(topic.name))
-  return addDeletedTopics(withLoss, { topics: deleted, lost })
+  const deleted = deletions.topics.filter(
+    (topic) => deletions.lost.includes(topic) || !smallLoss?.suspected.includes(topic.name),
+  )
+  return addDeletedTopics(withLoss, { ...deletions, topics: deleted })
 }
 
 /** Grades the evidence for `kdr verify`. */

@@ -582,6 +582,8 @@ export interface Diagnosis extends DiagnosisAdvice {
     /** Describes the topics that the advice does not cover, and brings them back. */
     readonly text: string | null
     readonly command: Message | null
+    /** Whether a running group subscribes to one of the topics of `command`. */
+    readonly hasReaders: boolean
   }
   /** What the comparison with the backup store has left out, if it has found nothing missing. */
   readonly storeOmission?: string

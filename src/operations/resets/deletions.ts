@@ -54,7 +54,7 @@ const readOffsetsBeyondEnd = async (
 const findLostTopics = async (world: World, topics: readonly DeletedTopic[], timeout: Millis, until: AbortSignal) => {
   const { clock, backup } = world.ports
   const wanted = selectRecoverable(topics)
-  if (wanted.length === 0) return []
+  if (wanted.length === 0) return { lost: [] }
   const signal = clock.deadline(timeout + OUTSIDE_LOG_WINDOW_MS, until)
   const isIgnored = createIgnoredGroupTest(world)
   const groups = (await backup.runningGroups(signal)).filter(({ group }) => !isIgnored(group))
@@ -65,12 +65,14 @@ const findLostTopics = async (world: World, topics: readonly DeletedTopic[], tim
   const first = await readOffsetsBeyondEnd(world, groups, wanted, signal)
   const old = new Set(wanted.flatMap(({ name, before }) => (clock.now() - before > RARE_COMMIT_WINDOW_MS ? name : [])))
   const proven = first.filter(({ topic }) => old.has(topic))
-  if (selectLost(first).length === selectLost(proven).length || !mayWaitForGroups(world)) return selectLost(proven)
+  if (selectLost(first).length === selectLost(proven).length || !mayWaitForGroups(world))
+    return { running: groups, lost: selectLost(proven) }
 
   await clock.sleep(OUTSIDE_LOG_WINDOW_MS, signal)
   const toKey = (position: CommittedPosition) => `${formatPartition(position)} ${position.committed} ${position.group}`
   const seen = new Set(first.map(toKey))
-  return selectLost((await readOffsetsBeyondEnd(world, groups, wanted, signal)).filter((at) => seen.has(toKey(at))))
+  const stalled = (await readOffsetsBeyondEnd(world, groups, wanted, signal)).filter((at) => seen.has(toKey(at)))
+  return { running: groups, lost: selectLost(stalled) }
 }
 
 type DeletionContext = Pick<ResetContext, 'world' | 'store' | 'listing' | 'present' | 'table' | 'interrupt'>
@@ -104,7 +106,7 @@ export const findRecentDeletions = async (
       topics: all.filter(({ name, isSettled }) => !isSettled && table.topic(name)?.isLoading !== true),
       lost: [],
     }
-    return { ...found, lost: await findLostTopics(world, found.topics, timeout, interrupt) }
+    return { ...found, ...(await findLostTopics(world, found.topics, timeout, interrupt)) }
   }
   return read().catch(unlessAborted(interrupt, (error) => ({ ...found, unread: errorMessage(error) })))
 }

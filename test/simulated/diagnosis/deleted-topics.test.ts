@@ -124,6 +124,16 @@ describe('a deleted topic that no consumer misses', () => {
   })
 })
 
+it('names the running group that subscribes to a deleted topic, and no other', async () => {
+  const { run, drop, consume } = await stage()
+  await consume('crm', 'people', 1n)
+  await consume('billing', 'payments', 1n)
+  await drop('people')
+  expect((await run(0, 'diagnose --check')).text).toMatch(
+    /Deleted: people was deleted .*; still subscribed: running group crm\. If .*Next: see Deleted /,
+  )
+})
+
 describe('deleted topics are a loss', () => {
   it('if a group with members stays beyond the end of the new log, until the operator accepts it', async () => {
     const { run, drop, recreate, consume, backUp } = await stage(['audit', 'visits'])

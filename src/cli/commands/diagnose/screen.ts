@@ -251,9 +251,11 @@ const formatDeletedTopics = ({ diagnosis: { deletions } }: DiagnosisView, width:
 const describeNextForClients = ({ diagnosis, clients, survey, isVerified }: DiagnosisView): Message => {
   if (diagnosis.instead !== null) return advise`do the above, then run ${kdr('diagnose')}`
   if (diagnosis.storedData === 'unread') return adviseOnUnreadStore()
-  const isRemarkable = clients.findings.length + clients.noticed.length > 0
-  const label = clients.findings.every(isNotice) ? 'Noticed' : 'Clients'
-  const state = isRemarkable ? `see ${label} above` : 'nothing to repair'
+  const labels = compact([
+    diagnosis.deletions?.hasReaders && 'Deleted',
+    clients.findings.length + clients.noticed.length > 0 && (clients.findings.every(isNotice) ? 'Noticed' : 'Clients'),
+  ])
+  const state = labels.length > 0 ? `see ${labels.join(' and ')} above` : 'nothing to repair'
   if (survey.writeTest === undefined && !isVerified)
     return advise`${state}. No write was tested; to test: ${kdr('recover')}`
   return advise`${state}. To check the applications: ${kdr('verify', 'application')}`

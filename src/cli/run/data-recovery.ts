@@ -179,7 +179,7 @@ const formatTopicTable = ({ topics }: TopicsReport): readonly string[] => {
     const atLeast = sumBy(unsaved, (period) => period.atLeast ?? 0)
     return compact([
       unsaved[0] && `from ${formatUtcTime(unsaved[0].from).slice(11)}`,
-      atLeast > 0 && `at least ${atLeast}`,
+      atLeast > 0 && `at least ${plural(atLeast, 'offset')}`,
     ])
   }
   const hasLoss = topics.some(({ unsaved }) => unsaved.length > 0)

@@ -35,11 +35,12 @@ const listTopicShortfalls = (recovered: RecoveredTopic): readonly Shortfall[] =>
 ]
 
 /** These records lie in the lost period, which the run judges by its length. So they do not make it incomplete. */
-const listCountedLosses = ({ topic, unsaved }: RecoveredTopic): readonly Shortfall[] =>
+const listCountedLosses = ({ topic, unsaved, transactional }: RecoveredTopic): readonly Shortfall[] =>
   unsaved.flatMap((period) =>
     period.atLeast
       ? shortfall('records-lost', `${topic} has lost the ${describeUnsavedPeriod(period)}`, {
-          records: period.atLeast,
+          // Markers and aborted records have offsets too, so their count is no lower limit for the records.
+          records: transactional ? null : period.atLeast,
           accepted: true,
         })
       : [],

@@ -24,7 +24,7 @@ type OwnErrorCode =
   | 'kraft-preview' | 'kubeconfig-unreadable' | 'kubernetes-error' | 'kubernetes-unreachable' | 'lab-busy'
   | 'lab-exists' | 'lab-incomplete' | 'lab-not-filled' | 'lab-not-found' | 'lab-not-removed' | 'leader-silent'
   | 'load-over' | 'load-stopped' | 'load-stuck' | 'lock-lost' | 'lock-unreadable' | 'lock-unwritable' | 'locked'
-  | 'library-missing' | 'lock-renewed-late' | 'partly-done' | 'quota-waited'
+  | 'library-missing' | 'lock-renewed-late' | 'locked-out' | 'partly-done' | 'quota-waited'
   | 'log-unreadable' | 'login-failed' | 'malformed-answer' | 'maven-missing' | 'member-changed' | 'member-not-running'
   | 'member-unknown' | 'metadata-record-unknown' | 'needs-tls' | 'no-bookmarks' | 'no-bootstrap' | 'no-broker-answered'
   | 'namespace-deleted'

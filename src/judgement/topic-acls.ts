@@ -2,7 +2,8 @@
 // whose permissions may have changed since the backup, and must give none of them more access. All functions are pure.
 
 import type { TopicRestorePlan } from '../backup/restore/plan.ts'
-import { type AclLookup, indexAcls } from '../model/acls.ts'
+import { isSharedPrincipal } from '../model/acl-advice.ts'
+import { type AclLookup, ANY_USER, indexAcls } from '../model/acls.ts'
 import { type AclBinding, toAclKey } from '../model/contents.ts'
 
 interface AclFacts {
@@ -15,6 +16,8 @@ interface AclFacts {
   readonly mayAllowEveryone: boolean
   /** Whether a missing ALLOW ACL may have been removed on purpose. */
   readonly mayBeRevoked: boolean
+  /** kdr's own principal, or null if it is not known. */
+  readonly login: string | null
 }
 
 interface TopicAcls {
@@ -35,37 +38,56 @@ const narrowAcl = (acl: AclBinding, topic: string): AclBinding => ({
   patternType: 'LITERAL',
 })
 
+/** Any ACL closes a topic. Without a login of its own, kdr takes one for a principal that cannot log in. */
+const buildClosingAcl = (topic: string, login: string | null): AclBinding => ({
+  resourceType: 'TOPIC',
+  resourceName: topic,
+  patternType: 'LITERAL',
+  host: '*',
+  operation: 'ALL',
+  ...(login === null || isSharedPrincipal(login)
+    ? { principal: 'KdrClosed:nobody', permission: 'DENY' }
+    : { principal: login, permission: 'ALLOW' }),
+})
+
 const chooseAclsOfTopic = (
   { topic, target }: Pick<TopicRestorePlan, 'topic' | 'target'>,
   lookUp: Readonly<Record<'backedUp' | 'live', AclLookup>>,
-  { living, mayAllowEveryone, mayBeRevoked }: AclFacts,
+  { living, mayAllowEveryone, mayBeRevoked, login }: AclFacts,
 ): TopicAcls => {
   const backedUp = target !== topic && living.has(topic) ? [] : lookUp.backedUp('TOPIC', topic)
   const [original, present] = [lookUp.live('TOPIC', topic), lookUp.live('TOPIC', target)]
   const isOpen = mayAllowEveryone && present.length === 0
+  const toKey = (acl: AclBinding) => toAclKey(narrowAcl(acl, target))
+  const namesTarget = (acl: AclBinding) => toAclKey(acl) === toKey(acl)
 
-  // The original's present ALLOW ACLs count before those of the backup, which may have been revoked since.
-  const allowed = isOpen ? (original.length > 0 ? original : backedUp).filter((acl) => !isDeny(acl)) : []
-  const covered = new Set(present.map((acl) => toAclKey(narrowAcl(acl, target))))
-  const needed = [...[...original, ...backedUp].filter(isDeny), ...allowed]
-    .map((acl) => narrowAcl(acl, target))
-    .filter((acl) => !covered.has(toAclKey(acl)))
+  const [covered, kept] = [new Set(present.map(toKey)), new Set(original.map(toAclKey))]
+  const lost = backedUp.filter((acl) => !kept.has(toAclKey(acl)))
+  const denied = [...original, ...backedUp].filter((acl) => isDeny(acl) && !covered.has(toKey(acl)))
+  const mayAllow = target === topic && !mayBeRevoked
+  const comesBack = (acl: AclBinding) => (isDeny(acl) ? namesTarget(acl) : mayAllow && (isOpen || namesTarget(acl)))
 
-  // The ACLs that name exactly this topic, and that the cluster has lost. A copy has none in the backup.
-  const presentKeys = new Set(present.map(toAclKey))
-  const lost = backedUp.filter(
-    (acl) => acl.patternType === 'LITERAL' && acl.resourceName === target && !presentKeys.has(toAclKey(acl)),
-  )
-  const isWithheld = (acl: AclBinding) => mayBeRevoked && !isOpen && !isDeny(acl)
-  const create = new Map([...needed, ...lost.filter((acl) => !isWithheld(acl))].map((acl) => [toAclKey(acl), acl]))
-  return { target, create: [...create.values()], withheld: lost.filter(isWithheld), closes: isOpen && create.size > 0 }
+  // A topic that is still in use, and open, stays open.
+  const closes =
+    isOpen && (original.length + denied.length > 0 || (backedUp.length > 0 && (mayAllow || !living.has(topic))))
+  const create = [
+    ...denied,
+    ...lost.filter(comesBack),
+    ...(closes && !mayAllow ? [buildClosingAcl(target, login)] : []),
+  ]
+  return {
+    target,
+    create: [...new Map(create.map((acl) => [toKey(acl), narrowAcl(acl, target)])).values()],
+    withheld: lost.filter((acl) => !isDeny(acl) && !comesBack(acl)),
+    closes,
+  }
 }
 
 /**
  * Returns the ACLs for each topic:
  * - It gets every DENY that applies to the original, now or in the backup.
- * - If it would otherwise be open to all, it also gets the original's ALLOW ACLs.
- * - Under its old name, it gets its lost ALLOW ACLs back unless they may have been revoked.
+ * - It gets no ALLOW for a client. If it would be open to all although the original is not, kdr closes it.
+ * - Only under its old name, and only if they cannot have been revoked, it gets its lost ALLOW ACLs back.
  */
 export const chooseTopicAcls = (
   topics: readonly Pick<TopicRestorePlan, 'topic' | 'target'>[],
@@ -74,3 +96,28 @@ export const chooseTopicAcls = (
   const lookUp = { backedUp: indexAcls(facts.backedUp), live: indexAcls(facts.live) }
   return topics.map((topic) => chooseAclsOfTopic(topic, lookUp, facts))
 }
+
+export const isAboutReading = ({ operation }: AclBinding): boolean => operation === 'READ' || operation === 'ALL'
+
+/** Whether one of the ACLs allows, or denies, reading to every client for which `acl` is meant. */
+const coversReaders = (acls: readonly AclBinding[], permission: 'ALLOW' | 'DENY', acl: AclBinding): boolean =>
+  acls.some(
+    (each) =>
+      each.permission === permission &&
+      isAboutReading(each) &&
+      [ANY_USER, acl.principal].includes(each.principal) &&
+      ['*', acl.host].includes(each.host),
+  )
+
+/**
+ * Lists the ALLOW ACLs with which a client could read a copy, although these ACLs of the original do not let it in. The
+ * original's DENY ACLs do not matter, because the copy has them too.
+ */
+export const listWiderAcls = (copy: readonly AclBinding[], original: readonly AclBinding[]): readonly AclBinding[] =>
+  copy.filter(
+    (acl) =>
+      !isDeny(acl) &&
+      isAboutReading(acl) &&
+      !coversReaders(copy, 'DENY', acl) &&
+      !coversReaders(original, 'ALLOW', acl),
+  )

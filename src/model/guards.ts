@@ -78,6 +78,11 @@ export const GUARDS = {
     refuses: 'deleting or loading a topic that a running consumer or producer uses',
     force: 'yes',
   },
+  'wider-copy': {
+    name: 'wider-copy',
+    refuses: 'a copy that a client could read which may not read the original',
+    force: 'yes',
+  },
   PRODUCERS: {
     name: 'running-producers',
     refuses: 'deleting a topic of an abandoned restore while it gets records, or after its DENY ACLs were removed',

@@ -92,7 +92,7 @@ export const describeRunningClients = (running: readonly RunningClient[]): strin
   joinTruncatedBy(running, ({ description }) => description, 10)
 
 /** The operator may overrule this guard with `--force`, without accepting a loss. */
-const FORCE_AS_CHANGE: GuardRefusal['force'] = { as: 'change', partitions: [] }
+export const FORCE_AS_CHANGE: GuardRefusal['force'] = { as: 'change', partitions: [] }
 
 const adviseStop = (running: readonly RunningClient[]): string => {
   const groups = running.flatMap(({ group }) => group ?? [])

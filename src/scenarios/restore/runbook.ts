@@ -20,6 +20,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import type { RecoveryStoreOpener } from '../../steps/data/context.ts'
 import { reportRegistryState } from '../../steps/registry/report-state.ts'
 import { saveRegistryMemory } from '../../steps/registry/save-memory.ts'
+import { refuseWiderCopy, tryAclsOnKdr } from '../../steps/restore/check-acls.ts'
 import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
 import { createRestoreComparison } from '../../steps/restore/comparison.ts'
@@ -150,7 +151,10 @@ const wireRestore = (
   const clients = findRunningClients(restore)
   // The tasks that get `guarded` refuse while clients use the topics. Before the first of them acts, kdr stops any load
   // that an earlier run has left running.
-  const protection = { guards: [refuseRunningClients(restore, clients)], precaution: stopEarlierLoadsFirst(sharing) }
+  const protection = {
+    guards: [refuseRunningClients(restore, clients), refuseWiderCopy(restore)],
+    precaution: stopEarlierLoadsFirst(sharing),
+  }
   const guarded = { ...restore, protection }
   const order = decideRestoreOrder(restore, null)
   const stages = planStages(guarded, { order, clients })
@@ -173,6 +177,7 @@ const wireRestore = (
       offerDeletedTopics(restore.plan.step, options, openStore),
       acls?.step,
       checkRestorePermissions(restore),
+      acls && tryAclsOnKdr(restore, acls),
       schemaIds.note,
     ]),
     findClients: [...(options.ignoresSchemas ? [] : [memory.step]), clients.step],

@@ -25,6 +25,7 @@ import {
 import { listReplaceObstacles, type ReplaceResult, type SaveResult } from '../../steps/data/replace-topic.ts'
 import { reportTopicRecovery } from '../../steps/data/report-topics.ts'
 import { findTakenTopics, stopForWrittenTopics } from '../../steps/data/unfinished-topics.ts'
+import { tryAclsOnKdr } from '../../steps/restore/check-acls.ts'
 import { watchClientWrites } from '../../steps/restore/client-writes.ts'
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
 import { createRestoreComparison } from '../../steps/restore/comparison.ts'
@@ -185,6 +186,7 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
         recovery.taken.step,
         restore.acls.step,
         checkRestorePermissions(restore),
+        tryAclsOnKdr(restore, restore.acls),
         schemaIds.note,
       ],
       findClients: clients.step,

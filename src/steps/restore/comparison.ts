@@ -32,7 +32,7 @@ import {
 } from './differences.ts'
 import { listPastRestores } from './earlier-restores.ts'
 import { readExpectedMetadata } from './expected.ts'
-import { listMendingFollowUps, listUserItems, mendFromBackup } from './mend-missing.ts'
+import { listGrantFollowUps, listMendingFollowUps, listUserItems, mendFromBackup } from './mend-missing.ts'
 import { listOmittedSettings } from './omitted-settings.ts'
 import { listPlannedTopics } from './plan-views.ts'
 
@@ -114,10 +114,10 @@ const toResult = (
       missing: kind,
     }
   })
-  const granting = listMendingFollowUps(withheld, mend).map((each) => ({
-    ...each,
-    text: `unless the access was revoked on purpose, ${each.text}`,
-  }))
+  const granting = listGrantFollowUps(
+    platform.commands,
+    selectMissing(withheld, 'acl').map(({ acl }) => acl),
+  )
   return {
     shortfalls: [
       ...groupByKind(missing).map(([, same]) =>

@@ -87,6 +87,13 @@ export interface AclPlan {
   readonly closed: readonly string[]
   /** The note to show if kdr could not read the cluster's ACLs, or null. */
   readonly unread: string | null
+  /** What the guard of a copy needs. It is null for other restores, and for a run that kdr 0.11.0 has begun. */
+  readonly copy: {
+    readonly login: string | null
+    /** The originals that no longer exist, and the ACLs of the backup for reading them. */
+    readonly gone: readonly string[]
+    readonly backedUp: readonly string[]
+  } | null
 }
 
 /** Everything that a step of a restore needs to know. Each stage has its own context, with its part of the plan. */

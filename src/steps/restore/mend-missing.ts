@@ -1,6 +1,6 @@
 // Gives the commands that mend what a closing comparison has found missing.
 import { formatRestoreOfTopics, type NotRestoredItem, type RestoreOptions } from '../../backup/restore/options.ts'
-import { buildKafkaAclsArgs } from '../../backup/restore/permissions.ts'
+import { buildKafkaAclsArgs, describeAclGrant, groupIntoAclGrants } from '../../backup/restore/permissions.ts'
 import { compact, unique } from '../../collections.ts'
 import { kdr, type Message, spellCommands } from '../../model/advice.ts'
 import type { AclBinding } from '../../model/contents.ts'
@@ -14,12 +14,25 @@ import type { PlatformCommands } from '../../ports/platform.ts'
 export const formatAddPartitions = (commands: PlatformCommands, topic: string, partitions: number): string =>
   commands.kafka('kafka-topics', ['--alter', '--topic', topic, '--partitions', `${partitions}`])
 
-/** Returns the command that creates an ALLOW ACL of one topic. */
-const formatAllowAcl = (commands: PlatformCommands, { principal, host, operation, resourceName }: AclBinding): string =>
-  commands.kafka('kafka-acls', [
-    ...buildKafkaAclsArgs({ resource: 'TOPIC', names: [resourceName], operations: [operation] }, principal),
-    ...(host === '*' ? [] : ['--allow-host', host]),
-  ])
+/** Returns the commands that create these ALLOW ACLs of topics. One command takes all that differ only in name. */
+export const listGrantFollowUps = (
+  commands: PlatformCommands,
+  acls: readonly AclBinding[],
+): readonly FollowUp<Message>[] =>
+  [...Map.groupBy(acls, ({ principal, host, patternType }) => `${principal} ${host} ${patternType}`).values()].flatMap(
+    (same) => {
+      const { principal, host, patternType } = same[0] as AclBinding
+      const needs = same.map(({ resourceName: name, operation }) => ({ resource: 'TOPIC' as const, name, operation }))
+      return groupIntoAclGrants(needs).map((grant) => ({
+        text: `unless the access was revoked on purpose, give ${principal} ${describeAclGrant(grant)}${patternType === 'PREFIXED' ? ', as a prefix' : ''}`,
+        command: commands.kafka('kafka-acls', [
+          ...buildKafkaAclsArgs({ ...grant, ...(patternType === 'PREFIXED' && { isPrefixed: true }) }, principal),
+          ...(host === '*' ? [] : ['--allow-host', host]),
+        ]),
+        missing: 'acl',
+      }))
+    },
+  )
 
 const SECRET_PLACEHOLDER = '<secret>'
 
@@ -99,8 +112,6 @@ export const mendFromBackup = (
       return isLoaded(item.topic) ? restoreRecords(item.topic) : mendWithKafkaTool(commands, item)
     case 'acl':
     case 'quota':
-      // The topics of a recovery may come from different backups, and the latest one may have lost the ACL too.
-      if (isTopicRecovery && item.kind === 'acl') return formatAllowAcl(commands, item.acl)
       return formatRestoreOfTopics(
         options,
         'metadata',

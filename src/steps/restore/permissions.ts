@@ -27,6 +27,7 @@ import {
   type WriteStepSpec,
 } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { indexAcls } from '../../model/acls.ts'
 import { findLack } from '../../model/capabilities.ts'
 import {
   type AccessAndGroups,
@@ -42,10 +43,9 @@ import {
   toQuotaKeys,
 } from '../../model/contents.ts'
 import { isFenceMarker, omitFenceAcls, toFenceMarker } from '../../model/fence-acls.ts'
-import { isKnownAs, type Known, mapKnown, unknown } from '../../model/known.ts'
+import { isKnownAs, type Known, mapKnown } from '../../model/known.ts'
 import { findCommonSetting } from '../../model/node.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
-import type { AuthorizedOperations } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -65,6 +65,7 @@ import {
   startsBeforeBaseOffset,
   type WriteProtection,
 } from './context.ts'
+import { listPlannedTopics } from './plan-views.ts'
 import { getInitialTopicConfigs, toNewTopics } from './topics.ts'
 import { validateReplacements } from './try-replacement.ts'
 
@@ -163,6 +164,19 @@ const warnOfBorrowedAcls = ({ chosen }: RestoreContext): readonly string[] =>
     (origin) => `${origin}: an ACL that was removed since then comes back`,
   )
 
+/** A closed topic under its own name has clients, and kdr gives them none of their ALLOW ACLs. */
+const warnOfClosedTopics = ({ acls }: RestoreContext): readonly string[] => {
+  const lookUp = indexAcls(acls?.value().withheld.map(parseAclKey) ?? [])
+  const closed = acls?.value().copy
+    ? []
+    : (acls?.value().closed ?? []).filter((topic) => lookUp('TOPIC', topic).length > 0)
+  if (closed.length === 0) return []
+  return [
+    `kdr closes ${joinTruncated(closed)}, which could be open to all: ` +
+      'clients stay locked out until you have run the kafka-acls commands that kdr names at the end',
+  ]
+}
+
 export const restoreAcls = (restore: RestoreContext): Step =>
   createMissingAcls(
     async (world, signal) => {
@@ -175,10 +189,12 @@ export const restoreAcls = (restore: RestoreContext): Step =>
     {
       protection: restore.protection,
       warnings: (now, target) => [
+        ...warnOfClosedTopics(restore),
         ...warnOfBorrowedAcls(restore),
         ...(restoresData(restore) && restore.acls === undefined ? [] : listNewAcls(now, target)),
       ],
     },
+    restore.acls && 'these ACLs decide who may use the topics',
   )
 
 export const restoreAclsAfterLoad = (acls: Decision<AclPlan>): Step =>
@@ -213,6 +229,7 @@ export const listRemovedKeys = async (world: ReadWorld, access: Partial<ClientAc
 export const createMissingAcls = (
   read: DesiredStateReader<AclBinding>,
   spec: Partial<Pick<CreateMissingSpec<MissingNamesTarget>, 'id' | 'title' | 'why' | 'protection' | 'warnings'>> = {},
+  outcome = 'principals have their old permissions again',
 ): Step => {
   let removedByOperator = new Set<string>()
   return buildCreateMissingStep<MissingNamesTarget>('acls', {
@@ -234,7 +251,7 @@ export const createMissingAcls = (
     },
     preview: ({ names }, commands) => ({
       sentence: `create ${plural(names.length, 'ACL')}`,
-      outcome: 'principals have their old permissions again',
+      outcome,
       commands: [commands.kafka('kafka-acls', ['--list'])],
     }),
     act: async (world, { names }, signal) => {
@@ -456,22 +473,6 @@ const explainIrreplaceableTopic = (topic: string, why: string): StepResolution<n
   hint: `let an administrator allow it. If the rule does not apply once ${topic} is gone, back it up and delete it yourself`,
 })
 
-/** Asks what kdr may do. A copy that is open to all now will allow kdr only what the ACLs of its original do. */
-const readPermissions = async (
-  { plan, acls }: RestoreContext,
-  { backup }: ReadWorld,
-  groups: readonly string[],
-  signal: AbortSignal,
-): Promise<AuthorizedOperations> => {
-  const closed = new Set(acls?.value().closed)
-  const asked = new Map(plan.value().topics.map(({ topic, target }) => [target, closed.has(target) ? topic : target]))
-  const authorized = await backup.authorizedOperations([...asked.values()], groups, signal)
-  const topics = [...asked].map(
-    ([target, name]) => [target, authorized.topics.get(name) ?? unknown<never>('no answer', 'Metadata')] as const,
-  )
-  return { ...authorized, topics: new Map(topics) }
-}
-
 /**
  * Compares the permissions that the restore needs with those that kdr has, and checks that the cluster would create
  * every topic.
@@ -492,7 +493,7 @@ const resolvePermissions = async (
       ? selectQuotasToRestore(restore, metadata.quotas).flatMap(toQuotaKeys)
       : []
   const groups = listGroupsToRestore(restore, metadata)
-  const authorized = await readPermissions(restore, world, groups, signal)
+  const authorized = await world.backup.authorizedOperations(listPlannedTopics(restore), groups, signal)
   const refused = await validateTopicCreation(restore, world, now, signal)
 
   const needs = listRestorePermissions({

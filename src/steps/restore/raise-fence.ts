@@ -139,7 +139,7 @@ const listReadableTopics = async (world: WriteWorld, topics: readonly string[], 
 }
 
 /** Finds out which principals can be denied without stopping kdr, and which are kdr's own. */
-const probePrincipals = async (world: WriteWorld, candidates: readonly string[], signal: AbortSignal) => {
+export const probePrincipals = async (world: WriteWorld, candidates: readonly string[], signal: AbortSignal) => {
   // With no names, this deletes only probe ACLs, which a killed run may have left.
   await deleteFenceAcls(world, NO_NAMES, signal)
 

@@ -2,10 +2,10 @@
 // topics. It gathers the facts, and judgement/topic-acls.ts has the rules. A whole restore creates every ACL instead.
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
-import { compact, joinTruncatedBy } from '../../collections.ts'
+import { compact, joinTruncatedBy, unique } from '../../collections.ts'
 import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
-import { chooseTopicAcls } from '../../judgement/topic-acls.ts'
-import { ANY_USER } from '../../model/acls.ts'
+import { chooseTopicAcls, isAboutReading } from '../../judgement/topic-acls.ts'
+import { ANY_USER, indexAcls } from '../../model/acls.ts'
 import { type AclBinding, describeAcl, parseAclKey, toAclKey } from '../../model/contents.ts'
 import { listVisibleTopics } from '../../model/facts.ts'
 import { omitFenceAcls } from '../../model/fence-acls.ts'
@@ -26,7 +26,7 @@ import {
 import { listPastRestores } from './earlier-restores.ts'
 import { explainNoAcls, forecastAccess, mayAllowEveryone } from './permissions.ts'
 
-const NO_ACLS: AclPlan = { beforeLoad: [], afterLoad: [], withheld: [], closed: [], unread: null }
+const NO_ACLS: AclPlan = { beforeLoad: [], afterLoad: [], withheld: [], closed: [], unread: null, copy: null }
 
 const listLiveIds = (now: Survey): ReadonlySet<string> => new Set(compact(listVisibleTopics(now).map(({ id }) => id)))
 
@@ -79,27 +79,38 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
   const [live, liveIds] = [getAccessPart(now, 'acls'), listLiveIds(now)]
   // Without the cluster's ACLs, a copy goes by those of the backup, and the ACLs of any other topic may be lost.
   const assumed = restore.options.topicPrefix === null ? [] : metadata.acls
+  const backedUp = omitOwnAcls(metadata.acls, names)
+  const living = new Set(metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) ? [name] : [])))
+  const login = await world.backup.principal()
   const topics = chooseTopicAcls(restore.plan.value().topics, {
-    backedUp: omitOwnAcls(metadata.acls, names),
+    backedUp,
     live: omitOwnAcls(live.known ? [...live.value].map(parseAclKey) : assumed, names),
-    living: new Set(metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) ? [name] : []))),
+    living,
     mayAllowEveryone: live.known && mayAllowEveryone(now) !== false,
     mayBeRevoked: await mayBeRevoked(restore, world, now, metadata),
+    login,
   })
-  const [create, withheld] = [topics.flatMap((each) => each.create), topics.flatMap((each) => each.withheld)]
+  const [create, withheld] = [topics.flatMap((each) => each.create), unique(topics.flatMap((each) => each.withheld))]
+
+  const gone = restore.plan.value().topics.flatMap(({ topic }) => (living.has(topic) ? [] : [topic]))
+  const lookUp = indexAcls(backedUp.filter(isAboutReading))
+  const copy =
+    restore.options.topicPrefix === null
+      ? null
+      : { login, gone, backedUp: unique(gone.flatMap((topic) => lookUp('TOPIC', topic))).map(toAclKey) }
 
   // A login that may not read ACLs may not create them either, and some authorizers keep their rules outside Kafka.
   if (!live.known) {
     const why = `ACLs could not be read: ${live.why}`
     if (!now.rights.known || isUnknownBecause(live, 'timeout')) return { unknown: why }
-    if (create.length + withheld.length === 0)
-      return { target: { ...NO_ACLS, unread: `by the backup, the topics need none; ${why}` } }
-    const backedUp = `the backup has ACLs for these topics (${describeAcls([...create, ...withheld])})`
+    const own = [...create, ...withheld.filter((acl) => acl.patternType === 'LITERAL' && acl.resourceName !== '*')]
+    if (own.length === 0) return { target: { ...NO_ACLS, copy, unread: `by the backup, the topics need none; ${why}` } }
+    const needed = `the backup has ACLs for these topics (${describeAcls(own)})`
     // Kafka keeps the ACLs of a deleted topic, so its recovery needs no permission on the cluster until one is seen lost.
     if (restore.options.isTopicRecovery)
-      return { target: { ...NO_ACLS, unread: `${backedUp}: check that they still exist; ${why}` } }
+      return { target: { ...NO_ACLS, unread: `${needed}: check that they still exist; ${why}` } }
     return {
-      blocked: `${backedUp}, and ${why}`,
+      blocked: `${needed}, and ${why}`,
       hint: 'give kdr Alter on the cluster, then run the same command again',
     }
   }
@@ -112,20 +123,16 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
       hint: 'declare these ACLs for their users, then run the same command again',
     }
 
-  const closed = new Set(topics.flatMap(({ target, closes }) => (closes ? [target] : [])))
-  const { principal } = await world.backup.authorizedOperations([], [], world.clock.deadline(minutes(1)))
   const stopsLoad = (acl: AclBinding): boolean =>
-    acl.permission === 'DENY' &&
-    LOAD_OPERATIONS.includes(acl.operation) &&
-    [ANY_USER, principal].includes(acl.principal) &&
-    !closed.has(acl.resourceName)
+    acl.permission === 'DENY' && LOAD_OPERATIONS.includes(acl.operation) && [ANY_USER, login].includes(acl.principal)
   return {
     target: {
       beforeLoad: create.filter((acl) => !stopsLoad(acl)).map(toAclKey),
       afterLoad: create.filter(stopsLoad).map(toAclKey),
       withheld: withheld.map(toAclKey),
-      closed: [...closed],
+      closed: topics.flatMap(({ target, closes }) => (closes ? [target] : [])),
       unread: null,
+      copy,
     },
   }
 }
@@ -144,6 +151,7 @@ export const decideTopicAcls = (restore: RestoreContext): Decision<AclPlan> =>
     why: 'A restore must give no client access that it does not have now.',
     budget: { expected: seconds(2), deadline: minutes(10) },
     resolve: (world) => resolveAcls(restore, world),
+    migrate: (journalled) => ({ copy: null, ...journalled }),
     isRoutine: ({ withheld, unread }) => withheld.length === 0 && unread === null,
     summary: describeAclPlan,
   })

@@ -540,11 +540,11 @@ describe('the ACLs that were deleted with a topic', () => {
     )
   })
 
-  it('all come back if the topic would be open to all', async () => {
+  it('allow no client if the topic would be open to all', async () => {
     const mall = await openWithout([DENY, ALLOW], [])
     mall.simulation.state.hooks.files = { [ALLOW_EVERYONE_KEY]: 'true' }
     const { exit, why } = await mall.recoverTopic(ALL)
-    expect([exit, listKeys(mall)], why).toEqual(['ok', toKeys([DENY, ALLOW])])
+    expect([exit, listKeys(mall)], why).toEqual(['ok', toKeys([DENY, 'DENY KdrClosed:nobody ALL TOPIC orders'])])
   })
 
   it('stay when a fence with the same DENY is lifted', async () => {

@@ -7,19 +7,20 @@ import { toFenceMarker } from '../../../src/model/fence-acls.ts'
 import { unknown } from '../../../src/model/known.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { authorizeByAcls } from '../authorizer.ts'
 import { openSimulation } from '../harness.ts'
 import { backUpSimulation, composeRestore, findRestoreReport, openSourceCluster } from '../restore-setup.ts'
 import type { Simulation } from '../simulation.ts'
 
 /** Builds an ACL from `ALLOW shop READ orders`. A name such as `ord*` is a prefix. */
 const toAcl = (text: string): AclBinding => {
-  const [permission = '', user, operation = '', name = ''] = text.split(' ')
+  const [permission = '', user = '', operation = '', name = ''] = text.split(' ')
   const isPrefixed = name !== '*' && name.endsWith('*')
   return {
     resourceType: 'TOPIC',
     resourceName: isPrefixed ? name.slice(0, -1) : name,
     patternType: isPrefixed ? 'PREFIXED' : 'LITERAL',
-    principal: `User:${user}`,
+    principal: user.includes(':') ? user : `User:${user}`,
     host: '*',
     operation,
     permission,
@@ -38,22 +39,30 @@ interface Story {
   readonly now?: readonly string[]
   readonly allowsEveryone?: true
   readonly isDeleted?: true
+  /** The name under which kdr logs in, as no super user. By default, it is an anonymous super user. */
+  readonly login?: string
 }
 
-const stage = async ({ backedUp, now = backedUp, allowsEveryone, isDeleted }: Story) => {
+const stage = async ({ backedUp, now = backedUp, allowsEveryone, isDeleted, login }: Story) => {
   const [store, cluster] = [createMemoryStore(), await openSourceCluster({ rights: { acls: backedUp.map(toAcl) } })]
   const name = await backUpSimulation(cluster, store)
   setAcls(cluster, now.map(toAcl))
   if (allowsEveryone) cluster.state.hooks.files = { [ALLOW_EVERYONE_KEY]: 'true' }
   if (isDeleted) await cluster.write.restore.deleteTopics(['orders'], NO_ABORT)
+  if (login !== undefined) {
+    const may = authorizeByAcls(cluster, `User:${login}`, allowsEveryone)
+    cluster.state.security.may = (type, ...rest) => type !== 'TOPIC' || may(type, ...rest)
+    Object.assign(cluster.ports.backup, { principal: async () => `User:${login}` })
+  }
 
-  const restore = async (options: Partial<RestoreOptions>, target = cluster) => {
+  const restore = async (options: Partial<RestoreOptions>, target = cluster, force: string[] = []) => {
     const before = new Set(target.state.security.acls?.keys())
     const earlierEffects = target.world.effects.length
     const { deps, events } = composeRestore(target, store, { name, topics: ['orders'], groups: false, ...options })
-    const result = await executeRun(deps)
+    const result = await executeRun({ ...deps, force })
     return {
       ...result,
+      events: JSON.stringify(events, (_, value) => (typeof value === 'bigint' ? `${value}` : value)),
       report: findRestoreReport(events),
       added: [...(target.state.security.acls?.keys() ?? [])].filter((key) => !before.has(key)).sort(),
       changes: events.flatMap((event) => (event.type === 'step.intent' ? [event.step] : [])),
@@ -62,6 +71,8 @@ const stage = async ({ backedUp, now = backedUp, allowsEveryone, isDeleted }: St
   }
   return { cluster, restore }
 }
+
+const close = (topic: string) => `DENY KdrClosed:nobody ALL ${topic}`
 
 describe('a copy under another name', () => {
   const COPY = { topicPrefix: 'trial.' }
@@ -82,17 +93,22 @@ describe('a copy under another name', () => {
     ],
     ['no ALLOW ACL if the brokers refuse clients without one', { backedUp: ['ALLOW shop READ orders'] }, []],
     [
-      'the present ALLOW ACLs if it would be open to all',
+      'an ACL that closes it, and no ALLOW ACL, if it would be open to all',
       {
         backedUp: ['ALLOW shop READ ord*', 'ALLOW vendor READ orders'],
         now: ['ALLOW shop READ ord*'],
         allowsEveryone: true,
       },
-      ['ALLOW shop READ trial.orders'],
+      [close('trial.orders')],
+    ],
+    [
+      "an ALLOW ACL for kdr's own login if it would be open to all",
+      { backedUp: ['ALLOW shop READ orders', 'ALLOW kdr READ orders'], allowsEveryone: true, login: 'kdr' },
+      ['ALLOW kdr ALL trial.orders'],
     ],
     [
       'no ALLOW ACL if another ACL closes it already',
-      { backedUp: ['ALLOW shop READ orders', 'ALLOW ops READ trial.*'], allowsEveryone: true },
+      { backedUp: ['ALLOW shop READ orders', 'ALLOW ops WRITE trial.*'], allowsEveryone: true },
       [],
     ],
     [
@@ -143,24 +159,64 @@ describe('a copy under another name', () => {
   it.each([
     [['DENY vendor READ orders'], 'refused'],
     [['DENY vendor READ *', 'ALLOW shop READ orders'], 'ok'],
-  ])('of a topic with %s in the backup ends as %s if kdr cannot list the ACLs', async (backedUp, expected) => {
-    const { cluster, restore } = await stage({ backedUp })
-    const acls = async () => unknown<never>('the authorizer lists none', 'DescribeAcls')
-    const { exit } = await restore(COPY, {
-      ...cluster,
-      ports: { ...cluster.ports, backup: { ...cluster.ports.backup, acls } },
-    })
-    expect(exit).toBe(expected)
+  ])(
+    'of a topic with %s in the backup ends as %s, if forced, while kdr cannot list the ACLs',
+    async (backedUp, expected) => {
+      const { cluster, restore } = await stage({ backedUp })
+      const acls = async () => unknown<never>('the authorizer lists none', 'DescribeAcls')
+      const blind = { ...cluster, ports: { ...cluster.ports, backup: { ...cluster.ports.backup, acls } } }
+      expect(await restore(COPY, blind)).toMatchObject({ exit: expect.not.stringMatching(/^ok$/), effects: [] })
+      expect((await restore(COPY, blind, ['wider-copy'])).exit).toBe(expected)
+    },
+  )
+
+  it.each<[string, Story]>([
+    ['a DENY for all', { backedUp: ['ALLOW kdr ALL *', 'DENY * ALL orders'], login: 'kdr' }],
+    [
+      'a DENY of the backup',
+      { backedUp: ['DENY kdr READ orders'], now: ['ALLOW kdr ALL *'], isDeleted: true, login: 'kdr' },
+    ],
+    ['closing it', { backedUp: ['ALLOW * ALL orders'], allowsEveryone: true, login: 'ANONYMOUS' }],
+  ])('is refused before it exists if %s would lock out kdr', async (_, story) => {
+    const { restore } = await stage(story)
+    const { exit, why, added, changes } = await restore(COPY)
+    expect([exit, why, added]).toEqual(['refused', expect.stringContaining('would lock out kdr itself'), []])
+    expect(changes).not.toContain('create-topics')
   })
 
-  it("is refused at once if the original's ACLs would lock kdr out of it", async () => {
-    const { cluster, restore } = await stage({ backedUp: ['ALLOW shop ALL orders'], allowsEveryone: true })
-    cluster.state.security.may = (_, name, operation) => name !== 'orders' || operation !== 'WRITE'
+  const WIDER = 'ALLOW vendor READ trial.*'
+  it.each<[string, Story]>([
+    ['the original has other readers', { backedUp: ['ALLOW shop READ orders', WIDER] }],
+    ['the original has no ACL', { backedUp: [WIDER] }],
+    ['it may only write to the original', { backedUp: ['ALLOW vendor WRITE orders', WIDER] }],
+    ['its access was revoked', { backedUp: ['ALLOW vendor READ orders'], now: [WIDER] }],
+    [
+      'the backup of a deleted original kept it out',
+      { backedUp: ['ALLOW shop READ orders'], now: [WIDER], isDeleted: true },
+    ],
+    [
+      'its access was revoked before the original was deleted',
+      { backedUp: ['ALLOW vendor READ orders'], now: ['ALLOW shop READ orders', WIDER], isDeleted: true },
+    ],
+  ])('is refused, unless forced, if a client could read it although %s', async (_, story) => {
+    const { restore } = await stage(story)
     expect(await restore(COPY)).toMatchObject({
       exit: 'refused',
-      why: expect.stringContaining('Write on topic trial.orders'),
+      why: expect.stringContaining(describeAcl(toAcl(WIDER))),
       effects: [],
     })
+    expect((await restore(COPY, undefined, ['wider-copy'])).exit).toBe('ok')
+  })
+
+  it.each<[string, Story]>([
+    ['may read the original', { backedUp: ['ALLOW vendor ALL ord*', WIDER] }],
+    ['is one of all who may read the original', { backedUp: ['ALLOW * READ orders', WIDER] }],
+    ['may read all topics without ACLs', { backedUp: [WIDER], allowsEveryone: true }],
+    ['is denied both', { backedUp: ['DENY vendor READ orders', WIDER] }],
+    ['could read the deleted original', { backedUp: ['ALLOW vendor READ orders'], now: [WIDER], isDeleted: true }],
+    ["has kdr's login", { backedUp: ['ALLOW vendor ALL trial.*', 'ALLOW shop READ orders'], login: 'vendor' }],
+  ])('is made if the client of its prefix %s', async (_, story) => {
+    expect((await (await stage(story)).restore(COPY)).exit).toBe('ok')
   })
 })
 
@@ -178,7 +234,11 @@ describe('a restore of some topics under their own names', () => {
       why: 'the access may have been revoked since the backup',
     })
     expect(verdict?.followUps).toContainEqual(
-      expect.objectContaining({ command: expect.stringMatching(/backup restore \S+ metadata --topic orders/) }),
+      expect.objectContaining({
+        command: expect.stringMatching(
+          /kafka-acls.* --add --allow-principal User:vendor --operation Read --topic orders$/,
+        ),
+      }),
     )
     expect(await restore({ what: 'metadata' })).toMatchObject({ exit: 'ok', added: toKeys([REVOKED]) })
   })
@@ -192,9 +252,32 @@ describe('a restore of some topics under their own names', () => {
     expect(changes.filter((step) => /acls|load-data/.test(step))).toEqual(['restore-acls', 'load-data'])
   })
 
-  it('brings back the ALLOW ACLs if the topic would be open to all', async () => {
-    const { restore } = await stage({ backedUp, now: [], isDeleted: true, allowsEveryone: true })
-    expect(await restore({})).toMatchObject({ exit: 'ok', added: toKeys([REVOKED, ...DENIED]) })
+  it.each([{}, { what: 'metadata' } as const])(
+    'names each lost prefixed ALLOW ACL with its command, for %j',
+    async (options) => {
+      const users = ['a', 'b', 'c', 'd', 'e']
+      const { restore } = await stage({
+        backedUp: users.map((user) => `ALLOW ${user} READ ord*`),
+        now: [],
+        isDeleted: true,
+      })
+      const { added, verdict } = await restore(options)
+      expect(added).toEqual([])
+      expect(verdict?.followUps?.flatMap(({ command }) => command?.match(/--allow-principal.*/)?.[0] ?? [])).toEqual(
+        users.map(
+          (user) => `--allow-principal User:${user} --operation Read --topic ord --resource-pattern-type prefixed`,
+        ),
+      )
+    },
+  )
+
+  it('closes a topic that would be open to all, and says that its clients stay locked out', async () => {
+    const { restore } = await stage({ backedUp: [REVOKED], now: [], isDeleted: true, allowsEveryone: true })
+    expect(await restore({})).toMatchObject({
+      exit: 'ok',
+      added: toKeys([close('orders')]),
+      events: expect.stringContaining('clients stay locked out'),
+    })
   })
 
   it('brings back no ALLOW ACL if another ACL closes the topic', async () => {

@@ -34,6 +34,7 @@ export const BROKER_DEFAULT_KEYS: readonly string[] = [
   'log.retention.minutes',
   'log.retention.hours',
   'compression.zstd.level',
+  'max.decompressed.message.bytes',
   'log.message.downconversion.enable',
   'remote.log.storage.system.enable',
   ...Object.values(INHERITED_TOPIC_CONFIGS).map(({ brokerKey }) => brokerKey),

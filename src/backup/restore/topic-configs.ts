@@ -21,6 +21,7 @@ const PORTABLE_CONFIGS: ReadonlySet<string> = new Set([
   'flush.ms',
   'index.interval.bytes',
   'max.compaction.lag.ms',
+  'max.decompressed.message.bytes',
   'max.message.bytes',
   'message.timestamp.type',
   'message.timestamp.difference.max.ms',
@@ -79,6 +80,9 @@ const TIMESTAMP_LIMIT_KEYS = [
   'message.timestamp.after.max.ms',
 ]
 
+/** The limit for one record after decompression, for brokers and topics since Kafka 4.2.2, and its highest value. */
+const RECORD_LIMIT = { key: 'max.decompressed.message.bytes', max: 2_147_483_639 }
+
 type TopicConfigValues = Readonly<Record<string, string>>
 /** The settings of the target's brokers, or null if they are unknown. */
 export type BrokerConfigDefaults = ReadonlyMap<string, string | null> | null
@@ -105,7 +109,8 @@ const explainNoTiering = (defaults: BrokerConfigDefaults): string =>
 const isUnsupported = (defaults: BrokerConfigDefaults, key: string): boolean =>
   COMPRESSION_LEVEL_KEYS.has(key)
     ? lacksSetting(defaults, 'compression.zstd.level')
-    : TIMESTAMP_LIMIT_KEYS.includes(key) && lacksSetting(defaults, `log.${key}`)
+    : (key === RECORD_LIMIT.key && lacksSetting(defaults, key)) ||
+      (TIMESTAMP_LIMIT_KEYS.includes(key) && lacksSetting(defaults, `log.${key}`))
 
 /**
  * Returns the settings that a topic gets after the load, and those that cannot be restored. `replicas` is its
@@ -190,6 +195,7 @@ export const buildLoadModeConfigs = (
     largestBatch > HARMLESS_BATCH_BYTES ? BROKER_MAX_REQUEST_BYTES : MIN_LOAD_MESSAGE_BYTES,
   )
   const limitKeys = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key))
+  const recordLimits = compact([final[RECORD_LIMIT.key], defaults?.get(RECORD_LIMIT.key)])
   return {
     ...pick(final, ['min.insync.replicas', ...TIERING_KEYS]),
     'cleanup.policy': 'delete',
@@ -201,6 +207,9 @@ export const buildLoadModeConfigs = (
     'retention.bytes': '-1',
     'retention.ms': '-1',
     ...Object.fromEntries(limitKeys.map((key) => [key, LONG_MAX])),
+    ...(recordLimits.some((limit) => Number(limit) < RECORD_LIMIT.max) && {
+      [RECORD_LIMIT.key]: `${RECORD_LIMIT.max}`,
+    }),
   }
 }
 

@@ -61,6 +61,20 @@ describe('the configs of a restored topic', () => {
     })
   })
 
+  it('lifts the limit for a decompressed record during the load, and keeps its own value if the cluster has one', () => {
+    const key = 'max.decompressed.message.bytes'
+    const [given, lifted] = [{ [key]: '10485760' }, '2147483639']
+    const withDefault = (limit: string) => new Map([...KAFKA_4, [key, limit]])
+    expect(buildLoadModeConfigs({}, 0, withDefault('1048576'))[key]).toBe(lifted)
+    expect(buildLoadModeConfigs(given, 0, withDefault(lifted))[key]).toBe(lifted)
+    expect([withDefault(lifted), KAFKA_4].map((each) => key in buildLoadModeConfigs({}, 0, each))).toEqual([
+      false,
+      false,
+    ])
+    expect(buildFinalTopicConfigs('orders', given, 3, withDefault(lifted)).configs).toEqual(given)
+    expect(buildFinalTopicConfigs('orders', given, 3, KAFKA_4).configs).toEqual({})
+  })
+
   it("raises segment.bytes to Kafka 4's minimum", () => {
     const given = { 'segment.bytes': '65536' }
     expect(buildFinalTopicConfigs('orders', given, 3, KAFKA_4).configs).toEqual({ 'segment.bytes': '1048576' })

@@ -137,6 +137,10 @@ const describeUnreplicated = (
     const end = ends.get(toTargetPartition(plan))?.offset
     if (leader < 0) return `${formatTargetPartition(plan)} has no leader`
     const subject = `broker ${leader}, which leads ${formatTargetPartition(plan)},`
+    // Kafka may demand ClusterAction for this answer. Only a load that continues cannot do without it.
+    const isDenied = end?.known === false && end.why.includes('AUTHORIZATION_FAILED')
+    if (isDenied && (findTargetExtent(now, plan)?.end ?? plan.base + 1n) <= plan.base) continue
+    if (isDenied) return `${subject} reports its log end offset only to a login with ClusterAction on the cluster`
     if (end === undefined || !end.known)
       return `${subject} does not report its log end offset: ${end?.why ?? 'no answer'}`
     if (end.value !== findTargetExtent(now, plan)?.end)

@@ -381,6 +381,21 @@ describe('restore of a backup', () => {
     },
   )
 
+  it('begins a load although the leaders report their log end offsets only to other brokers', async () => {
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    const { deps } = composeRestore(second, store, { name })
+    const offsets: typeof deps.ports.kafka.offsets = async (of, at, until) =>
+      (await second.ports.kafka.offsets(of, at, until)).map((answer) =>
+        of.kind === 'local-end'
+          ? { ...answer, offset: { known: false, why: 'CLUSTER_AUTHORIZATION_FAILED', by: 'ListOffsets' } }
+          : answer,
+      )
+    const ports = { ...deps.ports, kafka: { ...deps.ports.kafka, offsets } }
+    expect((await executeRun({ ...deps, ports })).why).toBe('recovered and verified')
+  })
+
   it('does not wait for the followers of a partition into which it loads nothing', async () => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)

@@ -162,7 +162,7 @@ const azureSchema = strictObjectSchema({
 const encryptionSchema = strictObjectSchema({
   recipients: v.optional(
     commaListSchema(
-      patternSchema(/^age1[02-9ac-hj-np-z]{50,}$/, 'expected an age recipient, age1…'),
+      patternSchema(/^age1(?:pq1)?[02-9ac-hj-np-z]{50,}$/, 'expected an age recipient, age1…'),
       'expected a list of age1… recipients',
     ),
   ),

@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { generateHybridIdentity, generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
 import { decompressJson } from '../../../../src/backup/format/compression.ts'
 import {
@@ -13,6 +13,7 @@ import {
 } from '../../../../src/backup/format/encryption.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
+import { parseConfig } from '../../../../src/config/parse.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { SAMPLE_METADATA, writeSampleArchive } from '../../../helpers/sample-archive.ts'
@@ -112,6 +113,17 @@ describe('the metadata of an encrypted archive', () => {
 })
 
 describe('encryption keys', () => {
+  it('takes a post-quantum key, in the configuration and for an archive', async () => {
+    const key = await generateHybridIdentity()
+    const recipients = [await identityToRecipient(key)]
+    const text = JSON.stringify({ backup: { encryption: { recipients } } })
+    expect(() => parseConfig(text, 'kdr.yaml', () => {})).not.toThrow()
+    const store = createMemoryStore()
+    await writeSampleArchive({ store, sealer: await createArchiveEncrypter({ recipients, passphrase: null }) })
+    const archive = await openArchive(store, NAME, await openerOf([key]), NO_ABORT)
+    expect((await archive.metadata(NO_ABORT)).topics).toEqual(SAMPLE_METADATA.topics)
+  })
+
   it('rejects an invalid key without showing it in the error', async () => {
     const secret = await generateX25519Identity()
     for (const recipient of [secret, 'age1nonsense', 'ssh-ed25519 AAAA']) {

@@ -61,6 +61,10 @@ const DENIED_HINTS: Readonly<Record<string, string>> = {
   AllAccessDisabled: 'the bucket is closed by its provider',
 }
 
+const PROXY_HINT =
+  'add the store to NO_PROXY, or check the proxy (HTTPS_PROXY; for an http:// store, HTTP_PROXY) and its login. ' +
+  "It must allow CONNECT to the store's port, which Squid does by default only for 443"
+
 const UNTRUSTED_HINT = 'name the authority that signed its certificate in AWS_CA_BUNDLE or NODE_EXTRA_CA_CERTS'
 
 const ARCHIVED_HINT =
@@ -128,8 +132,7 @@ const classifyError = (error: unknown, { aws }: S3Location): { readonly code: Er
   if (deniedHint !== undefined) return { code: 'store-denied', hint: deniedHint }
   if (status === 301 || name === 'AuthorizationHeaderMalformed' || name === 'PermanentRedirect')
     return { code: 'store-failed', hint: 'the bucket is in another region: set AWS_REGION or the region of the store' }
-  if (status === 0 && error instanceof ProxyError)
-    return { code: 'store-unreachable', hint: 'check HTTPS_PROXY and its login, or add the store to NO_PROXY' }
+  if (status === 0 && error instanceof ProxyError) return { code: 'store-unreachable', hint: PROXY_HINT }
   if (explainTlsError(error)?.kind === 'untrusted') return { code: 'store-unreachable', hint: UNTRUSTED_HINT }
   // A network error may come with a successful status, if the response broke off after its header.
   if (status < 300 && isNetworkError(error)) return { code: 'store-unreachable', hint: UNREACHABLE_STORE_HINT }

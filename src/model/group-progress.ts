@@ -36,6 +36,8 @@ type PartitionProgress = GroupProgress['partitions'][number]
 /** The committed offset of one group in one partition. */
 export interface CommittedPosition extends PartitionProgress {
   readonly group: string
+  /** Set for a group of the streams protocol, where its offset is to be reset. */
+  readonly isStreams?: true
 }
 
 /** The side on which an offset is outside its log; null: it is inside, as far as the log's limits are known. */

@@ -17,6 +17,19 @@ export const buildPrintCommand = (input: KafkaToolInput): string =>
 export const pipeToolInput = (command: string, input: KafkaToolInput | undefined): string =>
   input === undefined ? command : `${buildPrintCommand(input)} | ${command}`
 
+/** Returns the tool and the arguments that reset a group. A topic may name partitions, as in `orders:0,2`. */
+export const buildGroupResetCall = (
+  { group, isStreams }: { readonly group: string; readonly isStreams?: true | undefined },
+  topics: readonly string[],
+  ...to: readonly string[]
+) => {
+  const [tool, flag] = isStreams ? ['kafka-streams-groups', '--input-topic'] : ['kafka-consumer-groups', '--topic']
+  return [
+    tool,
+    ['--reset-offsets', '--group', group, ...topics.flatMap((topic) => [flag, topic]), ...to, '--execute'],
+  ] as const
+}
+
 /** The options that give a tool the address of the cluster. kdr adds one if a tool needs it and has none. */
 const BOOTSTRAP_FLAGS = ['--bootstrap-server', '--bootstrap-controller']
 const BOOTSTRAP_TOOLS = [

@@ -384,7 +384,7 @@ const listCoordinatedGroups = (cluster: SimCluster, broker: number): readonly Gr
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
   return [...cluster.groups]
     .filter(([id]) => partitions[computeCoordinatorPartition(id, partitions.length)]?.leader === broker)
-    .map(([id, { state }]) => ({ id, state }))
+    .map(([id, { state, protocolType }]) => ({ id, state, ...(protocolType === 'streams' && { protocolType }) }))
 }
 
 export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortContext): KafkaReader => ({

@@ -3,6 +3,7 @@
 //
 // `kdr diagnose` first judges the servers, and then adds these findings. No recovery depends on them. Only the kinds in
 // `VERDICT_SOURCES` change the verdict.
+
 import { compact, unique } from '../../collections.ts'
 import { advise, joinAdvice, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -23,6 +24,7 @@ import {
   staysOutsideLog,
   type WatchedPosition,
 } from '../../model/group-progress.ts'
+import { buildGroupResetCall } from '../../model/kafka-tools.ts'
 import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { NO_RECOVERY } from '../../model/recovery.ts'
@@ -175,16 +177,15 @@ const adviseOffsetReset = (
 ): { readonly effect: string; readonly command: string } => {
   const side = classifyOffset(first)
   const toReset = positions.filter((each) => each.group === first.group && classifyOffset(each) === side)
-  const topics = [...Map.groupBy(toReset.slice(0, MAX_RESET_PARTITIONS), ({ topic }) => topic)].flatMap(
-    ([topic, rows]) => ['--topic', `${topic}:${sortIds(rows.map(({ partition }) => partition)).join()}`],
+  const topics = [...Map.groupBy(toReset.slice(0, MAX_RESET_PARTITIONS), ({ topic }) => topic)].map(
+    ([topic, rows]) => `${topic}:${sortIds(rows.map(({ partition }) => partition)).join()}`,
   )
   const effect =
     side === 'before-start'
       ? 'to the oldest record that is left'
       : 'to the start of the log (it then skips no record, but may read many twice)'
 
-  const args = ['--reset-offsets', '--group', first.group, ...topics, '--to-earliest', '--execute']
-  return { effect, command: commands.kafka('kafka-consumer-groups', args) }
+  return { effect, command: commands.kafka(...buildGroupResetCall(first, topics, '--to-earliest')) }
 }
 
 /** Puts the better repair first for a group that a cut has left beyond the end: it reads fewer records twice. */
@@ -322,12 +323,15 @@ const withDeletedTopics = (
  * those of groups whose members may still be `resetting` their offsets, and those of `idle` groups without members.
  */
 const splitOutsidePositions = (sample: GroupSample, { watched }: ClientView) => {
-  const outside = listPositionsOutsideLog(sample)
+  const streams = new Set(sample.groups.flatMap(({ group, isStreams }) => (isStreams ? [group] : [])))
+  const withProtocol = <T extends CommittedPosition>(each: T): T =>
+    streams.has(each.group) ? { ...each, isStreams: true } : each
+  const outside = listPositionsOutsideLog(sample).map(withProtocol)
   const running = new Set(sample.groups.filter(isGroupRunning).map(({ group }) => group))
   const idle = outside.filter(({ group }) => !running.has(group))
   if (!watched.known) return { stuck: [], resetting: outside.filter(({ group }) => running.has(group)), idle }
 
-  const ofMembers = watched.value.filter(isOutsideLog)
+  const ofMembers = watched.value.filter(isOutsideLog).map(withProtocol)
   const stuck = ofMembers.filter(staysOutsideLog)
   const [stuckGroups, watchedGroups] = [new Set(listGroupNames(stuck)), new Set(listGroupNames(ofMembers))]
   return {

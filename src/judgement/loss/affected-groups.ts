@@ -24,6 +24,8 @@ type AffectedOffset = OffsetPastLoss & Omit<OffsetEvidence, 'topicId'>
 
 export interface AffectedGroup {
   readonly group: string
+  /** Set after the recovery for a group of the streams protocol, which needs another tool. */
+  readonly isStreams?: true
   /** True if kdr has proof for at least one partition of the group. */
   readonly isCertain: boolean
   /**
@@ -93,13 +95,15 @@ export const listAffectedGroups = (
   answers: LeaderAnswers,
 ): readonly AffectedGroup[] => {
   const logsByName = new Map(logs.map((log) => [log.name, log]))
-  return groups.flatMap(({ group, offsets }) => {
+  return groups.flatMap(({ group, protocolType, offsets }) => {
     const judged = offsets.flatMap((committed) => {
       const log = logsByName.get(formatPartition(committed))
       return (log && judgeOffset(committed, log, answers)) ?? []
     })
     const isCertain = judged.some((each) => each.certain)
-    return judged.length === 0 ? [] : { group, isCertain, offsets: judged }
+    return judged.length === 0
+      ? []
+      : { group, isCertain, offsets: judged, ...(protocolType === 'streams' && { isStreams: true }) }
   })
 }
 

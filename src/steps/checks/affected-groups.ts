@@ -88,7 +88,7 @@ const listAffectedGroupFollowUps = async (
     return {
       kind: 'reset-offsets',
       text: describeAffectedGroup(each),
-      command: formatResetOffsetsCommand(commands, { group: each.group, offsets }),
+      command: formatResetOffsetsCommand(commands, { ...each, offsets }),
       groups: [each.group],
       offsets: each.offsets.map((at) => ({ ...at, topicId: ids.get(at.topic) ?? null })),
     }

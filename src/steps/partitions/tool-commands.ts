@@ -1,6 +1,7 @@
 // Formats the commands of Kafka's own tools that steps show to the operator, and Kafka's refusals for error messages.
 
 import { joinTruncatedBy } from '../../judgement/findings.ts'
+import { buildGroupResetCall } from '../../model/kafka-tools.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 
@@ -40,16 +41,17 @@ export const formatUnderReplicatedCommand = (commands: PlatformCommands): string
 export const formatResetOffsetsCommand = (
   commands: PlatformCommands,
   {
-    group,
     offsets,
-  }: { readonly group: string; readonly offsets: readonly (TopicPartition & { readonly offset: bigint })[] },
+    ...group
+  }: Parameters<typeof buildGroupResetCall>[0] & {
+    readonly offsets: readonly (TopicPartition & { readonly offset: bigint })[]
+  },
 ): string => {
   const calls = [...Map.groupBy(offsets, ({ topic, offset }) => `${topic} ${offset}`).values()].flatMap((alike) => {
     const [first] = alike
     if (first === undefined) return []
     const partitions = `${first.topic}:${alike.map(({ partition }) => partition).join(',')}`
-    const target = ['--group', group, '--topic', partitions, '--to-offset', `${first.offset}`]
-    return commands.kafka('kafka-consumer-groups', ['--reset-offsets', ...target, '--execute'])
+    return commands.kafka(...buildGroupResetCall(group, [partitions], '--to-offset', `${first.offset}`))
   })
   return calls.join(' && ')
 }

@@ -124,6 +124,15 @@ describe('diagnosis of consumer groups', () => {
     )
   })
 
+  it("resets a group of the streams protocol with that protocol's tool", async () => {
+    const simulation = await openCluster()
+    setGroup(simulation, 'billing', 10n, ['orders'])
+    Object.assign(simulation.state.groups.get('billing') ?? {}, { state: 'Empty', protocolType: 'streams' })
+    expect(await readScreen(await diagnose(simulation))).toMatch(
+      /kafka-streams-groups.* --reset-offsets --group billing --input-topic orders:0 --to-earliest --execute/,
+    )
+  })
+
   it.each([
     [10n, 'billing is at 10 of orders-0, which starts at 50'],
     [500n, 'billing is at 500 of orders-0, which ends at 100'],

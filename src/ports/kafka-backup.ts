@@ -163,6 +163,15 @@ export interface KafkaBackupReader {
    * only settings.
    */
   clientSettings(groups: readonly string[], signal: AbortSignal): Promise<Known<readonly ClientSettings[]>>
+  /**
+   * Reads which operations kdr's login may do (KIP-430). It creates no topic, not even `__consumer_offsets`. If that
+   * topic is missing, the operations on groups are unknown.
+   */
+  authorizedOperations(
+    topics: readonly string[],
+    groups: readonly string[],
+    signal: AbortSignal,
+  ): Promise<AuthorizedOperations>
   /** Lists the tokens that this principal may see. Kafka shows none to a client without a login. */
   delegationTokens(signal: AbortSignal): Promise<Known<readonly DelegationToken[]>>
   /** Reads the feature levels, which needs no permission. */
@@ -213,15 +222,6 @@ export interface KafkaRestoreReader extends KafkaBackupReader {
   principal(): Promise<string | null>
   /** The groups with members that this principal may list. Throws `groups-incomplete` if a broker does not answer. */
   runningGroups(signal: AbortSignal): Promise<readonly RunningGroup[]>
-  /**
-   * Reads which operations kdr's login may do (KIP-430). It creates no topic, not even `__consumer_offsets`. If that
-   * topic is missing, the operations on groups are unknown.
-   */
-  authorizedOperations(
-    topics: readonly string[],
-    groups: readonly string[],
-    signal: AbortSignal,
-  ): Promise<AuthorizedOperations>
   /**
    * Whether these topics could be created (CreateTopics with validation only): Kafka's error name and message for each
    * refused one.

@@ -160,6 +160,7 @@ export class FakeCluster {
 
   readonly backup = {
     countConnections: () => this.connections,
+    authorizedOperations: () => Promise.reject(new Error('this cluster has no ACLs, and so no fence')),
     topics: async (names: readonly string[] | null): Promise<TopicListing> => ({
       clusterId: this.clusterId,
       brokers: [{ id: 1, endpoint: this.endpoint, rack: null }],

@@ -1,6 +1,6 @@
 // Plans a backup before kdr reads a record: its topics and metadata, the groups, how far to read each partition, and
 // the chain to continue. Each part that kdr cannot read makes the backup incomplete, with a reason.
-import { omitUndefined } from '../../collections.ts'
+import { joinTruncated, omitUndefined } from '../../collections.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import { TRANSACTION_STATE_TOPIC } from '../../model/partitions.ts'
 import type { GroupOffsets, TopicListing } from '../../ports/kafka-backup.ts'
@@ -13,6 +13,7 @@ import {
   type BlockingTransaction,
   type InconsistentApplication,
 } from '../format/manifest.ts'
+import { LOADING_REASON } from '../format/stored-reasons.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
 import { listStoredNames } from '../small-objects.ts'
 import {
@@ -25,7 +26,7 @@ import { type BackupTypeChoice, chooseBackupType } from './choose-parent.ts'
 import { captureClusterMetadata } from './cluster-metadata.ts'
 import { formatHangingReason, type PartitionReadPlan } from './end-offsets.ts'
 import { type BackupCut, findBackupCut, lacksTransactions } from './find-cut.ts'
-import { describeLoadingTopic, findLoadingTopics } from './loading-topics.ts'
+import { describeLoadingTopic, findLoadingTopics, listUnreadableFenced } from './loading-topics.ts'
 import type { CreateBackupOptions, CreateBackupPorts } from './options.ts'
 
 export interface BackupPlan {
@@ -85,17 +86,23 @@ const readClusterForBackup = async (options: CreateBackupOptions, ports: CreateB
     options.excludeTopics,
   )
 
+  const { fenced, ...metadata } = await captureClusterMetadata(ports, kept, incomplete, signal, excluded)
+  const denied = await listUnreadableFenced(ports, fenced, signal)
+  const hidden = [...new Set(denied).difference(new Set(cluster.topics.map(({ name }) => name)))]
+
   // Topics that kdr may not see do not matter if the operator has named each topic exactly.
   const areAllNamed = options.topics.length > 0 && options.topics.every(isLiteralTopicName)
-  if (!cluster.complete.known && !areAllNamed) incomplete.push(`kdr may not see all topics: ${cluster.complete.why}`)
-  for (const { topic, error } of cluster.missing)
-    if (isSelectedForBackup(topic, options.topics)) incomplete.push(`kdr could not describe ${topic}: ${error}`)
+  const unlisted = cluster.missing.filter(({ topic }) => isSelectedForBackup(topic, options.topics))
+  incomplete.unshift(...unlisted.map(({ topic, error }) => `kdr could not describe ${topic}: ${error}`))
+  if (!cluster.complete.known && !areAllNamed)
+    incomplete.unshift(
+      `kdr may not see all topics: ${hidden.length > 0 ? `${LOADING_REASON} ${joinTruncated(hidden)}` : cluster.complete.why}`,
+    )
 
-  const metadata = await captureClusterMetadata(ports, kept, incomplete, signal, excluded)
   const cut = await findBackupCut(ports, { cluster, kept }, incomplete, signal)
   const cutTime = formatInstant(ports.clock.now())
   const added = await findNewTopics(options, ports, { cluster, cut }, signal)
-  return { cluster, topics: kept.map(({ name }) => name), leftOut, metadata, cut, cutTime, added, incomplete }
+  return { cluster, topics: kept.map(({ name }) => name), leftOut, metadata, cut, cutTime, added, denied, incomplete }
 }
 
 const skipRecordsBefore = (plan: PartitionReadPlan, offset: bigint): PartitionReadPlan => {
@@ -109,7 +116,7 @@ export const planBackup = async (
   ports: CreateBackupPorts,
   signal: AbortSignal,
 ): Promise<BackupPlan> => {
-  const { cluster, cut, added, ...inspection } = await poll(
+  const { cluster, cut, added, denied, ...inspection } = await poll(
     ports.clock,
     () => readClusterForBackup(options, ports, signal),
     {
@@ -124,7 +131,11 @@ export const planBackup = async (
   const { startAt } = options
   const plans = startAt === undefined ? cut.plans : cut.plans.map((plan) => skipRecordsBefore(plan, startAt(plan)))
 
-  const loading = findLoadingTopics(options.readsLoadingTopics === true ? [] : inspection.metadata.topics)
+  const leftOut = new Set(inspection.leftOut.map(({ topic }) => topic))
+  const loading = new Set([
+    ...findLoadingTopics(options.readsLoadingTopics === true ? [] : inspection.metadata.topics),
+    ...denied.filter((topic) => isSelectedForBackup(topic, options.topics) && !leftOut.has(topic)),
+  ])
   const chosen = await chooseBackupType(options, ports, { clusterId, topics, plans, loading }, signal)
   for (const transaction of open) if (transaction.hanging) inspection.incomplete.push(formatHangingReason(transaction))
 

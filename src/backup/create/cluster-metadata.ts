@@ -4,8 +4,8 @@
 import { inChunks, omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
-import { omitFenceAcls } from '../../model/fence-acls.ts'
-import { type Known, unknown } from '../../model/known.ts'
+import { listFenceMarkerNames, omitFenceAcls } from '../../model/fence-acls.ts'
+import { type Known, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import type { ConfigValues } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import type { ShareGroupBackup, TopicBackup } from '../format/manifest.ts'
@@ -159,6 +159,8 @@ export const captureClusterMetadata = async (
   const describe = (topic: TopicMetadata) => toTopicBackup(topic, overrides.get(topic.name), incomplete)
   const [described, excludedTopics] = [topics.map(describe), excluded.map(describe)]
   return {
+    /** The topics that a restore has fenced. They are no part of the stored metadata. */
+    fenced: listFenceMarkerNames(valueOrSafeChoice(acls, [])).topics,
     topics: described,
     // The fence of a running restore is temporary, so its ACLs are not backed up.
     acls: omitFenceAcls(valuesOrReport('acls', acls, accessProblems)),

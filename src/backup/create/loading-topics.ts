@@ -17,6 +17,17 @@ import type { CreateBackupPorts } from './options.ts'
 export const findLoadingTopics = (topics: readonly TopicBackup[]): ReadonlySet<string> =>
   new Set(topics.flatMap(({ name, configs }) => (hasLoadMarker(new Map(Object.entries(configs ?? {}))) ? [name] : [])))
 
+/** Selects the fenced topics that this login may not read. A backup treats them like topics that are being loaded. */
+export const listUnreadableFenced = async (
+  { backup }: CreateBackupPorts,
+  fenced: readonly string[],
+  signal: AbortSignal,
+) => {
+  if (fenced.length === 0) return []
+  const { topics } = await backup.authorizedOperations(fenced, [], signal)
+  return [...topics].flatMap(([topic, may]) => (may.known && !may.value.has('READ') ? [topic] : []))
+}
+
 export const describeLoadingTopic = (topic: string): InconsistentApplication => ({
   what: `topic ${topic}`,
   why:

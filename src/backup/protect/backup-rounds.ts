@@ -49,7 +49,7 @@ export const backupPostponedError = (why: Message): KdrError => new KdrError(why
  * Returns the reasons why a backup is incomplete, except for topics that a restore is loading. The manifest's list
  * `inconsistent` reports those.
  */
-export const listReadFailures = ({ incomplete }: ArchiveManifest): readonly string[] =>
+const listReadFailures = ({ incomplete }: Pick<ArchiveManifest, 'incomplete'>): readonly string[] =>
   incomplete.filter((reason) => decodeIncomplete(reason) !== 'loading')
 
 type BackupSource = Pick<BackupContext, 'options' | 'ports'>
@@ -229,7 +229,8 @@ export class BackupRounds {
         await this.#requireClusterData(plan, wasWatched, signal)
         this.#watched = true
         const { type, chain, forcedFull } = plan.chosen
-        if (plan.incomplete.length > 0) this.#holdBackIncomplete(plan.incomplete, chain.parent?.name)
+        const reasons = listReadFailures(plan)
+        if (reasons.length > 0) this.#holdBackIncomplete(reasons, chain.parent?.name)
         // `approvePlan` runs again if the backup starts over with a new plan, so count a full backup only once.
         if (type === 'full' && status.runningFull === null) this.#beginFull(forcedFull)
         const name = buildProtectBackupName(type, ports.clock.now())

@@ -127,7 +127,7 @@ export const isClusterUnchanged = async (
 
   // This list collects what kdr cannot read. Only whether it stays empty matters.
   const readFailures = cluster.complete.known && cluster.missing.length === 0 ? [] : ['topics']
-  const metadata = await captureClusterMetadata(ports, kept, readFailures, signal, excluded)
+  const { fenced: _fenced, ...metadata } = await captureClusterMetadata(ports, kept, readFailures, signal, excluded)
   const groups = await readGroupsForBackup(ports, readFailures, signal)
   return (readFailures.length === 0) === complete && digestContents({ metadata, groups }) === before.contents
 }

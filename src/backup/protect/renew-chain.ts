@@ -13,7 +13,7 @@ import { listChain } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { listBackedUpTopics, measureTruncation } from '../resets/shrunken-logs.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
-import { type BackupRounds, backupPostponedError, listReadFailures } from './backup-rounds.ts'
+import { type BackupRounds, backupPostponedError } from './backup-rounds.ts'
 import { measureCluster } from './lost-cluster.ts'
 import { describeNewIds } from './pause.ts'
 import { hasElapsed, type ProtectSetup, type ProtectStatus } from './status.ts'
@@ -54,7 +54,7 @@ const findSetback = (full: ArchiveManifest, last: ArchiveManifest): string | nul
     measureCluster(full.cluster_id, undeleted),
     false,
   )
-  return loss ?? (last.status === 'complete' ? listReadFailures(full)[0] : null) ?? null
+  return loss ?? (last.status === 'complete' ? full.incomplete[0] : null) ?? null
 }
 
 export class ChainRenewer {

@@ -80,7 +80,7 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
   const { topics } = await source.ports.backup.topics(null, signal)
   // Read the metadata as a backup would, but without schemas. Only problems with ACLs, quotas and users go into
   // `incomplete`; the first empty list takes all other problems, which are ignored.
-  const metadata = await captureClusterMetadata(
+  const { fenced: _fenced, ...metadata } = await captureClusterMetadata(
     { ...source.ports, schemas: async () => null },
     topics,
     [],

@@ -8,10 +8,13 @@ import { buildLoadModeConfigs } from '../../../src/backup/restore/topic-configs.
 import { listThinnedSurveyFiles } from '../../../src/backup/saved-surveys.ts'
 import { listVerifications } from '../../../src/backup/verify/results.ts'
 import { sumBy } from '../../../src/collections.ts'
+import { toAclKey } from '../../../src/model/contents.ts'
+import { toFenceMarker } from '../../../src/model/fence-acls.ts'
 import { unknown } from '../../../src/model/known.ts'
 import { hours, minutes, seconds } from '../../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { parseAcl } from '../authorizer.ts'
 import { recreateTopics, startProtect } from '../protect-setup.ts'
 import { backUpSimulation, FIRST_TIMESTAMP, openSourceCluster, produceSampleRecords } from '../restore-setup.ts'
 
@@ -164,6 +167,36 @@ it('skips a topic while a restore loads it, backs up the others, and backs up th
   await restore.deleteRecords([{ topic: 'loaded', partition: 0, before: 10n }], NO_ABORT)
   await restore.alterTopics(new Map([['loaded', { 'compression.type': null }]]), NO_ABORT)
   expect([await protect.round(), protect.health(), await countStored()]).toEqual([null, 'healthy', [15, 324]])
+})
+
+it.each(['hides', 'shows'])('backs up the other topics at once if a fence denies a topic, and %s it', async (how) => {
+  const { simulation, store, write } = await open()
+  const { backup, kafka } = simulation.ports
+  const fence = parseAcl('DENY User:* ALL TOPIC people')
+  const isFenced = () => simulation.state.security.acls?.has(toAclKey(fence)) === true
+  const topics: typeof backup.topics = async (names, until) => {
+    const all = await backup.topics(names, until)
+    const visible = all.topics.filter(({ name }) => name !== 'people')
+    return isFenced() && how === 'hides' ? { ...all, topics: visible, complete: unknown('denied', 'Metadata') } : all
+  }
+  const protect = startProtect(simulation, store, {
+    ports: { backup: { ...backup, topics }, kafka, schemas: async () => null, store, clock: simulation.clock },
+  })
+  const countStored = async (topic: string) => {
+    const chain = await openBackupChain(store, (await findBackup(store, 'latest', NO_ABORT)).name, null, NO_ABORT)
+    return sumBy(listStoredPartitions(chain, [topic]), ({ records }) => records)
+  }
+  const people = await countStored('people')
+  simulation.state.security.acls = new Map([fence, toFenceMarker(fence)].map((acl) => [toAclKey(acl), acl]))
+  simulation.state.security.may = (_, name) => name !== 'people' || !isFenced()
+  for (const round of [1, 2]) {
+    await write()
+    expect(await protect.round()).toMatch(/no restorable moment for topic people/)
+    expect(await countStored('orders')).toBe(320 + 2 * round)
+  }
+  simulation.state.security.acls.clear()
+  await write()
+  expect([await protect.round(), protect.health(), await countStored('people')]).toEqual([null, 'healthy', people])
 })
 
 it('waits a minute before it writes an incomplete backup, and is unhealthy until a backup is complete again', async () => {

@@ -283,7 +283,7 @@ export const withOmissions = async (
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RestoreOptions> => {
-  const restoresPresent = options.what !== 'metadata' && options.toTime === null
+  const restoresPresent = options.what !== 'metadata' && options.toTime === null && options.fromTime === undefined
   const topics = restoresPresent ? await findOmittedTopics(opened, latest, options, signal) : { lacks: [], notes: [] }
   const [reset, lacksData] = [describeBackupAfterReset(latest), latest.afterReset?.hasRecords === true]
   const [earlierTopics, otherBackups] = [

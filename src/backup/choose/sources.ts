@@ -17,6 +17,7 @@ import type { OpenedStore } from '../recover/incarnations.ts'
 import { tryReadNotes } from '../resets/notes.ts'
 import type { RestoreOptions, RestoreSources } from '../restore/options.ts'
 import { createTopicMatcher, listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import { findWindowSources } from '../window/sources.ts'
 import { DEFECT_CODES } from './candidates.ts'
 import { listClusterHistory } from './history.ts'
 import { findRemainder } from './latest.ts'
@@ -150,11 +151,17 @@ export const withSources = async (
   signal: AbortSignal,
   current: CurrentRestore = options,
 ): Promise<RestoreOptions> => {
-  const { name, toTime } = options
+  const { name, fromTime: from } = options
+  // The end of a window is no moment of the cluster.
+  const toTime = from === undefined ? options.toTime : null
   const listing = await scanStoreFor(opened.store, { around: [name, toTime] }, signal)
   const named = listing.backups.find((one) => one.name === name)
+  const window = from !== undefined && {
+    window: await findWindowSources(opened.store, listing, { name, from }, signal),
+  }
   // An archive of the old script and a saved copy stand alone.
-  if (named === undefined || isSavedCopy(named)) return { ...options, sources: { lenders: [], chosenAt: now } }
+  if (named === undefined || isSavedCopy(named))
+    return { ...options, sources: { ...window, lenders: [], chosenAt: now } }
 
   const all = listClusterHistory(listing.backups, named.cluster_id, await tryReadNotes(opened.store, signal)).filter(
     (one) => !isSavedCopy(one),
@@ -174,6 +181,7 @@ export const withSources = async (
 
   const sources: RestoreSources = {
     ...omitUndefined({ active: around?.active.name, next: around?.next?.name, unusable: around?.unusable }),
+    ...window,
     lenders: all.filter((one) => lenders.has(one)).map((one) => one.name),
     chosenAt: now,
   }

@@ -110,11 +110,13 @@ export const encodeAtOwnOffsets = (records: readonly DecodedRecord[], maxBytes: 
   return batches.map(({ batch }) => batch)
 }
 
-/** Returns the records of `batch` that pass the test, at their own offsets. Throws `corrupt-batch`. */
-export const filterBatch = (batch: BatchView, isKept: (record: DecodedRecord) => boolean): readonly BatchView[] => {
-  const records = decodeRecords(batch).filter(isKept)
-  return encodeAtOwnOffsets(records, MAX_REWRITTEN_BATCH_BYTES).flatMap((bytes) => {
+/** Returns these records of `batch` as batches, at their own offsets. */
+export const keepBatchRecords = (batch: BatchView, records: readonly DecodedRecord[]): readonly BatchView[] =>
+  encodeAtOwnOffsets(records, MAX_REWRITTEN_BATCH_BYTES).flatMap((bytes) => {
     bytes.writeInt32BE(batch.leaderEpoch, BATCH_FIELD_OFFSET.leaderEpoch)
     return [...walkBatches(bytes)]
   })
-}
+
+/** Returns the records of `batch` that pass the test, at their own offsets. Throws `corrupt-batch`. */
+export const filterBatch = (batch: BatchView, isKept: (record: DecodedRecord) => boolean): readonly BatchView[] =>
+  keepBatchRecords(batch, decodeRecords(batch).filter(isKept))

@@ -40,7 +40,7 @@ const hashRecord = ({ timestamp, key, value }: DecodedRecord): string =>
   `${timestamp} ${crc32(key ?? '')} ${crc32(value ?? '')}`
 
 /** Returns a search for these records in segments. Each record of a segment can match only one of them. */
-const createRecordSearch = (records: readonly DecodedRecord[]) => {
+export const createRecordSearch = (records: readonly DecodedRecord[]) => {
   // Equal records are matched in their order. Each list is reversed, so that a match is removed from its end.
   const missing = new Map(Array.from(Map.groupBy(records, hashRecord), ([hash, same]) => [hash, same.toReversed()]))
   const listMissing = () => [...missing.values()].flat()
@@ -71,7 +71,7 @@ const createRecordSearch = (records: readonly DecodedRecord[]) => {
     if (found) earliest = findEarliest()
     return found
   }
-  return { searchIn, listMissing }
+  return { searchIn, listMissing, isOver: () => earliest === Infinity }
 }
 
 /**

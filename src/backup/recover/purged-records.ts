@@ -11,7 +11,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { createNextStartFinder, type PartitionBackup, type TopicBackup } from '../format/manifest.ts'
 import { decodeGap, GAP_REASONS } from '../format/stored-reasons.ts'
-import { maxOffset, minOffset } from '../offsets.ts'
+import { intersectExtents, maxOffset, minOffset, subtractExtent } from '../offsets.ts'
 import { indexArchivePartitions } from '../restore/stored-partitions.ts'
 import {
   type BrokerConfigDefaults,
@@ -67,17 +67,6 @@ export interface PurgeSummary {
   readonly missing: readonly MissingOffsets[]
 }
 
-const intersect = (ranges: readonly OffsetExtent[], { start, end }: OffsetExtent): readonly OffsetExtent[] =>
-  ranges
-    .map((range) => ({ start: maxOffset(range.start, start), end: minOffset(range.end, end) }))
-    .filter((range) => range.start < range.end)
-
-const subtract = (ranges: readonly OffsetExtent[], cut: OffsetExtent): readonly OffsetExtent[] =>
-  ranges.flatMap((range) => [
-    ...intersect([range], { start: range.start, end: cut.start }),
-    ...intersect([range], { start: cut.end, end: range.end }),
-  ])
-
 /** What one chain knows about the offsets of one partition. */
 interface Coverage {
   /** The partition is known to have had the offsets from this one on. */
@@ -112,7 +101,7 @@ const createCoverageFinder = ({ archive, chain, partitions }: StoredTopic, topic
     const wasAdded = parts[0]?.archive !== index?.get(0)?.[0]?.archive
     return {
       knownFrom: wasAdded ? 0n : start,
-      ranges: gaps.reduce(subtract, [{ start, end }]),
+      ranges: gaps.reduce(subtractExtent, [{ start, end }]),
       overlap: { start: BigInt(findNextStart(last)), end },
     }
   }
@@ -162,20 +151,20 @@ const addChain = async (
   const result: CollectedLog[] = []
   for (const log of logs) {
     const [coverage, stored] = [findCoverage(log.partition), chain.partitions[log.partition]]
-    const taken = coverage?.ranges.flatMap((range) => intersect(log.lacking, range)) ?? []
+    const taken = coverage?.ranges.flatMap((range) => intersectExtents(log.lacking, range)) ?? []
     const cuts: (readonly CombinedSegment[])[] = []
     for (const range of taken) cuts.push(await cutSegmentsToRange(rewrite, stored?.segments ?? [], range, signal))
     const added = cuts.flat()
     result.push({
       ...log,
       knownFrom: minOffset(log.knownFrom, coverage?.knownFrom ?? log.knownFrom),
-      lacking: taken.reduce(subtract, log.lacking),
+      lacking: taken.reduce(subtractExtent, log.lacking),
       segments: [...added, ...log.segments].sort((a, b) => Number(getBaseOffset(a) - getBaseOffset(b))),
       added,
       oldestEnd: added.length === 0 ? log.oldestEnd : (taken.at(-1)?.end ?? log.oldestEnd),
       largestBatch: Math.max(log.largestBatch, stored?.largestBatch ?? 0),
       mayLackTransactions:
-        log.mayLackTransactions || (coverage !== null && intersect(taken, coverage.overlap).length > 0),
+        log.mayLackTransactions || (coverage !== null && intersectExtents(taken, coverage.overlap).length > 0),
     })
   }
   return result
@@ -183,7 +172,7 @@ const addChain = async (
 
 const getBaseOffset = ({ segment }: CombinedSegment): bigint => BigInt(segment.baseOffset)
 
-const listMissing = ({ lacking, knownFrom, end }: CollectedLog) => intersect(lacking, { start: knownFrom, end })
+const listMissing = ({ lacking, knownFrom, end }: CollectedLog) => intersectExtents(lacking, { start: knownFrom, end })
 
 const listPurged = ({ segments, start }: CollectedLog) => segments.filter((each) => getBaseOffset(each) < start)
 

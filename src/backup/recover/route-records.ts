@@ -117,7 +117,7 @@ const encodeRoutedRecords = (records: readonly RoutedRecord[], codec: number): B
  */
 type SegmentRouter = (records: readonly RoutedRecord[]) => ReadonlyMap<number, readonly RoutedRecord[]>
 
-const describeSegment = (bytes: Buffer): Omit<CombinedSegment, 'read'> => {
+export const describeSegment = (bytes: Buffer): Omit<CombinedSegment, 'read'> => {
   const batches = [...walkBatches(bytes)]
   return {
     segment: {

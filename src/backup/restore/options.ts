@@ -102,10 +102,20 @@ export interface RestoreSources {
   readonly next?: string
   /** Why kdr cannot use the backups from right before `toTime`. */
   readonly unusable?: string
+  /** Set with `fromTime`. A window without this field follows the rules of kdr 0.11.0. */
+  readonly window?: WindowSources
   /** The backups of other chains that have metadata which these lack, oldest first. */
   readonly lenders: readonly string[]
   /** kdr judges by this time which records would expire, so that a resume chooses the same settings. */
   readonly chosenAt: Instant
+}
+
+/** What a window of time reads besides the chain of its backup. */
+export interface WindowSources {
+  /** The last backup of each other chain that may have records of the window. */
+  readonly chains: readonly string[]
+  /** The damaged backups that may have some too. */
+  readonly unreadable: readonly string[]
 }
 
 /** A part of the metadata that the restored backup lacks. */

@@ -1,15 +1,19 @@
-// Opens what a restore reads: the cluster as one backup has it, or as it was at `--to-time` (see src/backup/moment).
+// Opens what a restore reads: the cluster as one backup has it, as it was at `--to-time` (see src/backup/moment), or
+// a window of time.
 import { compact, unique } from '../../collections.ts'
 import { hasCode, KdrError, onKdrError } from '../../errors.ts'
 import { advise } from '../../model/advice.ts'
+import type { Instant } from '../../units.ts'
 import type { ArchiveReference } from '../format/manifest.ts'
 import { openLatestState, openStateAtMoment } from '../moment/open.ts'
 import { openReleasedMoment } from '../moment/released.ts'
 import { describeGaps, formatGapRestore, selectGaps, trimOverlaps } from '../read/chain-gaps.ts'
 import { tryKeys } from '../read/try-keys.ts'
-import { selectTopicsToRestore } from '../topic-selection.ts'
+import { createTopicMatcher, selectTopicsToRestore } from '../topic-selection.ts'
+import { buildWindowCopy } from '../window/copy.ts'
+import { openWindowChains } from '../window/sources.ts'
 import { filterArchive, keepTimeWindow } from './archive-view.ts'
-import type { RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
+import type { RestoreArchive, RestoreChain, RestoreOptions, WindowSources } from './options.ts'
 import { applyLogStarts } from './retained.ts'
 import { indexArchivePartitions, iterateSegments } from './stored-partitions.ts'
 
@@ -89,7 +93,28 @@ const openState = async (
   return { ...chain, ...state, ...(chain.gaps && !hasRecords && { gaps: [] }) }
 }
 
-/** Hides the records of these topics that lie before --from-time. */
+/** Opens a window of time (see src/backup/window). With `retainedOnly`, it has only what Kafka still had. */
+const openWindow = async (
+  open: ChainOpener,
+  options: RestoreOptions,
+  { from, ...sources }: WindowSources & { readonly from: Instant },
+  signal: AbortSignal,
+): Promise<RestoreChain> => {
+  const present = { ...options, toTime: null }
+  const named = await openState(open, present, [], signal)
+  const topics = new Set(named.archives.at(-1)?.manifest.topics.filter(createTopicMatcher(options)))
+  const retained = options.retainedOnly ? await applyLogStarts(named.archives, topics, present, signal) : null
+  const chains = await openWindowChains(
+    (name) => open(name, [], true),
+    retained ? { ...named, ...retained } : { ...named, archives: named.asStored ?? named.archives },
+    { ...(retained ? { chains: [], unreadable: [] } : sources), from },
+    signal,
+  )
+  const copy = await buildWindowCopy(named, chains, options, { from, to: options.toTime ?? Infinity }, signal)
+  return { ...copy, ...(retained?.deleted && { deleted: retained.deleted }) }
+}
+
+/** Hides the records before --from-time as kdr 0.11.0 did, so that its open runs end with the plan in their journal. */
 const applyTimeWindow = async (
   archives: Archives,
   topics: ReadonlySet<string>,
@@ -114,6 +139,8 @@ export const openRestoreChain = async (
   chosen: ArchiveReferences,
   signal: AbortSignal,
 ): Promise<RestoreChain> => {
+  const [from, window] = [options.fromTime, options.sources?.window]
+  if (from !== undefined && window !== undefined) return openWindow(open, options, { ...window, from }, signal)
   const chain = await openState(open, options, chosen, signal)
   const last = chain.archives.at(-1)
   if (last === undefined || chain.lossy !== null) return chain

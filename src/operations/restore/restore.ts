@@ -79,8 +79,10 @@ export const chooseRestoreOptions = async (
   return chosen.use(async (store) => {
     if (isCoordinator) doubtIndex(store)
     const takesLatest = toBackupName(backup) === 'latest'
+    // Any later backup may have late records of a window.
+    const toTime = choices.fromTime === undefined ? choices.toTime : null
     const latest =
-      takesLatest && isCoordinator ? await chooseLatest(store, { ...choices, identify, what }, signal) : null
+      takesLatest && isCoordinator ? await chooseLatest(store, { ...choices, toTime, identify, what }, signal) : null
     const name = takesLatest ? (latest?.backup.name ?? 'latest') : await resolveExistingBackup(store, backup, signal)
     for (const { why } of latest === null ? [] : describeBackupAfterReset(latest)) ports.note(advise`note: ${why}`)
     const damage = await describeKnownDamage(store, name, signal)

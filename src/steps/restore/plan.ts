@@ -240,7 +240,7 @@ const refuseTopicSelection = (
   if (unmatchedGlobs.length > 0)
     return {
       blocked: compact([
-        `the backup has no topic ${unmatchedGlobs.join(' or ')}${chain.moment === undefined ? '' : ' at --to-time'}`,
+        `the backup has no topic ${unmatchedGlobs.join(' or ')}${chain.moment === undefined || options.fromTime !== undefined ? '' : ' at --to-time'}`,
         metadata.excludedTopics &&
           `it leaves out the records of ${joinTruncated(metadata.excludedTopics.map(({ name }) => name))} on purpose`,
       ]).join('; '),

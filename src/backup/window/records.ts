@@ -1,0 +1,72 @@
+// Reads the records of a window of time, one segment after the other. Every record is judged by its own timestamp. One
+// that an earlier log has too, with the same timestamp, key, value and headers, was restored from there, and is left out.
+import { type BatchView, walkBatches } from '../../model/batches/batch.ts'
+import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { splitByExpandedSize } from '../read/segment-parts.ts'
+import { createRecordSearch } from '../recover/compare-records.ts'
+import { toUnchangedSegment } from '../recover/route-records.ts'
+import { readStoredSegment, type StoredSegment } from '../restore/stored-partitions.ts'
+import type { TimeWindow, WindowLog, WindowPart } from './parts.ts'
+
+/** A stored batch, and those of its records that the window has. */
+export interface WindowBatch {
+  readonly batch: BatchView
+  readonly records: readonly DecodedRecord[]
+}
+
+function* selectBatches(bytes: Buffer, { start, end }: WindowPart, { from, to }: TimeWindow): Generator<WindowBatch> {
+  const isInside = ({ offset, timestamp }: DecodedRecord) =>
+    timestamp >= from && timestamp <= to && offset >= start && offset < end
+  for (const batch of walkBatches(bytes))
+    if (batch.maxTimestamp >= from && batch.lastOffset >= start && batch.baseOffset < end)
+      yield { batch, records: decodeRecords(batch).filter(isInside) }
+}
+
+const oldestTimestamps = new WeakMap<StoredSegment, Promise<number>>()
+
+/** Returns the earliest timestamp of a segment's records, which its manifest does not know. It reads a segment once. */
+const readOldestTimestamp = (stored: StoredSegment, signal: AbortSignal): Promise<number> =>
+  oldestTimestamps.getOrInsertComputed(stored, () =>
+    withBorrowedBuffer(readStoredSegment(stored, signal), (bytes) =>
+      walkBatches(bytes)
+        .flatMap(decodeRecords)
+        .reduce((least, { timestamp }) => Math.min(least, Number(timestamp)), Infinity),
+    ),
+  )
+
+const omitRestoredRecords = async (
+  batches: readonly WindowBatch[],
+  earlier: readonly StoredSegment[],
+  signal: AbortSignal,
+): Promise<readonly WindowBatch[]> => {
+  const sought = batches.flatMap(({ records }) => records)
+  if (sought.length === 0) return []
+  const latest = sought.reduce((most, { timestamp }) => Math.max(most, Number(timestamp)), -Infinity)
+  const search = createRecordSearch(sought)
+  for (const stored of earlier) {
+    if (search.isOver()) break
+    if (stored.segment.minTimestamp <= latest || (await readOldestTimestamp(stored, signal)) <= latest)
+      await search.searchIn(toUnchangedSegment(stored), signal)
+  }
+  const fresh = new Set(search.listMissing())
+  return batches.map(({ batch, records }) => ({ batch, records: records.filter((record) => fresh.has(record)) }))
+}
+
+/** Yields the batches of a part, a few MB at a time. They are valid until the caller asks for the next ones. */
+export async function* readWindowPart(
+  part: WindowPart,
+  { earlier }: WindowLog,
+  window: TimeWindow,
+  signal: AbortSignal,
+): AsyncGenerator<Iterable<WindowBatch>> {
+  const { bytes, release } = await readStoredSegment(part, signal)
+  try {
+    for await (const piece of splitByExpandedSize(bytes)) {
+      const batches = selectBatches(piece, part, window)
+      yield earlier.length === 0 ? batches : await omitRestoredRecords([...batches], earlier, signal)
+    }
+  } finally {
+    release()
+  }
+}

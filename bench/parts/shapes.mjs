@@ -1,5 +1,5 @@
-// Backs up, verifies and restores the batches that real producers write, beside kcat. What kdr needs for a topic of a
-// few records is its start, and is subtracted.
+// Backs up, verifies, prints and restores the batches that real producers write, beside kcat. What kdr needs for a
+// topic of a few records is its start, and is subtracted.
 import { readdirSync, readFileSync, rmSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -78,13 +78,15 @@ const measureKdr = async (machine, topic, round) => {
   try {
     const backup = await machine.kdr(['backup', 'create', ...where, '--topic', topic])
     const verify = await machine.kdr(['backup', 'verify', 'latest', ...where])
+    const read = [...machine.program, 'backup', 'read', 'latest', ...where, '--topic', topic]
+    const print = await machine.run(['sh', '-c', 'exec "$@" > /dev/null', 'kdr', ...read])
     await machine.run(['sync'])
     const restore = await restoreLatest(machine, store, `${topic}-${round}-`)
     const { run, forecast } = JSON.parse(restore.out)
     const { bytes, weight } = forecast
     const seconds = readLoadSeconds(machine, run)
     console.error(`  ${topic}: ${bytes} bytes of weight ${weight}, loaded in ${seconds} s`)
-    return { backup, verify, restore, bytes, weight, seconds }
+    return { backup, verify, print, restore, bytes, weight, seconds }
   } finally {
     rmSync(store, { recursive: true, force: true })
   }
@@ -95,7 +97,7 @@ const measureThrice = async (measure) => {
   const rounds = []
   for (const round of [1, 2, 3]) rounds.push(await measure(round))
   const toMedian = (pick) => median(rounds.map(pick))
-  const commands = ['backup', 'verify', 'restore'].map((kind) => [
+  const commands = ['backup', 'verify', 'print', 'restore'].map((kind) => [
     kind,
     { cpu: toMedian((each) => each[kind].cpu), main: toMedian((each) => each[kind].main) },
   ])
@@ -145,6 +147,7 @@ const measureShape = async (machine, lab, shape, rounds) => {
     await writeShape(lab, topic, shape, SHAPE_RECORDS)
     if (shape.name === 'compacted') await waitForCompaction(machine, lab, topic)
     const read = await readRows(machine, lab, topic)
+    const json = await kcat(machine, lab, `-C -t ${topic} -e -q -J > /dev/null`)
     const write = await kcat(machine, lab, `-P -t ${topic}-copy -z ${shape.codec} -X acks=all -l "$2"`)
     const measured = await measureThrice((round) => measureKdr(machine, topic, round))
     if ((await readRows(machine, lab, `${topic}-1-${topic}`)).checksum !== read.checksum)
@@ -152,7 +155,7 @@ const measureShape = async (machine, lab, shape, rounds) => {
     const versions = []
     for (let round = 0; machine.baseline && round < rounds; round += 1)
       versions.push(await measureSideBySide(machine, lab, topic, round))
-    return { ...measured, read, write, versions }
+    return { ...measured, read, json, write, versions }
   } finally {
     await lab.remove(topic)
   }
@@ -183,6 +186,7 @@ const besideForecast = (own, { usual }) => ({
 const listFigures = ({ target, limits = {} }) => [
   { what: 'CPU of a backup ÷ kcat reading', most: target && 1, pick: besideKcat('backup', 'read') },
   { what: 'CPU of a verification ÷ kcat reading', pick: besideKcat('verify', 'read') },
+  { what: 'CPU of backup read ÷ kcat -J', pick: besideKcat('print', 'json') },
   {
     what: 'CPU of a restore ÷ kcat reading and writing',
     most: target,

@@ -103,12 +103,12 @@ export const toTerminalText = (text: string): string => applyColours(sanitiseTex
 /** Characters that JSON does not escape and a terminal obeys. */
 const JSON_CONTROL_PATTERN = /[\u007f-\u009f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g
 
-/** Calls `JSON.stringify`, and also escapes those characters. Parsers read the same value. */
+/** Escapes those characters too. Parsers read the same value. */
+const escapeJsonControls = (json: string): string =>
+  json.replace(JSON_CONTROL_PATTERN, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`)
+
 const toTerminalJson = (value: unknown, indent: number): string =>
-  (JSON.stringify(value, null, indent) ?? 'null').replace(
-    JSON_CONTROL_PATTERN,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  )
+  escapeJsonControls(JSON.stringify(value, null, indent) ?? 'null')
 
 const sourceMaps = new Map<string, SourceMap | null>()
 
@@ -177,6 +177,11 @@ export interface Terminal {
   file(...lines: readonly Message[]): void
   /** Prints a result as JSON: indented for people, or on one line for ndjson. */
   json(value: unknown): void
+  /**
+   * Prints lines of JSON with the operator's own records, which hiding a secret would falsify. Resolves when the
+   * operating system has them, and with false if the reader has closed the pipe.
+   */
+  records(json: string): Promise<boolean>
   /** Prints progress, notes or errors to standard error, a line each. */
   err(...lines: readonly Message[]): void
   /** Keeps a live line or a question below all other output, on standard error. */
@@ -261,6 +266,7 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
     },
     json: (value) =>
       screen.write(stdout, `${toTerminalJson(mapStrings(value, terminal.redact), format === 'ndjson' ? 0 : 2)}\n`),
+    records: (json) => new Promise((done) => stdout.write(escapeJsonControls(json), (error) => done(!error))),
     err: (...lines) => screen.write(stderr, joinLines(lines)),
     pin: (footer) => screen.pin(footer),
     redraw: (rows, lines) => void stdout.write(`${rows === 0 ? '' : `\u001b[${rows}A\r`}\u001b[J${joinLines(lines)}`),

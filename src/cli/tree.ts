@@ -63,6 +63,11 @@ const BACKUP: readonly CommandRow[] = [
     () => import('./commands/backup/show.ts'),
   ],
   [
+    'read <backup>',
+    'print the records of a topic as JSON, from the store and without a cluster',
+    () => import('./commands/backup/read.ts'),
+  ],
+  [
     'verify <backup>',
     'read every byte of a backup and its chain, and list what is corrupted',
     () => import('./commands/backup/verify/verify.ts'),

@@ -43,6 +43,7 @@ export const COMMAND_SELECTORS = {
   'backup seal': ON_STORE,
   'backup list': [...ON_STORE, 'store-as-of'],
   'backup show': [...ON_STORE, 'store-as-of'],
+  'backup read': [...ON_STORE, 'store-as-of'],
   'backup verify': ['cluster', 'config', 'store', 'store-as-of'],
   'backup restore': [...ON_CLUSTER, 'store-as-of'],
   'backup prune': ON_STORE,

@@ -47,6 +47,7 @@ export interface BackupHarness {
   /** Starts a lab and writes the corpus to it. */
   upWithCorpus(name: string): Promise<CorpusSnapshot>
   down(name: string): Promise<void>
+  getBootstrap(name: string): readonly string[]
   snapshot(name: string, prefix?: string): Promise<CorpusSnapshot>
   write(command: string, name: string, ...args: readonly string[]): Promise<void>
   backup(args: readonly string[], options?: Parameters<KdrSandbox['kdr']>[1]): Promise<KdrResult>
@@ -91,6 +92,7 @@ export const openBackupHarness = async (
     store,
     up,
     down,
+    getBootstrap,
     upWithCorpus: async (name) => {
       await corpus.run('produce', await up(name), kafka)
       return corpus.snapshot(getBootstrap(name))

@@ -2,7 +2,7 @@
 // by record. Groups continue where they were. A damaged backup or an unfit target is refused before anything is
 // created.
 import { execFileSync, execSync } from 'node:child_process'
-import { readdirSync, rmSync, statSync } from 'node:fs'
+import { readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
@@ -76,6 +76,31 @@ export const describeBackups = (kafka: LabVersion, extent: 'all' | 'round-trip' 
       full = created.name
       expect(full).toMatch(/^full_backup_\d{8}_\d{6}$/)
       expect(await backups.names()).toEqual([full])
+    })
+
+    it('prints the records of an encrypted backup with the fields of kcat -J', async () => {
+      const config = path.join(backups.sandbox.home, 'encrypted.yaml')
+      writeFileSync(config, 'backup: { encryption: { passphrase: { env: PASSPHRASE } } }\n')
+      const env = { KDR_CONFIG: config, PASSPHRASE: 'correct-horse' }
+      const store = ['--store', path.join(backups.sandbox.home, 'encrypted')]
+      const codecs = ['none', 'gzip', 'snappy', 'lz4', 'zstd', 'mixed'].map((codec) => `codec.${codec}`)
+      const topics = [...codecs, 'transactions', 'stamped', 'cut'].map((name) => `corpus.${name}`)
+      const chosen = topics.flatMap((topic) => ['--topic', topic])
+      expectExit(await backups.backup(['create', '--cluster', source, ...store, ...chosen], { env }), 0)
+      const parseLines = (text: string) =>
+        text
+          .trimEnd()
+          .split('\n')
+          .map((line) => ({ ...JSON.parse(line), broker: -1 }))
+          .sort((one, other) => one.partition - other.partition)
+
+      for (const topic of topics) {
+        const read = await backups.backup(['read', 'latest', ...store, '--topic', topic], { env })
+        const flags = ['-b', backups.getBootstrap(source).join(), '-C', '-t', topic, '-e', '-q', '-J']
+        expectExit(read, 0)
+        expect(parseLines(read.out), topic).toEqual(parseLines(String(execFileSync('kcat', flags, { maxBuffer: 1e8 }))))
+      }
+      expectExit(await backups.backup(['read', 'latest', ...store, '--topic', 'corpus.cut']), 22)
     })
 
     repetition('shows the backup, and verifies it file by file and record by record', async () => {

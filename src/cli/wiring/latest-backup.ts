@@ -14,13 +14,13 @@ import { buildConfigRequest, findConfiguredClusterName, hasClusterFlags } from '
 import { openLocalState, withWorld } from './world.ts'
 
 /**
- * Returns the name of the backup that `kdr backup show` or `verify` should read. These commands also work without a
+ * Returns the name of the backup that `kdr backup show`, `read` or `verify` should read. These commands also work without a
  * cluster. For `latest`, it prints notes about other backups. `passedOver` has the newer ones that are damaged.
  */
 export const resolveBackupToRead = async (
   invocation: Invocation,
   store: BackupStoreReader,
-  command: 'show' | 'verify',
+  command: 'show' | 'read' | 'verify',
 ): Promise<{ readonly name: string; readonly passedOver: readonly NotRestoredItem[] }> => {
   const [given, { signal }] = [invocation.args[0] ?? '', invocation.interruption]
   if (toBackupName(given) !== 'latest') return { name: await resolveBackupName(store, given, signal), passedOver: [] }

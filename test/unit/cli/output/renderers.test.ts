@@ -47,6 +47,7 @@ const screen = (given: Partial<Terminal> = {}): TestTerminal => {
     file: () => {},
     redraw: () => {},
     json: () => {},
+    records: async () => true,
     redact: (line) => spellCommands(line),
     registerSecrets: () => {},
     ...given,

@@ -1,7 +1,9 @@
 // Reads the records of a window of time, one segment after the other. Every record is judged by its own timestamp. One
 // that an earlier log has too, with the same timestamp, key, value and headers, was restored from there, and is left out.
+import { sumBy } from '../../collections.ts'
 import { type BatchView, walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { MIB } from '../../units.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { splitByExpandedSize } from '../read/segment-parts.ts'
 import { createRecordSearch } from '../recover/compare-records.ts'
@@ -53,6 +55,15 @@ const omitRestoredRecords = async (
   return batches.map(({ batch, records }) => ({ batch, records: records.filter((record) => fresh.has(record)) }))
 }
 
+/** Each comparison reads segments of the earlier logs, so it takes as many records as fit into this much memory. */
+const MAX_COMPARED_BYTES = 16 * MIB
+
+const estimateRecordMemory = ({ key, value, headers }: DecodedRecord): number =>
+  (key?.length ?? 0) +
+  (value?.length ?? 0) +
+  sumBy(headers, (one) => one.value?.length ?? 0) +
+  200 * (1 + headers.length)
+
 /** Yields the batches of a part, a few MB at a time. They are valid until the caller asks for the next ones. */
 export async function* readWindowPart(
   part: WindowPart,
@@ -62,10 +73,20 @@ export async function* readWindowPart(
 ): AsyncGenerator<Iterable<WindowBatch>> {
   const { bytes, release } = await readStoredSegment(part, signal)
   try {
+    let [held, size]: [WindowBatch[], number] = [[], 0]
     for await (const piece of splitByExpandedSize(bytes)) {
       const batches = selectBatches(piece, part, window)
-      yield earlier.length === 0 ? batches : await omitRestoredRecords([...batches], earlier, signal)
+      if (earlier.length === 0) yield batches
+      else
+        for (const one of batches) {
+          held.push(one)
+          size += sumBy(one.records, estimateRecordMemory)
+        }
+      if (size < MAX_COMPARED_BYTES) continue
+      yield await omitRestoredRecords(held, earlier, signal)
+      ;[held, size] = [[], 0]
     }
+    if (held.length > 0) yield await omitRestoredRecords(held, earlier, signal)
   } finally {
     release()
   }

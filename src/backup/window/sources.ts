@@ -11,6 +11,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { type BackupListing, getOriginal, omitVerifiedDamage } from '../read/links.ts'
 import { tryKeys } from '../read/try-keys.ts'
+import { tryReadNotes } from '../resets/notes.ts'
 import type { NotRestoredItem, RestoreChain, WindowSources } from '../restore/options.ts'
 
 /** Lists the backups of the named one's cluster up to it, also those from before a reset or a rebuild. */
@@ -21,7 +22,10 @@ const listBackupsUpTo = async (
   signal: AbortSignal,
 ): Promise<readonly BackupManifest[]> => {
   const former = (await findBackupAfterReset(store, listing, named, signal))?.before
-  const own = new Set(compact([former, named]).flatMap((one) => listClusterHistory(listing.backups, one.cluster_id)))
+  const notes = await tryReadNotes(store, signal)
+  const own = new Set(
+    compact([former, named]).flatMap((one) => listClusterHistory(listing.backups, one.cluster_id, notes)),
+  )
   return listing.backups.slice(0, listing.backups.indexOf(named) + 1).filter((one) => own.has(one))
 }
 

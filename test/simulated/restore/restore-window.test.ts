@@ -20,7 +20,7 @@ import type { Simulation } from '../simulation.ts'
 const TOPICS = [{ name: 'orders', partitions: 2, configs: { 'retention.ms': '-1' } }]
 
 const copyWindow = async (target: Simulation, store: MemoryStore, given: Partial<RestoreOptions>) => {
-  const options = { ...DEFAULT_RESTORE_OPTIONS, topicPrefix: 'copy.', ...given }
+  const options = { ...DEFAULT_RESTORE_OPTIONS, topicPrefix: 'copy.', retainedOnly: false, ...given }
   return executeRun(
     composeRestore(target, store, await withSources({ store, keyring: null }, options, 0, NO_ABORT)).deps,
   )

@@ -40,7 +40,7 @@ const openCopy = async (
 ) => {
   const plain = {
     ...DEFAULT_RESTORE_OPTIONS,
-    retainedOnly: undefined,
+    retainedOnly: false,
     store: '',
     topics: ['events'],
     topicPrefix: 'copy.',

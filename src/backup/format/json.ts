@@ -163,7 +163,7 @@ interface OpenJsonList {
   begun: boolean
 }
 
-const notJsonError = (): ArchiveDamageError => new ArchiveDamageError('it is not JSON')
+export const notJsonError = (): ArchiveDamageError => new ArchiveDamageError('it is not JSON')
 
 /**
  * Parses JSON that arrives in chunks. It scans only for strings, brackets and commas. The rows of the named lists go

@@ -133,6 +133,10 @@ const openedIndexes = new WeakMap<Iterable<TopicPartition>, PartitionIndex>()
 export const buildPartitionIndex = (partitions: Iterable<TopicPartition>) =>
   openedIndexes.get(partitions) ?? new PartitionIndex(partitions)
 
+/** Whether two opened manifests are known to have the same partitions at the same positions. */
+export const hasSameLayout = (one: readonly TopicPartition[], other: readonly TopicPartition[]): boolean =>
+  openedIndexes.has(one) && openedIndexes.get(one) === openedIndexes.get(other)
+
 /** Yields the partitions of these topics with their positions. It unpacks no row of an opened manifest. */
 export function* locatePartitions(partitions: readonly TopicPartition[], topics: ReadonlySet<string>) {
   const index = openedIndexes.get(partitions)

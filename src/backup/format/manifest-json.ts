@@ -8,11 +8,11 @@ import { MIB, parseInstant } from '../../units.ts'
 import { mergeRecordSchema } from './backup-manifest.ts'
 import { countSchema } from './count-schema.ts'
 import { addDamageLocation, corruptArchiveError } from './errors.ts'
-import { parseStrictJson, StreamingJsonParser } from './json.ts'
+import { notJsonError, parseStrictJson, StreamingJsonParser } from './json.ts'
 import { ARCHIVE_TOPIC_PATTERN, BACKUP_NAME_PATTERN, isArchiveEntryPath } from './layout.ts'
 import { ARCHIVE_FORMATS, type ArchiveManifest, type BackupMetadata, type GroupBackup } from './manifest.ts'
 import { ManifestTables } from './manifest-tables.ts'
-import { createArchivedOffsetRows, packOffsets } from './packed-rows.ts'
+import { createArchivedOffsetRows, createLazyArray, packOffsets } from './packed-rows.ts'
 
 const integerSchema = v.pipe(v.number(), v.safeInteger())
 /** An offset of 63 bits, as in Kafka. */
@@ -247,15 +247,37 @@ const parseWithSchema = <T>(schema: v.GenericSchema<unknown, T>, json: unknown, 
   throw corruptManifestError(where, `${at}${v.getDotPath(result.issues[0]) ?? 'it'}: ${result.issues[0].message}`)
 }
 
+/** The last valid value of each field's schema. Most values of a row repeat one that was just checked. */
+const lastValidValues = new Map<v.GenericSchema, unknown>()
+
+type RowSchema<T> = v.GenericSchema<unknown, T> & { readonly entries: Readonly<Record<string, v.GenericSchema>> }
+
+type RowFields = readonly (readonly [key: string, schema: v.GenericSchema])[]
+const rowFields = new Map<object, RowFields>()
+
+/** Gives the same answer as the strict schema of a row without optional fields, in a fraction of the time. */
+const isValidRow = (fields: RowFields, row: unknown): boolean => {
+  if (typeof row !== 'object' || row === null || Object.keys(row).length !== fields.length) return false
+  for (const [key, schema] of fields) {
+    const value = (row as Record<string, unknown>)[key]
+    if (value !== undefined && value === lastValidValues.get(schema)) continue
+    if (!v.is(schema, value)) return false
+    if (typeof value !== 'object') lastValidValues.set(schema, value)
+  }
+  return true
+}
+
 /** Checks the rows one by one. `from` is the index of the first one in its list. */
 const validateRows = <T>(
-  schema: v.GenericSchema<unknown, T>,
+  schema: RowSchema<T>,
   rows: readonly unknown[],
   where: string,
   at: string,
   from = 0,
 ): readonly T[] => {
-  for (const [index, row] of rows.entries()) parseWithSchema(schema, row, where, `${at}.${from + index}.`)
+  const fields = rowFields.getOrInsertComputed(schema, () => Object.entries(schema.entries))
+  for (const [index, row] of rows.entries())
+    if (!isValidRow(fields, row)) parseWithSchema(schema, row, where, `${at}.${from + index}.`)
   // Return the input, because keeping valibot's validated copies of all rows would double the memory.
   return rows as readonly T[]
 }
@@ -285,14 +307,37 @@ export const parseBackupMetadata = (
   return { ...rest, groups: packOffsets(checked, createArchivedOffsetRows()) }
 }
 
-// The parser below reads the text of a manifest piece by piece, validates each row, and stores it in the compact form
-// of packed-rows.ts.
+// The parser below reads the text of a manifest, a large one piece by piece. It validates each row, and stores it in
+// the compact form of packed-rows.ts.
 
 /**
  * Once its tables have this many partitions, the parser limits the growth of V8's heap, so that its garbage does not
  * pile up.
  */
 const HOLD_HEAP_PARTITIONS = 5000
+
+/** A text up to this size is parsed at once, which is much faster than row by row. */
+const MAX_WHOLE_TEXT_BYTES = MIB
+
+/** The rows of the small manifest that was parsed last. The checks that follow need not unpack them again. */
+let lastParsed: { readonly partitions: readonly unknown[]; readonly entries: readonly unknown[] } | undefined
+let parsedCount = 0
+
+const listField = (json: unknown, key: string): readonly unknown[] => {
+  const value = (json as Record<string, unknown> | null)?.[key]
+  return Array.isArray(value) ? value : []
+}
+
+/** Lists the last `length` rows of a table. `parsed` is the number of their manifest, if it was parsed at once. */
+const listNewRows = <T>(
+  table: { readonly length: number; get(index: number): T },
+  length: number,
+  key: 'partitions' | 'entries',
+  parsed: number,
+): readonly T[] => {
+  const from = table.length - length
+  return createLazyArray(length, (at) => (parsed === parsedCount ? (lastParsed?.[key][at] as T) : table.get(from + at)))
+}
 
 export class ArchiveManifestParser {
   readonly #where: string
@@ -307,6 +352,8 @@ export class ArchiveManifestParser {
    * format, and that would be the better error.
    */
   #firstError: { readonly error: unknown } | null = null
+  /** The text so far, or null once it has become too large to be parsed at once. */
+  #whole: Buffer | null = Buffer.of()
   readonly #text = new StreamingJsonParser({
     partitions: (rows) => this.#check(() => this.#addPartitions(rows)),
     'partitions.segments': (rows) => this.#check(() => this.#addSegments(rows)),
@@ -320,7 +367,9 @@ export class ArchiveManifestParser {
 
   /** Reads the next bytes. The caller may reuse their memory afterwards. Throws ArchiveDamageError. */
   push(text: Buffer): void {
-    this.#text.push(text)
+    const joined = this.#whole && Buffer.concat([this.#whole, text])
+    this.#whole = joined !== null && joined.length <= MAX_WHOLE_TEXT_BYTES ? joined : null
+    if (this.#whole === null) this.#text.push(joined ?? text)
   }
 
   /**
@@ -328,17 +377,34 @@ export class ArchiveManifestParser {
    * ArchiveDamageError.
    */
   end(): ArchiveManifest {
-    const json = this.#text.end()
+    const json = this.#whole === null ? this.#text.end() : this.#parseWhole(this.#whole)
     requireKnownFormat(json, this.#where)
     if (this.#firstError !== null) throw this.#firstError.error
     const rest = parseWithSchema(archiveManifestSchema, json, this.#where)
     const { partitions, entries } = this.#tables
-    const shared = Object.entries(rest).map(([key, value]) => [key, this.#tables.share(key, value)])
+    const parsed = this.#whole === null ? -1 : parsedCount
+    const head = { ...rest, partitions: [], entries: [] }
+    const shared = Object.entries(head).map(([key, value]) => [key, this.#tables.share(key, value)])
     return {
       ...(Object.fromEntries(shared) as typeof rest),
-      partitions: partitions.list(partitions.length - this.#partitions),
-      entries: entries.list(entries.length - this.#entries),
+      partitions: listNewRows(partitions, this.#partitions, 'partitions', parsed),
+      entries: listNewRows(entries, this.#entries, 'entries', parsed),
     }
+  }
+
+  #parseWhole(text: Buffer): unknown {
+    const json = parseStrictJson(text.toString('utf8'), notJsonError)
+    const [partitions, entries] = [listField(json, 'partitions'), listField(json, 'entries')]
+    this.#check(() => {
+      for (const row of partitions) {
+        this.#addSegments(listField(row, 'segments'))
+        this.#addPartitions([row])
+      }
+      this.#addEntries(entries)
+    })
+    lastParsed = { partitions, entries }
+    parsedCount += 1
+    return json
   }
 
   /** Runs `work` unless a row was already invalid, and keeps its error for `end`. */

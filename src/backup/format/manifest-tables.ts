@@ -10,7 +10,12 @@ export class ManifestTables {
   readonly entries = createEntryRows()
   /** The numbers of each manifest's index: see manifest-index.ts. */
   readonly index = new PackedRows<{ readonly number: number }>({ number: numberColumn })
-  readonly #lastValues = new Map<string, unknown>()
+  readonly #lastValues: Map<string, unknown>
+
+  /** Tables that are filled at the same time may have the same `lastValues`. */
+  constructor(lastValues = new Map<string, unknown>()) {
+    this.#lastValues = lastValues
+  }
 
   /** Returns the value that the manifest before had under this key if it is equal, so that both use the same memory. */
   share<T>(key: string, value: T): T {

@@ -30,6 +30,7 @@ class LazyArrayHandler<T> implements ProxyHandler<readonly T[]> {
     if (key === 'length') return this.#length
     // The iterator of an array would ask the proxy twice for each item.
     if (key === Symbol.iterator) return () => this.#iterate()
+    if (key === 'entries') return () => this.#iterateEntries()
     const index = parseArrayIndex(key)
     return this.#hasIndex(index) ? this.#at(index) : Reflect.get(target, key, self)
   }
@@ -55,6 +56,10 @@ class LazyArrayHandler<T> implements ProxyHandler<readonly T[]> {
 
   *#iterate(): Generator<T> {
     for (let index = 0; index < this.#length; index += 1) yield this.#at(index)
+  }
+
+  *#iterateEntries(): Generator<[number, T]> {
+    for (let index = 0; index < this.#length; index += 1) yield [index, this.#at(index)]
   }
 }
 
@@ -213,7 +218,7 @@ const pageFinalizer = new FinalizationRegistry<{ readonly scratch: ScratchMemory
  * object each time.
  */
 export class PackedRows<T extends object> {
-  readonly #columns: readonly (readonly [key: string, column: PackedColumn<unknown>, at: number])[]
+  readonly #columns: readonly { readonly key: string; readonly column: PackedColumn<unknown>; readonly at: number }[]
   /** The number of cells in a row. */
   readonly #width: number
   readonly #perPage: number
@@ -228,7 +233,7 @@ export class PackedRows<T extends object> {
     let width = 0
     this.#columns = Object.entries(columns as Readonly<Record<string, PackedColumn<unknown>>>).map(([key, column]) => {
       width += column.cells
-      return [key, column, width - column.cells] as const
+      return { key, column, at: width - column.cells }
     })
     this.#width = width
     this.#perPage = Math.floor(SCRATCH_PAGE_BYTES / 8 / width)
@@ -244,7 +249,7 @@ export class PackedRows<T extends object> {
   set(index: number, row: T): void {
     const page = this.#at(index)
     const first = (index % this.#perPage) * this.#width
-    for (const [key, column, at] of this.#columns) column.write(page, first + at, row[key as keyof T], index)
+    for (const { key, column, at } of this.#columns) column.write(page, first + at, row[key as keyof T], index)
     page.changed = true
     this.length = Math.max(this.length, index + 1)
   }
@@ -253,7 +258,7 @@ export class PackedRows<T extends object> {
     const page = this.#at(index)
     const first = (index % this.#perPage) * this.#width
     const row: Record<string, unknown> = {}
-    for (const [key, column, at] of this.#columns) row[key] = column.read(page, first + at, index)
+    for (const { key, column, at } of this.#columns) row[key] = column.read(page, first + at, index)
     return row as T
   }
 
@@ -301,6 +306,7 @@ export const createSegmentRows = (): PackedRows<ArchiveSegment> =>
   })
 
 const NO_GAPS: readonly OffsetGap[] = []
+const NO_SEGMENTS: readonly ArchiveSegment[] = []
 
 const createPartitionRows = (segments: PackedColumn<readonly ArchiveSegment[]>): PackedRows<PartitionBackup> =>
   new PackedRows({
@@ -334,7 +340,7 @@ export class PartitionBackupRows {
       floats[at] = this.#from
       floats[at + 1] = this.#segments.length - this.#from
     },
-    read: ({ floats }, at) => this.#segments.list(floats[at], floats[at + 1]),
+    read: ({ floats }, at) => (floats[at + 1] === 0 ? NO_SEGMENTS : this.#segments.list(floats[at], floats[at + 1])),
   })
 
   get length(): number {
@@ -366,8 +372,12 @@ export class PartitionBackupRows {
     }
   }
 
-  list(from = 0): readonly PartitionBackup[] {
-    return this.#rows.list(from)
+  get(index: number): PartitionBackup {
+    return this.#rows.get(index)
+  }
+
+  list(): readonly PartitionBackup[] {
+    return this.#rows.list()
   }
 }
 

@@ -428,9 +428,10 @@ const toArchive = (manifests: IndexedManifestPair, getReader: EntryReaderLookup)
 export const createArchiveOpener = (store: BackupStoreReader, keyring: ArchiveKeyring | null) => {
   const getReader = cacheEntryReaders(store, keyring)
   const idleTables: ManifestTables[] = []
+  const lastValues = new Map<string, unknown>()
   return async (name: string, signal: AbortSignal, listed?: BackupManifest): Promise<IndexedArchive> => {
     if (listed !== undefined) {
-      const tables = idleTables.pop() ?? new ManifestTables()
+      const tables = idleTables.pop() ?? new ManifestTables(lastValues)
       const manifests = await loadListedManifest(store, listed, tables, signal)
       if (manifests !== null) {
         idleTables.push(tables)

@@ -21,7 +21,8 @@ import {
  * not answer are skipped.
  */
 const findLogStart = (parts: readonly ArchivePartitionRef[], toTime: RestoreOptions['toTime']): bigint => {
-  for (const { archive, at } of parts.toReversed()) {
+  for (let part = parts.length - 1; part >= 0; part -= 1) {
+    const { archive, at } = parts[part] as ArchivePartitionRef
     if (toTime !== null && parseInstant(archive.manifest.backup_date) > toTime) continue
     const { logStart, gaps } = archive.manifest.partitions[at] as PartitionBackup
     if (!gaps.some((gap) => decodeGap(gap) === 'unread')) return BigInt(logStart)

@@ -11,7 +11,7 @@ import {
   type PartitionBackup,
   type TopicRestart,
 } from '../format/manifest.ts'
-import { locatePartitions } from '../format/manifest-index.ts'
+import { hasSameLayout, locatePartitions } from '../format/manifest-index.ts'
 import { createLazyArray, numberColumn, PackedRows } from '../format/packed-rows.ts'
 import { compareByPartition, maxOffset, minOffset } from '../offsets.ts'
 import { isMendedBy } from '../read/links.ts'
@@ -122,32 +122,39 @@ export interface ArchivePartitionRef<Archive = RestoreArchive> {
   readonly at: number
 }
 
-interface SegmentPlace {
-  /** The index of the archive from the end of the chain: the last one has -1. */
-  readonly archive: number
-  /** The index of the partition in its manifest, and of the segment in that partition. */
-  readonly at: number
-  readonly index: number
+/**
+ * Yields the segments of a row that count, with their indexes. If the next archive has read a range of offsets again,
+ * only its segments are used for that range (see `PartitionOverlap`).
+ */
+function* iterateRowSegments(
+  { manifest }: RestoreArchive,
+  row: PartitionBackup,
+  getNext: () => ArchivePartitionRef | undefined,
+) {
+  const next = manifest.overlaps === undefined ? undefined : getNext()
+  const nextStart = next?.archive.manifest.partitions[next.at]?.start
+  for (const [index, segment] of row.segments.entries()) {
+    const replaced = nextStart !== undefined && BigInt(segment.baseOffset) >= BigInt(nextStart)
+    if (segment.records > 0 && !replaced) yield { index, segment }
+  }
 }
 
-/**
- * Yields the segments of a partition across its archives. If a later archive has read a range of offsets again, only
- * its segments are used for that range (see `PartitionOverlap`).
- */
+/** Yields the segments of a partition across its archives. */
 export function* iterateSegments<Archive extends RestoreArchive>(
   parts: readonly ArchivePartitionRef<Archive>[],
-): Generator<StoredSegment & { readonly archive: Archive; readonly place: SegmentPlace }> {
+): Generator<StoredSegment & { readonly archive: Archive }> {
   for (const [part, { archive, at }] of parts.entries()) {
-    const partition = archive.manifest.partitions[at]
-    if (partition === undefined) continue
-    const next = archive.manifest.overlaps === undefined ? undefined : parts[part + 1]
-    const nextStart = next?.archive.manifest.partitions[next.at]?.start
-    for (const [index, segment] of partition.segments.entries()) {
-      const replaced = nextStart !== undefined && BigInt(segment.baseOffset) >= BigInt(nextStart)
-      if (segment.records > 0 && !replaced)
-        yield { archive, partition, segment, place: { archive: part - parts.length, at, index } }
-    }
+    const partition = archive.manifest.partitions[at] as PartitionBackup
+    for (const { segment } of iterateRowSegments(archive, partition, () => parts[part + 1]))
+      yield { archive, partition, segment }
   }
+}
+
+interface SegmentPlace {
+  /** The index of the archive in the chain, of the partition in its manifest, and of the segment in that partition. */
+  readonly archive: number
+  readonly at: number
+  readonly index: number
 }
 
 const NO_GAPS: readonly OffsetGap[] = []
@@ -155,60 +162,91 @@ const NO_GAPS: readonly OffsetGap[] = []
 interface ChainSegments {
   readonly archives: readonly RestoreArchive[]
   readonly places: PackedRows<SegmentPlace>
+  /** The number of rows in `places` that partitions have reserved. */
+  reserved: number
 }
+
+/**
+ * The archives that have a partition. They reach to the end of the chain, and its position in their manifests seldom
+ * changes. So this lists only the changes, each as the index of an archive and the position from there on.
+ */
+type PartitionTrack = [from: number, at: number][]
+
+const findPosition = (track: PartitionTrack, archive: number): number | undefined =>
+  track.findLast(([from]) => from <= archive)?.[1]
 
 class ChainPartition implements StoredPartition {
   readonly #chain: ChainSegments
-  /** The rows of this partition in the chain's `places`. */
-  readonly #from: number
-  readonly #count: number
+  /** The first rows of this partition's blocks in the chain's `places`. Each block is twice as long as the one before. */
+  #blocks: readonly number[] = []
+  #count = 0
+  #first: string | undefined
+  #last = '-1'
   readonly topic: string
   readonly partition: number
-  readonly topicId: string | null = null
-  readonly largestSegment: number = 0
-  readonly records: number = 0
-  readonly batches: number = 0
-  readonly bytes: number = 0
-  readonly largestBatch: number = 0
-  readonly maxTimestamp: number = -1
-  readonly first: bigint
-  readonly dense: boolean
-  readonly end: bigint = 0n
-  readonly gaps: readonly OffsetGap[] = NO_GAPS
+  topicId: string | null = null
+  largestSegment = 0
+  records = 0
+  batches = 0
+  bytes = 0
+  largestBatch = 0
+  maxTimestamp = -1
+  first = 0n
+  dense = true
+  end = 0n
+  gaps: readonly OffsetGap[] = NO_GAPS
 
-  constructor(topic: string, partition: number, parts: readonly ArchivePartitionRef[], chain: ChainSegments) {
+  constructor(topic: string, partition: number, chain: ChainSegments) {
     this.#chain = chain
-    this.#from = chain.places.length
     this.topic = topic
     this.partition = partition
-    for (const [index, { archive, at }] of parts.entries()) {
-      const row = archive.manifest.partitions[at]
-      if (row === undefined) continue
-      this.largestBatch = Math.max(this.largestBatch, row.largestBatch)
-      this.topicId = row.topicId
-      this.end = BigInt(row.end)
-      if (row.gaps.length === 0) continue
+  }
+
+  /** Adds the partition's row in this archive, if it has one. Call it for each archive of the chain, in order. */
+  add(number: number, track: PartitionTrack): void {
+    const at = findPosition(track, number)
+    if (at === undefined) return
+    const [archive, next] = [this.#chain.archives[number] as RestoreArchive, this.#chain.archives[number + 1]]
+    const row = archive.manifest.partitions[at] as PartitionBackup
+    this.largestBatch = Math.max(this.largestBatch, row.largestBatch)
+    if (row.gaps.length > 0) {
       // A gap that only says that the read was postponed is no longer a gap if the next backup has made up for it.
-      const mended = isMendedBy(archive.manifest, parts[index + 1]?.archive.manifest)
+      const mended = isMendedBy(archive.manifest, next?.manifest)
       const gaps = row.gaps.filter((gap) => !(mended && isPostponedGap(gap)))
       this.gaps = [...this.gaps, ...gaps.map((gap) => ({ ...gap, why: `${archive.manifest.name}: ${gap.why}` }))]
     }
 
-    let [first, last]: [bigint | null, bigint] = [null, -1n]
-    for (const { segment, place } of iterateSegments(parts)) {
-      chain.places.push(place)
-      first ??= BigInt(segment.baseOffset)
-      last = BigInt(segment.lastOffset)
+    const getNext = () => next && { archive: next, at: findPosition(track, number + 1) as number }
+    for (const { index, segment } of row.segments.length === 0 ? [] : iterateRowSegments(archive, row, getNext)) {
+      this.#addPlace({ archive: number, at, index })
+      this.#first ??= segment.baseOffset
+      this.#last = segment.lastOffset
       this.records += segment.records
       this.batches += segment.batches
       this.bytes += segment.bytes
       this.largestSegment = Math.max(this.largestSegment, segment.bytes)
       this.maxTimestamp = Math.max(this.maxTimestamp, segment.maxTimestamp)
     }
+    if (next !== undefined) return
 
-    this.#count = chain.places.length - this.#from
-    this.first = first ?? this.end
-    this.dense = this.records === 0 || BigInt(this.records) === countDenseRecordsBefore(this, last + 1n)
+    this.topicId = row.topicId
+    this.end = BigInt(row.end)
+    this.first = BigInt(this.#first ?? row.end)
+    this.dense = this.records === 0 || BigInt(this.records) === countDenseRecordsBefore(this, BigInt(this.#last) + 1n)
+  }
+
+  #addPlace(place: SegmentPlace): void {
+    const size = 2 ** this.#blocks.length
+    if (this.#count === size - 1) {
+      this.#blocks = this.#blocks.concat(this.#chain.reserved)
+      this.#chain.reserved += size
+    }
+    this.#chain.places.set(this.#findRow(this.#count++), place)
+  }
+
+  #findRow(position: number): number {
+    const block = 31 - Math.clz32(position + 1)
+    return (this.#blocks[block] as number) + position + 1 - 2 ** block
   }
 
   get segments(): readonly StoredSegment[] {
@@ -216,8 +254,8 @@ class ChainPartition implements StoredPartition {
     // Neighbouring segments have the same row, which a view of an archive may need long to build.
     let last: Omit<StoredSegment, 'segment'> | undefined
     return createLazyArray(this.#count, (position) => {
-      const place = places.get(this.#from + position)
-      const archive = archives.at(place.archive) as RestoreArchive
+      const place = places.get(this.#findRow(position))
+      const archive = archives[place.archive] as RestoreArchive
       if (last?.archive !== archive)
         last = { archive, partition: archive.manifest.partitions[place.at] as PartitionBackup }
       return { archive, partition: last.partition, segment: last.partition.segments[place.index] as ArchiveSegment }
@@ -226,30 +264,49 @@ class ChainPartition implements StoredPartition {
 }
 
 /**
- * Returns the archives that have each partition, by topic and partition number. If an archive lacks a partition, its
- * topic was deleted, so earlier archives do not count for a later topic of the same name. They also do not count if an
- * archive lists the topic in `restarts`, which means that it has read the topic again from its start.
+ * Follows each partition through the archives. If an archive lacks a partition, its topic was deleted, so earlier
+ * archives do not count for a later topic of the same name. They also do not count if an archive lists the topic in
+ * `restarts`, which means that it has read the topic again from its start.
  */
-export const indexArchivePartitions = <Archive extends RestoreArchive>(
-  archives: readonly Archive[],
-  requested: ReadonlySet<string>,
-) => {
-  let previous = new Map<string, Map<number, ArchivePartitionRef<Archive>[]>>()
-  for (const archive of archives) {
-    for (const { topic } of archive.manifest.restarts ?? []) previous.delete(topic)
+const trackPartitions = (archives: readonly RestoreArchive[], requested: ReadonlySet<string>) => {
+  let previous = new Map<string, Map<number, PartitionTrack>>()
+  for (const [number, { manifest }] of archives.entries()) {
+    const before = archives[number - 1]?.manifest.partitions ?? []
+    if (manifest.restarts === undefined && hasSameLayout(before, manifest.partitions)) continue
+    for (const { topic } of manifest.restarts ?? []) previous.delete(topic)
     const current: typeof previous = new Map()
-    for (const { topic, partition, at } of locatePartitions(archive.manifest.partitions, requested)) {
-      const rows = current.get(topic) ?? new Map<number, ArchivePartitionRef<Archive>[]>()
-      if (rows.size === 0) current.set(topic, rows)
-      const earlier = previous.get(topic)?.get(partition)
-      earlier?.push({ archive, at })
-      // Create the array with its first item. Pushing to an empty array would make V8 allocate space for 17 items, for
-      // each partition.
-      rows.set(partition, earlier ?? [{ archive, at }])
+    for (const { topic, partition, at } of locatePartitions(manifest.partitions, requested)) {
+      const tracks = current.get(topic) ?? new Map<number, PartitionTrack>()
+      if (tracks.size === 0) current.set(topic, tracks)
+      const track = previous.get(topic)?.get(partition) ?? [[number, at]]
+      if (track.at(-1)?.[1] !== at) track.push([number, at])
+      tracks.set(partition, track)
     }
     previous = current
   }
   return previous
+}
+
+/** Returns the archives that count for each partition, by topic and partition number. */
+export const indexArchivePartitions = <Archive extends RestoreArchive>(
+  archives: readonly Archive[],
+  requested: ReadonlySet<string>,
+) => {
+  const listParts = (track: PartitionTrack): readonly ArchivePartitionRef<Archive>[] => {
+    const from = track[0]?.[0] ?? 0
+    const toPart = (at: number) => ({
+      archive: archives[from + at] as Archive,
+      at: findPosition(track, from + at) as number,
+    })
+    // A lazy array takes more memory than one item.
+    return from === archives.length - 1 ? [toPart(0)] : createLazyArray(archives.length - from, toPart)
+  }
+  return new Map(
+    Array.from(trackPartitions(archives, requested), ([topic, tracks]) => [
+      topic,
+      new Map(Array.from(tracks, ([partition, track]) => [partition, listParts(track)])),
+    ]),
+  )
 }
 
 /** Returns all partitions of these topics, as of the last archive, sorted by topic and number. */
@@ -258,10 +315,13 @@ export const listStoredPartitions = (
   topics: readonly string[],
 ): readonly StoredPartition[] => {
   const places = new PackedRows<SegmentPlace>({ archive: numberColumn, at: numberColumn, index: numberColumn })
-  const chain = { archives, places }
-  return [...indexArchivePartitions(archives, new Set(topics))]
-    .flatMap(([topic, rows]) => Array.from(rows, ([number, parts]) => new ChainPartition(topic, number, parts, chain)))
-    .sort(compareByPartition)
+  const chain = { archives, places, reserved: 0 }
+  const logs = [...trackPartitions(archives, new Set(topics))].flatMap(([topic, tracks]) =>
+    Array.from(tracks, ([number, track]) => ({ stored: new ChainPartition(topic, number, chain), track })),
+  )
+  // The rows of a long chain lie on disk, archive by archive. So kdr reads them in that order.
+  for (const number of archives.keys()) for (const { stored, track } of logs) stored.add(number, track)
+  return logs.map(({ stored }) => stored).sort(compareByPartition)
 }
 
 /**
@@ -276,7 +336,9 @@ export const findRestartsInChain = (
   const requested = new Set(topics)
   const [inAnyEarlier, restarts] = [new Set<string>(), new Map<string, TopicRestart & { readonly archive: string }>()]
   let inPrevious = new Set<string>()
-  for (const { manifest } of archives) {
+  for (const [number, { manifest }] of archives.entries()) {
+    const before = archives[number - 1]?.manifest.partitions ?? []
+    if (manifest.restarts === undefined && hasSameLayout(before, manifest.partitions)) continue
     const current = new Set<string>()
     for (const { topic } of locatePartitions(manifest.partitions, requested)) current.add(topic)
     for (const topic of current) {

@@ -59,7 +59,11 @@ it.each([[], [0], [1], [999, 1000, 1001, 0, 3], [12_000]].map((counts) => [count
     const manifest = manifestOf(counts)
     const text = Buffer.concat([...serializeArchiveManifest(manifest)])
     expect(text.toString('utf8')).toBe(`${JSON.stringify(manifest)}\n`)
-    expect(parseArchiveManifest(text, 'it')).toEqual(manifest)
+    const parsed = parseArchiveManifest(text, 'it')
+    expect(parsed).toEqual(manifest)
+    // After the next manifest, its rows come from the packed tables.
+    parseArchiveManifest(Buffer.from(JSON.stringify(manifestOf([2]))), 'next')
+    expect(parsed).toEqual(manifest)
   },
 )
 
@@ -69,6 +73,7 @@ it.each([
     (manifest: ArchiveManifest) => Object.assign(manifest.partitions[1]?.segments[2] ?? {}, { records: -1 }),
   ],
   ['partitions.0.end', (manifest: ArchiveManifest) => Object.assign(manifest.partitions[0] ?? {}, { end: '-1' })],
+  ['partitions.1.holes', (manifest: ArchiveManifest) => Object.assign(manifest.partitions[1] ?? {}, { holes: -1 })],
   ['entries.3.sha256', (manifest: ArchiveManifest) => Object.assign(manifest.entries[3] ?? {}, { sha256: 'none' })],
   ['entries.0.more', (manifest: ArchiveManifest) => Object.assign(manifest.entries[0] ?? {}, { more: 1 })],
 ])('names the path of an invalid value in a manifest: %s', (at, change) => {

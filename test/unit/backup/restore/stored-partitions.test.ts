@@ -1,6 +1,7 @@
 // The records of a partition in a chain: from every backup, but not from a deleted topic of the same name.
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { ArchiveManifest, BackupChainLink } from '../../../../src/backup/format/manifest.ts'
+import { PartitionBackupRows } from '../../../../src/backup/format/packed-rows.ts'
 import { GAP_REASONS } from '../../../../src/backup/format/stored-reasons.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import {
@@ -58,6 +59,26 @@ describe('collecting a partition from a backup chain', () => {
     expect(first).toMatchObject({ records: 60, first: 0n, end: 60n, dense: true })
     expect(first?.gaps).toEqual([{ from: '0', to: '1', why: 'incremental_backup_20261123_010000: lost' }])
     expect(findRestartsInChain(archives, ['orders'])).toEqual([])
+  })
+
+  it('unpacks only the rows of the requested topics', async () => {
+    const archives = await chainOf({ start: 0n, gone: true }, { start: 20n, gone: true }, { start: 0n })
+    const unpack = vi.spyOn(PartitionBackupRows.prototype, 'get')
+    onTestFinished(() => unpack.mockRestore())
+    expect(listStoredPartitions(archives, ['orders'])[0]?.records).toBe(20)
+    expect(unpack.mock.results.filter(({ value }) => value.topic !== 'orders')).toEqual([])
+  })
+
+  it('follows a partition whose position in the manifests changes', async () => {
+    const archives = (await chainOf({ start: 0n }, { start: 20n }, { start: 40n })).map((archive, at) =>
+      at === 1
+        ? { ...archive, manifest: { ...archive.manifest, partitions: archive.manifest.partitions.toReversed() } }
+        : archive,
+    )
+    for (const { partition, segments, records } of listStoredPartitions(archives, ['orders'])) {
+      expect(records).toBe(60)
+      expect(new Set(segments.map((one) => one.partition.partition))).toEqual(new Set([partition]))
+    }
   })
 
   it('excludes the records of an earlier, deleted topic with the same name', async () => {

@@ -70,7 +70,8 @@ const sampleBatches = (segment: Buffer, averageBatchBytes: number): CodecSample 
 /** Chooses the segment in the middle of the largest partition's bytes. */
 const chooseSegment = (partitions: readonly StoredPartition[]): StoredSegment | undefined => {
   const largest = partitions.reduce((one, other) => (other.bytes > one.bytes ? other : one))
-  let left = largest.bytes / 2
+  // Of an estimated partition, only some segments are known.
+  let left = sumBy(largest.segments, ({ segment }) => segment.bytes) / 2
   return largest.segments.find(({ segment }) => {
     left -= segment.bytes
     return left <= 0

@@ -2,11 +2,13 @@
 // records. The plan of a restore works this out for the cluster that it writes to, and `kdr readiness` for an empty
 // cluster.
 import { compact, sumBy } from '../../collections.ts'
+import { PartitionMap } from '../../model/partitions.ts'
 import { formatBytes, MIB, type Millis, plural } from '../../units.ts'
 import { selectTopicsToRestore } from '../topic-selection.ts'
 import { estimateFillerBytes } from './batch-feed.ts'
 import { type BatchShape, computeLoadWeight, readBatchShapes } from './batch-shapes.ts'
 import { type BrokerFreeSpace, checkRestoreDiskSpace, type PartitionSpaceNeed } from './disk-space.ts'
+import { estimateStoredPartitions } from './estimate-partitions.ts'
 import {
   describeForecast,
   estimateFillSeconds,
@@ -140,12 +142,18 @@ const listChainCosts = async (
   archives: readonly RestoreArchive[],
   { topics: globs, retainedOnly }: Pick<RestoreOptions, 'topics' | 'retainedOnly'>,
   signal: AbortSignal,
+  isSample = false,
 ) => {
   const backedUpTopics = (await archives.at(-1)?.metadata(signal))?.topics ?? []
   const { topics } = selectTopicsToRestore(backedUpTopics, { topics: globs, topicPrefix: null })
   const factors = new Map(topics.map(({ source }) => [source.name, source.replicationFactor]))
-  const leftOut = mapDeletedRanges(archives, retainedOnly ? [...factors.keys()] : [])
-  const partitions = listStoredPartitions(archives, [...factors.keys()])
+  const names = [...factors.keys()]
+  const estimated = isSample ? estimateStoredPartitions(archives, names) : null
+  const partitions: readonly StoredPartition[] = estimated ?? listStoredPartitions(archives, names)
+  const leftOut =
+    retainedOnly && estimated
+      ? new PartitionMap(estimated.map((each) => [each, each.deleted]))
+      : mapDeletedRanges(archives, retainedOnly ? names : [])
   const toCost = (stored: StoredPartition, base: bigint): PartitionCost => ({
     topic: stored.topic,
     bytes: stored.bytes - (leftOut.get(stored)?.bytes ?? 0),
@@ -177,12 +185,12 @@ export const listChainSpaceNeeds = async (
   signal: AbortSignal,
 ): Promise<readonly PartitionSpaceNeed[]> => (await listChainCosts(archives, { topics: globs }, signal)).needs
 
-/** Returns the costs of a rebuild from a chain without flags. Reads one segment of each large topic. */
+/** Returns the costs of a rebuild without flags, from a chain or its sample. Reads one segment of each large topic. */
 export const measureChainCosts = async (
-  archives: readonly RestoreArchive[],
+  { archives, isSample }: { readonly archives: readonly RestoreArchive[]; readonly isSample: boolean },
   signal: AbortSignal,
 ): Promise<ChainCosts> => {
-  const { partitions, costs, needs } = await listChainCosts(archives, { topics: [], retainedOnly: true }, signal)
+  const { partitions, costs, needs } = await listChainCosts(archives, { topics: [], retainedOnly: true }, signal, isSample)
   const shapes = await readBatchShapes(partitions, signal, await archives.at(-1)?.metadata(signal))
   return { work: sumRestoreWork(costs, 0, shapes), needs }
 }

@@ -16,7 +16,9 @@ import { openIfLegacyArchive } from '../../../backup/legacy/loose-archives.ts'
 import { compareByPartition } from '../../../backup/offsets.ts'
 import { describeKnownDamage } from '../../../backup/read/catalog.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
+import { listLongChain, openChainSample } from '../../../backup/read/chain-sample.ts'
 import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
+import { estimateStoredPartitions } from '../../../backup/restore/estimate-partitions.ts'
 import { listStoredPartitions } from '../../../backup/restore/stored-partitions.ts'
 import { readChainLinks } from '../../../backup/verify/check-chain.ts'
 import { compact, omitUndefined, sumBy } from '../../../collections.ts'
@@ -76,7 +78,7 @@ interface GroupOffsetRow extends Pick<ArchivedGroupOffset, 'topic' | 'partition'
 
 interface BackupDetailsView {
   /** The number of records in an incremental backup and its chain. Null for a full backup or a broken chain. */
-  readonly restores: number | null
+  readonly restores: { readonly records: number; readonly isEstimate?: boolean } | null
   readonly manifest: ArchiveManifest
   readonly backupManifest: BackupManifest
   readonly where: string
@@ -149,7 +151,12 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
     ['chain', formatChain(links)],
     ...(view.restores === null
       ? []
-      : [['restores', `${formatThousands(view.restores)} records with its chain; below: this archive alone`] as const]),
+      : [
+          [
+            'restores',
+            `${view.restores.isEstimate ? 'about ' : ''}${formatThousands(view.restores.records)} records with its chain; below: this archive alone`,
+          ] as const,
+        ]),
     [
       'holds',
       `${plural(manifest.topics_count, 'topic')}, ${plural(partitions.length, 'partition')}, ${records}, ` +
@@ -260,7 +267,8 @@ const toBackupDetailsJson = ({
   links,
   bytes: backupManifest.bytes,
   records: backupManifest.records,
-  chainRecords: manifest.chain.parent === null ? backupManifest.records : restores,
+  chainRecords: manifest.chain.parent === null ? backupManifest.records : (restores?.records ?? null),
+  ...(restores?.isEstimate && { isChainRecordsEstimate: true }),
   parts: backupManifest.parts,
   encryption: manifest.encryption,
   topics: sumByTopic(manifest.partitions).map((row) => ({
@@ -291,14 +299,45 @@ const listGroupOffsetRows = (metadata: BackupMetadata, name: string | undefined)
   )
 }
 
-/** Counts the records that a restore of the backup's chain would bring back. Returns null if kdr cannot open it. */
-const countChainRecords = async (
+interface ChainSummary {
+  readonly links: readonly string[]
+  readonly problems: readonly string[]
+  readonly restores: BackupDetailsView['restores']
+}
+
+/** Opens every archive of the chain. */
+const summarizeShortChain = async (
   store: BackupStoreReader,
   name: string,
   signal: AbortSignal,
-): Promise<number | null> => {
-  const chain = await openBackupChain(store, name, null, signal).catch(onKdrError(signal, () => null))
-  return chain && sumBy(listStoredPartitions(chain, chain.at(-1)?.manifest.topics ?? []), ({ records }) => records)
+): Promise<ChainSummary> => {
+  const statuses = await readChainLinks(store, name, signal)
+  const links = statuses.map((link) => (link.problem === null ? link.name : `${link.name} (${link.problem.what})`))
+  const problems = statuses.flatMap(({ problem }) => (problem === null ? [] : [`${problem.where}: ${problem.what}`]))
+  const isCounted = links.length > 1 && problems.length === 0
+  const chain = isCounted
+    ? await openBackupChain(store, name, null, signal).catch(onKdrError(signal, () => null))
+    : null
+  const partitions = chain && listStoredPartitions(chain, chain.at(-1)?.manifest.topics ?? [])
+  return { links, problems, restores: partitions && { records: sumBy(partitions, ({ records }) => records) } }
+}
+
+/** Of a long chain, this compares the files with their manifest files, and opens only a sample. */
+const summarizeChain = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<ChainSummary> => {
+  const long = await listLongChain(store, name, signal)
+  if (long === null) return summarizeShortChain(store, name, signal)
+  if (long.broken !== undefined) return { links: long.names, problems: [`${name}: ${long.broken}`], restores: null }
+  const sample = await openChainSample(store, long, null, signal).catch((error: unknown) => {
+    if (error instanceof KdrError && error.exit === 'corrupt') return error
+    throw error
+  })
+  if (sample instanceof KdrError) return { links: long.names, problems: [sample.message], restores: null }
+
+  // The archives also have the records of deleted topics, and those that a later archive has read again.
+  const archived = sumBy(long.entries, ({ records }) => records)
+  const estimated = sumBy(estimateStoredPartitions(sample, sample.at(-1)?.manifest.topics ?? []), (one) => one.records)
+  const restores = { records: Math.min(archived, estimated), isEstimate: archived !== estimated }
+  return { links: long.names, problems: [], restores }
 }
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
@@ -317,11 +356,11 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     const { name } = await resolveBackupToRead(invocation, store, 'show')
     const legacy = await openIfLegacyArchive(store, name, signal)
     const archive = legacy?.archive ?? (await openArchive(store, name, await loadDecryptionKeys(chosen), signal))
-    const chain = legacy === null ? await readChainLinks(store, name, signal) : [{ name, problem: null }]
-    const links = chain.map((link) => (link.problem === null ? link.name : `${link.name} (${link.problem.what})`))
-    const chainProblems = chain.flatMap(({ problem }) =>
-      problem === null ? [] : [`${problem.where}: ${problem.what}`],
-    )
+    const {
+      links,
+      problems: chainProblems,
+      restores,
+    } = legacy === null ? await summarizeChain(store, name, signal) : { links: [name], problems: [], restores: null }
 
     // The backup manifest is the small file beside the archive. `archive.manifest` is the detailed one inside it.
     const { backupManifest } = archive
@@ -340,7 +379,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       backupManifest,
       where: store.location,
       links,
-      restores: chain.length > 1 && chainProblems.length === 0 ? await countChainRecords(store, name, signal) : null,
+      restores,
       status: damage === null ? status : 'corrupt',
       incomplete: compact([...archive.manifest.incomplete, ...chainProblems, damage]),
       lossy: legacy?.lossy ?? null,

@@ -3,6 +3,7 @@
 // does not delete old records at once. A `RestoreRecord` is the stored summary of a past restore.
 import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
+import { findLongChain, openChainSample } from '../../../backup/read/chain-sample.ts'
 import { measureChainCosts } from '../../../backup/restore/costs.ts'
 import { forecastRestore } from '../../../backup/restore/forecast.ts'
 import { hasUnlimitedRetention, RETENTION_KEYS } from '../../../backup/restore/topic-configs.ts'
@@ -26,7 +27,11 @@ export const readRestoreFacts = async (
   signal: AbortSignal,
   rto?: Millis,
 ): Promise<RestoreFacts> => {
-  const costs = await measureChainCosts(await openBackupChain(store, backup, keyring, signal), signal)
+  const long = await findLongChain(store, backup, signal)
+  const archives = await (long === null
+    ? openBackupChain(store, backup, keyring, signal)
+    : openChainSample(store, long, keyring, signal))
+  const costs = await measureChainCosts({ archives, isSample: long !== null }, signal)
   return { ...costs, forecast: forecastRestore(costs.work, listMeasuredLoads(records), null, rto) }
 }
 

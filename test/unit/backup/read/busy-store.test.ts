@@ -18,6 +18,7 @@ import {
   withCatalogCache,
 } from '../../../../src/backup/read/catalog-cache.ts'
 import { openBackupChain } from '../../../../src/backup/read/chain.ts'
+import { findLongChain, listLongChain, openChainSample } from '../../../../src/backup/read/chain-sample.ts'
 import { countArchives, linkBackups } from '../../../../src/backup/read/links.ts'
 import { withQuickCatalog } from '../../../../src/backup/read/quick-store.ts'
 import { findDeletedTopics } from '../../../../src/backup/resets/deleted-topics.ts'
@@ -25,8 +26,11 @@ import { findNotedBackup } from '../../../../src/backup/resets/noted-losses.ts'
 import { type ResetNote, writeResetNote } from '../../../../src/backup/resets/notes.ts'
 import { listBackedUpLogs } from '../../../../src/backup/resets/returned-records.ts'
 import { openChainEnd } from '../../../../src/backup/resets/shrunken-logs.ts'
+import { measureChainCosts } from '../../../../src/backup/restore/costs.ts'
+import { estimateStoredPartitions } from '../../../../src/backup/restore/estimate-partitions.ts'
 import { toVerificationFileName } from '../../../../src/backup/verify/results.ts'
 import { extendChainLock } from '../../../../src/backup/write/chain-lock.ts'
+import { readRestoreFacts } from '../../../../src/cli/commands/readiness/restore-facts.ts'
 import { sumBy } from '../../../../src/collections.ts'
 import { openRecoveryStore } from '../../../../src/operations/backups.ts'
 import type { OperationPorts, StoreAccess } from '../../../../src/operations/ports.ts'
@@ -244,7 +248,7 @@ describe('the index', () => {
     const run = async (...args: string[]) => (await kdr(['backup', ...args, '--store', path])).out
     const countIndexes = () => readdirSync(join(path, 'index')).length
 
-    await run('show', 'latest')
+    expect(await run('show', 'latest')).toContain(`about ${BACKUPS + 4} records with its chain`)
     expect(countIndexes()).toBe(1)
     rmSync(join(path, `${getName(260)}.tar.gz`))
     expect(await run('show', 'latest')).toContain(`${getName(259)}: incremental, complete`)
@@ -303,6 +307,47 @@ describe('the index', () => {
     for (const name of names.slice(0, -110))
       for (const suffix of ['.tar.gz', '.manifest.json']) kdr.store.objects.delete(`${name}${suffix}`)
     expect((await scan()).backups.map(({ name }) => name)).toEqual(names.slice(-110))
+  })
+})
+
+describe('a sample of a long chain', () => {
+  it('gives readiness the size of the whole chain, with few reads', async () => {
+    const { index, open, used } = copyStore()
+    await index()
+    const archives = await openBackupChain(open(), getName(-1), null, NO_ABORT)
+    const { work } = await measureChainCosts({ archives, isSample: false }, NO_ABORT)
+    const facts = await readRestoreFacts({ store: open(), keyring: null }, getName(-1), [], NO_ABORT)
+    expect(used.reads).toBeLessThan(100)
+    expect(facts.work.bytes / work.bytes).toBeCloseTo(1, 1)
+    expect(facts.work.filledOffsets).toBe(work.filledOffsets)
+  })
+
+  it('counts no record of a topic from before it was recreated', async () => {
+    const store = copyStore().open()
+    const sample = await openChainSample(store, (await findLongChain(store, getName(-1), NO_ABORT))!, null, NO_ABORT)
+    expect(estimateStoredPartitions(sample, ['orders', 'quiet', 'short-lived'])).toMatchObject([
+      { topic: 'orders', records: BACKUPS + 1, dense: true },
+      { topic: 'quiet', records: 3 },
+      { topic: 'short-lived', records: 0 },
+    ])
+  })
+
+  it('says how many records Kafka had deleted by the end of the chain', async () => {
+    const { kdr, open } = copyStore()
+    kdr.cluster.getPartition({ topic: 'orders', partition: 0 })!.logStart = 400n
+    const { name } = await kdr.backUpByHand(kdr.cluster, 'incremental')
+    const store = open()
+    const sample = await openChainSample(store, (await findLongChain(store, name, NO_ABORT))!, null, NO_ABORT)
+    expect(estimateStoredPartitions(sample, ['orders'])).toMatchObject([{ deleted: { records: 400 } }])
+  })
+
+  it('comes with the name of every archive, and with a missing one that the index hides', async () => {
+    const { kdr, index, open } = copyStore()
+    await index()
+    const whole = { names: names.slice(0, 556), broken: undefined }
+    expect(await listLongChain(open(), getName(555), NO_ABORT)).toMatchObject(whole)
+    kdr.store.objects.delete(`${getName(260)}.tar.gz`)
+    expect((await listLongChain(open(), getName(-1), NO_ABORT))?.broken).toContain(getName(260))
   })
 })
 

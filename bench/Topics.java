@@ -41,9 +41,13 @@ public class Topics {
     }
     try (var producer = new KafkaProducer<>(client, new StringSerializer(), new StringSerializer())) {
       List<Future<RecordMetadata>> sent = new ArrayList<>();
-      for (int n = 0; n < records; n++)
+      for (int n = 0; n < records; n++) {
         for (TopicPartition at : all) sent.add(producer.send(new ProducerRecord<>(at.topic(), at.partition(), "key-" + n, "value-" + n)));
-      for (var each : sent) each.get();
+        // The answers to millions of records would fill the heap.
+        if (sent.size() < 100_000 && n < records - 1) continue;
+        for (var each : sent) each.get();
+        sent.clear();
+      }
     }
   }
 }

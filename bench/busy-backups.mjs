@@ -1,5 +1,5 @@
 // The objects of a store in which kdr protect has merged nothing: a backup every 10 s, in chains of a week. They are
-// copies of one real increment, the seed, which has one record in each partition of one topic. The newest copy has the
+// copies of one real increment, the seed, which has one record in each partition of one topic, and none in others. The newest copy has the
 // seed's date and records, so that kdr protect can continue it on the seed's cluster. Each earlier copy ends one offset
 // earlier. Only the digests that link the chains are computed beforehand; the bytes are built when they are read.
 import assert from 'node:assert/strict'
@@ -28,7 +28,7 @@ const EVERY_MS = 10_000
 /** JSON may end with blanks. So texts are padded to a size that is known without building them. */
 const [MANIFEST_FILE_BYTES, PROVISIONAL_BYTES] = [1024, 2048]
 /** Changes when the bytes of the copies do, so that no older digests are used. */
-const DIGESTS_VERSION = 1
+const DIGESTS_VERSION = 2
 
 const sha256 = (content) => createHash('sha256').update(content).digest('hex')
 const word = (number) => Buffer.from(new Uint32Array([number]).buffer)
@@ -61,18 +61,20 @@ const readSeed = async (folder) => {
   const file = readdirSync(folder).findLast((name) => /^incremental.*\.manifest\.json$/.test(name))
   const archive = await openArchive(openDirectoryStore({ path: folder }), file.split('.')[0], null, signal)
   const manifest = JSON.parse(JSON.stringify(archive.manifest))
-  const [{ end, bytes }] = manifest.partitions
+  const written = manifest.partitions.filter((row) => row.end !== '0')
+  const [{ end, bytes }] = written
   assert.ok(
-    manifest.partitions.every((row) => row.records === 1 && row.end === end && row.bytes === bytes),
-    'the seed needs one record in each partition, of the same size and at the same offset',
+    written.every((row) => row.records === 1 && row.end === end && row.bytes === bytes),
+    'the seed needs one record in each written partition, of the same size and at the same offset',
   )
   const read = (entry) => archive.entry(entry, signal)
   const paths = manifest.entries.map((entry) => entry.path).filter((one) => /^metadata\/(?!cut\.)/.test(one))
   return {
     manifest,
+    written,
     summary: archive.backupManifest,
     metadata: await Promise.all(paths.map(async (one) => ({ path: one, content: await read(one) }))),
-    batches: await Promise.all(manifest.partitions.map(({ segments }) => read(segments[0].path))),
+    batches: await Promise.all(written.map(({ segments }) => read(segments[0].path))),
   }
 }
 
@@ -84,7 +86,7 @@ const readSeed = async (folder) => {
 export const generateBusyStore = async (folder, count, ballast) => {
   const seed = await readSeed(folder)
   const { partitions, backup_date: lastDate, chain: seedChain } = seed.manifest
-  const lastOffset = Number(partitions[0].start)
+  const lastOffset = Number(seed.written[0].start)
   assert.ok(count <= lastOffset + 1, `the seed's partitions need at least ${count} records`)
 
   const timeOf = (at) => Date.parse(lastDate) - (count - 1 - at) * EVERY_MS
@@ -117,7 +119,7 @@ export const generateBusyStore = async (folder, count, ballast) => {
   const listEntries = (at, { offset, cut, batch }) => [
     { path: CUT_ENTRY_PATH, content: cut },
     ...seed.metadata,
-    ...partitions.map(({ topic, partition }, index) => ({
+    ...seed.written.map(({ topic, partition }, index) => ({
       path: buildSegmentPath(topic, partition, BigInt(offset)),
       content: at === count - 1 ? seed.batches[index] : batch,
     })),
@@ -137,6 +139,7 @@ export const generateBusyStore = async (folder, count, ballast) => {
     })
     const times = isLast ? {} : { minTimestamp: '#timestamp', maxTimestamp: '#timestamp' }
     const rows = partitions.map(({ segments: [segment], ...row }) => {
+      if (segment === undefined) return { ...row, segments: [] }
       const place = { path: `data/${row.topic}/${row.partition}/@padded@.seg`, baseOffset: '@offset@' }
       const segments = [{ ...segment, ...times, ...place, lastOffset: '@offset@' }]
       return { ...row, ...times, start: '@start@', end: '@end@', highWatermark: '@end@', segments }
@@ -148,7 +151,7 @@ export const generateBusyStore = async (folder, count, ballast) => {
     const split = (json) => `${JSON.stringify(json).replace(/"#(\w+)"/g, '@$1@')}\n`.split('@')
     const final = split({ ...head, partitions: rows, entries })
     // Room for the longest names and numbers.
-    const bytes = fill(final, describe(at)).length + 400 + 40 * partitions.length
+    const bytes = fill(final, describe(at)).length + 400 + 40 * seed.written.length
     const provisional = split({ ...head, status: 'in-progress', partitions: [], entries: [] })
     return { final, provisional, bytes, offset: end, length: buildManifestMember(' '.repeat(bytes), 0).length }
   }

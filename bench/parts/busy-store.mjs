@@ -10,7 +10,9 @@ import { median, stopped } from '../measure.mjs'
 import { produce } from '../records.mjs'
 
 const FEW = 100
-const [TOPIC, PARTITIONS, RESTORED] = ['busy', 6, 'again-']
+const [TOPIC, PARTITIONS, RESTORED] = ['busy', 100, 'again-']
+/** Two thirds of the partitions get no record. */
+const [QUIET_TOPIC, QUIET_PARTITIONS] = ['busy-quiet', 200]
 const STEADY_ROUNDS = 7
 const MAX_WAIT_MINUTES = 30
 
@@ -24,6 +26,7 @@ const createSeed = async ({ home, kdr }, lab, backups) => {
   const seed = path.join(home, 'busy-seed')
   const create = ['backup', 'create', '--bootstrap', lab.bootstrap, '--store', seed]
   await lab.create([`${TOPIC}:${PARTITIONS}:3`], Math.max(backups, FEW))
+  await lab.create([`${QUIET_TOPIC}:${QUIET_PARTITIONS}:3`], 0)
   await kdr(create)
   await lab.create([`${TOPIC}:${PARTITIONS}`], 1)
   await kdr([...create, '--incremental'])
@@ -47,7 +50,11 @@ const openBucket = async ({ home, node, program, run }, lab, seed, backups) => {
   /** `script` is a shell's, and gets kdr's command line as its arguments. */
   const kdr = async (command, script = 'exec "$@"') => {
     const folder = mkdtempSync(path.join(home, 'busy-'))
-    const where = ['--store', 's3://busy', ...(command[1] === 'list' ? [] : ['--bootstrap', lab.bootstrap])]
+    const where = [
+      '--store',
+      's3://busy',
+      ...(['list', 'show'].includes(command[1]) ? [] : ['--bootstrap', lab.bootstrap]),
+    ]
     console.error(`  kdr ${command.join(' ')}, with ${backups} backups`)
     await countRequests()
     const used = await run(['sh', '-c', script, 'sh', ...program, ...command, ...where], {
@@ -131,6 +138,8 @@ const measureAll = async (machine, lab, backups) => {
     await inEach('protect', (bucket) => measureProtect(machine, lab, bucket, STEADY_ROUNDS))
     await inEach('list', ({ kdr }) => kdr(['backup', 'list', '--last', '10']))
     await inEach('metrics', ({ kdr }) => kdr(['readiness', '--format', 'prometheus']))
+    await inEach('readiness', ({ kdr }) => kdr(['readiness'], '"$@"; [ $? -ne 2 ]'))
+    await inEach('show', ({ kdr, chainEnds }) => kdr(['backup', 'show', chainEnds[0]]))
     await inEach('restore', (bucket) => measureRestore(machine, lab, bucket))
     await lab.remove(TOPIC)
     await lab.create([`${TOPIC}:${PARTITIONS}:3`], 5)
@@ -165,6 +174,8 @@ export const busyStore = ({ backups }) => {
     ...readerRows('`kdr diagnose --check` finds a wiped cluster', 'wiped'),
     ...readerRows('the metrics job', 'metrics'),
     ...readerRows('`kdr backup list --last 10`', 'list'),
+    row(`\`kdr readiness\` ÷ with ${FEW} backups`, 'readiness', 'wall', undefined, 3),
+    row(`\`kdr backup show\` ÷ with ${FEW} backups`, 'show', 'wall', undefined, 3),
     row('a steady round of `kdr protect`', 'protect', 'requests', 'requests', 10),
     row('`kdr protect` until its first backup', 'protect', 'first', 's', 30),
     row('the same in the store of an earlier release', 'upgrade', 'first', 's', undefined),

@@ -190,7 +190,12 @@ export const measureChainCosts = async (
   { archives, isSample }: { readonly archives: readonly RestoreArchive[]; readonly isSample: boolean },
   signal: AbortSignal,
 ): Promise<ChainCosts> => {
-  const { partitions, costs, needs } = await listChainCosts(archives, { topics: [], retainedOnly: true }, signal, isSample)
+  const { partitions, costs, needs } = await listChainCosts(
+    archives,
+    { topics: [], retainedOnly: true },
+    signal,
+    isSample,
+  )
   const shapes = await readBatchShapes(partitions, signal, await archives.at(-1)?.metadata(signal))
   return { work: sumRestoreWork(costs, 0, shapes), needs }
 }

@@ -335,7 +335,7 @@ describe('a sample of a long chain', () => {
   it('says how many records Kafka had deleted by the end of the chain', async () => {
     const { kdr, open } = copyStore()
     kdr.cluster.getPartition({ topic: 'orders', partition: 0 })!.logStart = 400n
-    const { name } = await kdr.backUpByHand(kdr.cluster, 'incremental')
+    const { name } = await kdr.backUpByHand()
     const store = open()
     const sample = await openChainSample(store, (await findLongChain(store, name, NO_ABORT))!, null, NO_ABORT)
     expect(estimateStoredPartitions(sample, ['orders'])).toMatchObject([{ deleted: { records: 400 } }])

@@ -12,13 +12,14 @@ const LIFE_FATES: Readonly<Record<JudgedLife['fate'], string>> = {
 
 const isLeftOutLife = ({ fate }: JudgedLife): boolean => fate !== 'restored' && fate !== 'appended'
 
-export const describeLife = (topic: string, { records, backup, deletedBy, fate }: JudgedLife): string => {
+export const describeLife = (topic: string, { records, backup, deletedBy, toTime, fate }: JudgedLife): string => {
+  const verdict = `${LIFE_FATES[fate]}${toTime === null ? '' : ', but only its records up to --to-time'}`
   const size = `about ${plural(records, 'record')}`
-  if (backup === null) return `the present ${topic} has ${size}: ${LIFE_FATES[fate]}`
+  if (backup === null) return `the present ${topic} has ${size}: ${verdict}`
   const seenAt = formatUtcTime(backup.at)
   const end =
     deletedBy === null ? `existed at ${seenAt}` : `was deleted between ${seenAt} and ${formatUtcTime(deletedBy)}`
-  return `a topic ${topic} with ${size} ${end}: ${LIFE_FATES[fate]}`
+  return `a topic ${topic} with ${size} ${end}: ${verdict}`
 }
 
 /** Returns a line for each life of a topic. A single deleted one needs no list. */

@@ -1,7 +1,7 @@
 // Opens the incarnations of one topic for a recovery, and compares them: the live topic, those in backups, and those of
 // which only the note of a load knows. topic-sources.ts defines these terms, and chooses among the incarnations.
 
-import { compact, pick, sumBy } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { formatInstant, hours, type Instant, parseInstant } from '../../units.ts'
 import { findRemainder } from '../choose/latest.ts'
@@ -92,10 +92,10 @@ const createPartDescriber = (
     [...excluding].find(({ date }) => parseInstant(date) > since && parseInstant(date) <= until)
 
   /** Returns `TopicPart.deletedBy` for the incarnation whose last backup this is. */
-  const findDeletionTime = (last: BackupManifest): Instant | null => {
+  const findDeletionTime = (last: BackupManifest, until: Instant | null): Instant | null => {
     const at = parseInstant(last.date)
     // A saved copy has lost nothing, because kdr deletes a topic only if its copy has all its records.
-    if (isSavedCopy(last) || (toTime !== null && at >= toTime)) return null
+    if (isSavedCopy(last) || (until !== null && at >= until)) return null
 
     // Find the next backup that would have the topic if it still existed: one of the same chain, or one of the whole
     // cluster. Only chains of the whole cluster have a number (generation) above 0.
@@ -108,10 +108,7 @@ const createPartDescriber = (
     )
 
     // If a later backup has only the topic's settings, the topic still existed then, and may have until now.
-    return Math.min(
-      next === undefined || findExcluding(at) !== undefined ? now : parseInstant(next.date),
-      toTime ?? now,
-    )
+    return Math.min(next === undefined || findExcluding(at) !== undefined ? now : parseInstant(next.date), until ?? now)
   }
 
   /**
@@ -123,7 +120,7 @@ const createPartDescriber = (
   ): TopicPart => ({
     id: key.startsWith(NO_ID_PREFIX) ? null : key,
     backup: last && { name: last.name, at: parseInstant(last.date) },
-    deletedBy: last !== null && isLast ? findDeletionTime(last) : null,
+    deletedBy: last !== null && isLast ? findDeletionTime(last, toTime) : null,
     interrupted,
   })
 
@@ -133,7 +130,9 @@ const createPartDescriber = (
       .filter(([{ interrupted }]) => !interrupted)
       .sort(([one], [other]) => one.at - other.at)
       .map(([each, fate]) => ({
-        ...pick(toPart(each), ['backup', 'deletedBy']),
+        backup: toPart(each).backup,
+        deletedBy: each.last && findDeletionTime(each.last, null),
+        toTime,
         records: sumBy(each.extents, ({ start, end }) => Number(end - start)),
         fate,
       }))

@@ -11,6 +11,8 @@ import type { PurgeSources } from './purged-records.ts'
 export interface JudgedLife extends Pick<TopicPart, 'backup' | 'deletedBy'> {
   /** The number of offsets in its logs. */
   readonly records: number
+  /** Only the records up to this time come back. */
+  readonly toTime: Instant | null
   readonly fate: 'restored' | 'appended' | 'accepted' | 'deleted-before' | 'older'
 }
 

@@ -80,10 +80,19 @@ const isLoadedFrom = (finder: IncarnationFinder, later: Candidate, earlier: Cand
   const ids = new Set(later.interrupted ? [] : [later.key])
   for (const id of ids) {
     const load = finder.findLoad(id)
-    if (load?.former?.id != null && load.former.toTime === undefined && countLoadedRecords(load) > 0)
-      ids.add(load.former.id)
+    if (load?.former?.id == null || load.former.toTime !== undefined || countLoadedRecords(load) === 0) continue
+    const { appended = [], withheld = [] } = load.recipe ?? {}
+    for (const source of [load.former, ...appended])
+      if (source.id !== null && !withheld.includes(source.id)) ids.add(source.id)
   }
   return later.key !== earlier.key && ids.has(earlier.key)
+}
+
+/** Returns the index of the first of the `later` incarnations that has the records of `earlier`, or -1. */
+const findHeir = async (finder: IncarnationFinder, later: readonly Candidate[], earlier: Candidate) => {
+  for (const [at, each] of later.entries())
+    if (isLoadedFrom(finder, each, earlier) || (await finder.isRestoredFrom(each, earlier))) return at
+  return -1
 }
 
 /** Says why a deleted incarnation does not belong to the incident, or returns null if it does. */
@@ -115,14 +124,9 @@ const collectIncident = async (
     usesLoad?.(load) === true &&
     seen.every(({ key, interrupted }) => interrupted || finder.findLoad(key) === undefined) &&
     (lost === undefined || lost.at - load.at <= INCIDENT_WINDOW_MS)
-  const findHeir = async (earlier: Candidate): Promise<number> => {
-    for (const [at, later] of seen.entries())
-      if (isLoadedFrom(finder, later, earlier) || (await finder.isRestoredFrom(later, earlier))) return at
-    return -1
-  }
 
   for await (const earlier of finder.listCandidates(isWanted)) {
-    const heir = await findHeir(earlier)
+    const heir = await findHeir(finder, seen, earlier)
     if (heir >= 0) {
       seen = seen.slice(0, heir + 1)
       break
@@ -203,14 +207,17 @@ const chooseNamedSources = async (
     }
     if (each.key === key && each.last !== null) break
     if (each.at < original.at) break
-    if (key === live?.id || (await finder.isRestoredFrom(each, original)))
+    if (key === live?.id || (await findHeir(finder, [each], original)) >= 0)
       return {
         blocked: `${each.last?.name ?? topic} already has records of ${last.name}: kdr would restore them twice`,
         isIntact: each.last === null && key !== live?.id,
         hint: advise`leave out --backup; ${adviseOnBadWrites(topic)};
             to restore truncated records into a new topic: ${formatRestoreBeside({ topic, last })}`,
       }
-    later.push(each)
+    // A recovery that began with this one has also appended those after it.
+    const heir = await findHeir(finder, later, each)
+    if (heir < 0) later.push(each)
+    else later.splice(heir + 1)
   }
   return { target: toSources(finder, original, later) }
 }

@@ -70,8 +70,10 @@ const createReturnCheck = (loads: readonly ResetNote[], sightings: ReadonlyMap<s
     ({ name }) => name,
   )
   return ({ name, id, seenAt }: TopicSighting): boolean =>
-    (loaded.get(name) ?? []).some(({ id: loadedId, former, at }) => {
+    (loaded.get(name) ?? []).some(({ id: loadedId, former, origin, at }) => {
       if (id !== null && loadedId === id) return false
+      // A recovery has shown the operator all earlier topics of the name, and which of them it leaves out.
+      if (origin?.recipe !== undefined && at > seenAt) return true
       // A restore of a later topic of this name lacks the records of the earlier one.
       const source = former && sightings.get(toTopicKey({ name, id: former.id }))
       return former?.id === id || (at > seenAt && (source?.seenAt ?? 0) <= seenAt)

@@ -34,6 +34,7 @@ import { KAFKA_STATE_TOPICS, type SavedGroup } from '../../model/saved-survey.ts
 import type { Survey } from '../../model/survey.ts'
 import type { Deletion } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
+import { capitalizeSentence } from '../../report/journal-summary.ts'
 import {
   formatExactUtcTime,
   formatInstant,
@@ -476,10 +477,10 @@ export const findTopicIncidents = (
       const remarks = compact([
         intact.length > 0 && `nothing to recover: ${joinTruncated(intact)}`,
         ...obstacles.map((obstacle) => `WARNING: ${describeTopicObstacle(obstacle)}`),
-        ...topics.flatMap(listLifeLines),
         ...topics.flatMap(({ sources }) => [...sources.damage.map((damage) => `WARNING: ${damage}`), ...sources.notes]),
       ])
       const found = first && topics.length === 1 ? describeIncident(first, options.toTime) : countIncidents(topics)
-      return `${found} ${remarks.join('; ')}`.trim()
+      const lives = topics.flatMap(listLifeLines).map((line) => `${capitalizeSentence(line)}.`)
+      return [found, ...lives, remarks.join('; ')].join(' ').trim()
     },
   })

@@ -76,6 +76,34 @@ describe('--deleted-since', () => {
     expect(read()).toBe('de')
   })
 
+  const recoverSince = async () => {
+    const staged = await stage()
+    const { backUp, drop, create, recover, read, now } = staged
+    await drop()
+    await create('de')
+    await backUp()
+    const since = now()
+    await drop()
+    await create('f')
+    const third = await backUp()
+    await drop()
+    await create('g')
+    await recover(`--deleted-since ${since}`)
+    expect(read()).toBe('defg')
+    return { ...staged, third }
+  }
+
+  it('leaves the diagnosis nothing to advise', async () => {
+    expect((await (await recoverSince()).run(0, 'diagnose')).text).not.toContain('recover topic')
+  })
+
+  it('lets --backup add the topic that it has left out, and no record twice', async () => {
+    const { first, third, recover, read } = await recoverSince()
+    await recover(`orders --backup ${first}`)
+    expect(read()).toBe('abcdefg')
+    expect(await recover(`orders --backup ${third}`, 5)).toContain('kdr would restore them twice')
+  })
+
   it('leaves out a topic that only a saved state shows gone', async () => {
     const { run, backUp, drop, create, recover, read, now, pause } = await stage()
     await drop()

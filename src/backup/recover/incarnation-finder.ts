@@ -366,8 +366,15 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
     return undefined
   }
 
+  /** Finds the last backup of another cluster with this topic, unless one of this cluster's may be hiding it. */
+  const findInOtherCluster = async (): Promise<BackupManifest | undefined> => {
+    const others = unusable.length > 0 ? [] : listing.backups.filter(({ cluster_id }) => !clusterIds.has(cluster_id))
+    return (await listIncarnations(others, topic, createStateReader(opened, signal)).next()).value?.last
+  }
+
   return {
     backups,
+    findInOtherCluster,
     findKey,
     wasGoneBy,
     findAcceptance,

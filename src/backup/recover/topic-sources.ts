@@ -68,7 +68,7 @@ const explainLeftOutTopic = (topic: string, life: JudgedLife): SearchResult => (
   blocked: describeLife(topic, life),
   hint: advise`to bring it back all the same:
     ${kdrWithout('--deleted-since', 'recover', 'topic', topic, '--backup', life.backup?.name ?? 'NAME')}`,
-  isIntact: true,
+  isIntact: life.fate === 'deleted-before',
 })
 
 /**
@@ -95,6 +95,12 @@ const findHeir = async (finder: IncarnationFinder, later: readonly Candidate[], 
   return -1
 }
 
+/** Returns the last backup of a deleted topic if its recovery has ended at an earlier one, as when an archive was away. */
+const findUnusedBackup = (load: NotedLoad | undefined, { key, last, at }: Candidate): BackupManifest | null => {
+  const { original, toTime } = load?.recipe ?? {}
+  return original?.id === key && original.deletedBy !== null && toTime === null && original.backup.at < at ? last : null
+}
+
 /** Says why a deleted incarnation does not belong to the incident, or returns null if it does. */
 const findExclusion = async (
   finder: IncarnationFinder,
@@ -115,6 +121,7 @@ const collectIncident = async (
   usesLoad?: (load: NotedLoad) => boolean,
 ) => {
   let seen: Candidate[] = []
+  let unused: BackupManifest | null = null
   const reasons = new Map<Candidate, JudgedLife['fate']>()
   // `lost` is the oldest incarnation so far that may be the topic to bring back. The live topic cannot be that one, nor
   // can a topic that an unfinished recovery has loaded, or has saved and deleted.
@@ -129,6 +136,7 @@ const collectIncident = async (
     const heir = await findHeir(finder, seen, earlier)
     if (heir >= 0) {
       seen = seen.slice(0, heir + 1)
+      unused = findUnusedBackup(finder.findLoad(seen[heir]?.key), earlier)
       break
     }
     const isOlder = lost !== undefined && lost.at - earlier.at > INCIDENT_WINDOW_MS
@@ -141,6 +149,7 @@ const collectIncident = async (
     if (earlier.last !== null && !earlier.interrupted && !(await finder.wasSaved(earlier))) lost = earlier
   }
   return {
+    unused,
     parts: seen.filter((each) => !reasons.has(each)),
     leftOut: [...reasons].filter(([each]) => seen.includes(each)),
   }
@@ -454,7 +463,7 @@ const searchSources = async (
   // With --retained-only, the operator wants less of the old topic than a load with all its records has.
   const usesLoad = ({ recipe }: NotedLoad) =>
     search.retainedOnly !== true || recipe?.purged != null || recipe?.toTime != null
-  const { parts, leftOut } = await collectIncident(finder, search, usesLoad)
+  const { parts, leftOut, unused } = await collectIncident(finder, search, usesLoad)
   // The original is the oldest incarnation of the incident that is not the result of an interrupted restore.
   const originalIndex = parts.findLastIndex(({ interrupted }) => !interrupted)
   const original = parts[originalIndex]
@@ -471,6 +480,17 @@ const searchSources = async (
     search.live === null ? [] : await findTruncatedTopics(opened.store, finder.backups, Infinity, signal)
   const truncated = truncations.find((each) => each.topic === topic && each.topicId === search.live?.id)
   if (truncated) return { blocked: describeTruncation(truncated), hint: formatRestoreBeside(truncated) }
+  if (unused !== null)
+    return {
+      blocked: `${topic} was recovered from an earlier backup than ${unused.name}, and lacks the records in between`,
+      hint: advise`to restore all old records beside it: ${formatRestoreBeside({ topic, last: unused })}`,
+    }
+  const foreign = search.live === null && leftOut.length === 0 ? await finder.findInOtherCluster() : undefined
+  if (foreign !== undefined)
+    return {
+      blocked: `only backups of another cluster id, ${foreign.cluster_id}, have a topic ${topic}`,
+      hint: advise`if this cluster has replaced that one: ${kdr('recover', 'topic', topic, '--backup', foreign.name)}`,
+    }
   const excluded = finder.judgeLives(leftOut).at(-1)
   return excluded === undefined ? nothingFound() : explainLeftOutTopic(topic, excluded)
 }

@@ -1,4 +1,6 @@
 // Which of the topics that have had one name a recovery brings back, and whether the other readers agree.
+import { readdirSync, renameSync } from 'node:fs'
+import { join } from 'node:path'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { formatInstant } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -32,7 +34,8 @@ const stage = async () => {
     onTestFinished(() => void vi.useRealTimers())
     return formatInstant(clock.now())
   }
-  return { run, first, pause, backUp, drop, create, recover, read, now }
+  const append = (value: string) => produce(cluster, ['orders'], value)
+  return { run, store: staged.store, append, first, pause, backUp, drop, create, recover, read, now }
 }
 
 it('finds a topic that came and went while the number of topics stayed the same', async () => {
@@ -163,6 +166,13 @@ describe('a topic whose loss was accepted', () => {
     expect(read()).toBe('abcde')
   })
 
+  it('is reported if it is named beside another topic', async () => {
+    const { create, drop, recover } = await accept()
+    await create('de')
+    await drop('people')
+    expect(await recover('orders people', 20)).toContain('because its loss was accepted')
+  })
+
   it('comes back with a time before its deletion', async () => {
     const { run, create, recover, read, drop, now, pause } = await stage()
     const time = now()
@@ -191,4 +201,24 @@ it('finds a topic in the backups of the cluster that a restore has replaced', as
   await run(20, `backup restore latest all ${GRANTS}`)
   await run(0, `recover topic orders ${GRANTS}`)
   expect(readValues(rebuilt, 'orders')).toEqual([...'abc'])
+})
+
+it('names the backup of another cluster id that has the topic', async () => {
+  const { run, backUp, deploy } = await stageCluster(openCommandLine())
+  const backup = await backUp()
+  deploy({ seed: 3 })
+  expect((await run(5, `recover topic orders ${GRANTS}`)).text).toContain(`kdr recover topic orders --backup ${backup}`)
+})
+
+it('names a backup that was away during the recovery', async () => {
+  const { store, append, backUp, drop, recover, read } = await stage()
+  await append('d')
+  const last = await backUp()
+  await drop()
+  const files = readdirSync(store).filter((name) => name.startsWith(last))
+  for (const name of files) renameSync(join(store, name), join(store, '..', name))
+  await recover('orders')
+  expect(read()).toBe('abc')
+  for (const name of files) renameSync(join(store, '..', name), join(store, name))
+  expect(await recover('orders', 5)).toContain(`kdr backup restore ${last} all --topic orders --topic-prefix earlier.`)
 })

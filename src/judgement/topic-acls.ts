@@ -78,7 +78,8 @@ const chooseAclsOfTopic = (
   return {
     target,
     create: [...new Map(create.map((acl) => [toKey(acl), narrowAcl(acl, target)])).values()],
-    withheld: lost.filter((acl) => !isDeny(acl) && !comesBack(acl)),
+    // For a copy in another cluster, the original's ACLs are not lost: they have never been there.
+    withheld: target === topic || mayBeRevoked ? lost.filter((acl) => !isDeny(acl) && !comesBack(acl)) : [],
     closes,
   }
 }

@@ -94,5 +94,3 @@ export const createEndFinder = ({ store, clusterId, backups, read, isLate }: End
     return (await dating)({ name, id, seenAt }, before)
   }
 }
-
-export type EndFinder = ReturnType<typeof createEndFinder>

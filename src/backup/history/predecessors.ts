@@ -23,7 +23,7 @@ export interface ClusterEvidence {
   readonly others?: readonly (string | null)[]
 }
 
-export interface Predecessor {
+interface Predecessor {
   readonly id: string | null
   readonly isProven: boolean
 }
@@ -58,7 +58,7 @@ const listReplacedClusters = (
 }
 
 /** Lists the predecessors of a cluster through all its rebuilds. One is proven only if every step back to it is. */
-export const listPredecessors = (evidence: ClusterEvidence, id: string | null): readonly Predecessor[] => {
+const listPredecessors = (evidence: ClusterEvidence, id: string | null): readonly Predecessor[] => {
   const { lookalikes = [], others = [] } = evidence
   const found = new Map([[id, true]])
   const visit = (next: string | null, isNextProven: boolean): void => {

@@ -25,7 +25,7 @@ export const describeLife = (topic: string, { records, backup, deletedBy, toTime
 /** Returns a line for each life of a topic. A single deleted one needs no list. */
 export const listLifeLines = ({
   topic,
-  sources: { lives },
+  sources: { lives = [] },
 }: {
   readonly topic: string
   readonly sources: TopicSources

@@ -151,6 +151,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`runs resume ${KILLED} ${CONFIG} --cluster down`, 2, 'recovers rel, not down'],
   ['backup verify latest --store backups --level record --relist', 0, 'decoded 1,222 records'],
   ['backup verify latest --store backups --workers 1', 0, 'intact'],
+  ['backup read latest --store backups --topic none', 2, 'has the topic none'],
   ['backup seal full_backup_20261226_022457 --store unsealed', 0, '88 records'],
   [`backup create ${CONFIG} ${IN_PODS}`, 7, 'could not check its permissions'],
   [`backup verify latest ${CONFIG} ${IN_PODS}`, 7, 'could not check its permissions'],

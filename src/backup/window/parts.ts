@@ -21,7 +21,7 @@ export interface TimeWindow {
   readonly to: Instant
 }
 
-export const ALL_OFFSETS: OffsetExtent = { start: 0n, end: 2n ** 63n }
+const ALL_OFFSETS: OffsetExtent = { start: 0n, end: 2n ** 63n }
 
 /** A partition in one archive. */
 export interface WindowRow {

@@ -268,6 +268,8 @@ type DurableEntry<Word> =
       readonly type: 'step.failed'
       readonly why: string
       readonly hint: string | null
+      /** The commands of other tools in `hint`. */
+      readonly lines?: readonly string[]
       readonly kind: 'blocked' | 'refused' | 'unknown' | 'failed' | 'deadline'
       readonly requiredNode?: string
     })

@@ -9,7 +9,7 @@
 // 4. After a refusal, remember the first problem and go on, so that the operator sees the rest too.
 import { omitUndefined, pick } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
-import { advise, kdr, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
+import { advise, kdr, type Message, spellCommands, toAdviceRecord, toShellLinesField } from '../model/advice.ts'
 import { DIAGNOSIS_ASPECTS, nameScenario, type Survey } from '../model/survey.ts'
 import { buildVerdict, listUrgentNeeds, type Opening } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
@@ -445,6 +445,7 @@ const recordFailure = (
     key,
     why: failure.message,
     hint: failure.hint,
+    ...toShellLinesField(failure.hint),
     kind: failure.kind,
   })
 }

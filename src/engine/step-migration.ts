@@ -5,7 +5,7 @@
 // An intent is open as long as the journal has no result for it. A step's key is its id, followed by the item if the
 // step is inside a loop.
 import { isPlainObject } from '../collections.ts'
-import { advise, joinAdvice, kdr } from '../model/advice.ts'
+import { advise, joinAdvice, kdr, type Message, shellLine } from '../model/advice.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import type { RunContext } from './context.ts'
 import { MissingFieldError, throwOnMissingField, trackReads } from './journal-values.ts'
@@ -171,7 +171,7 @@ export const skipRemovedSteps = (context: RunContext): void => {
     if (!isForEachKey(key) && !context.order.includes(key)) context.skipped.delete(key)
 
   const reasons: string[] = []
-  const commandHints: string[] = []
+  const commandHints: Message[] = []
   for (const [key, { status, effect, preview }] of context.past.steps) {
     if (status !== 'intent' || isForEachKey(key) || isOwnStepKey(key) || context.order.includes(key)) continue
     context.open.delete(key)
@@ -179,7 +179,9 @@ export const skipRemovedSteps = (context: RunContext): void => {
     // A harmless step touches only kdr's own objects, so it does not matter whether it finished.
     if (!isHarmlessEffect(effect)) {
       const hint =
-        preview === undefined || preview.commands.length === 0 ? null : `its commands: ${preview.commands.join('; ')}`
+        preview === undefined || preview.commands.length === 0
+          ? null
+          : advise`its commands: ${joinAdvice(preview.commands.map(shellLine), '; ')}`
       context.journal.record({ type: 'step.failed', step: key, key, why, hint, kind: 'unknown' })
       reasons.push(why)
       commandHints.push(...(hint === null ? [] : [hint]))

@@ -5,7 +5,7 @@
 
 import { compact, omitUndefined, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
-import { formatKdrCommand, type Message, spellCommands } from '../model/advice.ts'
+import { advise, formatKdrCommand, joinAdvice, type Message, shellLine, spellCommands } from '../model/advice.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import { isKnownAs, type Known, valueForDisplay } from '../model/known.ts'
 import { buildLossFinding, decideLoss, type Loss, type LossFinding } from '../model/loss.ts'
@@ -166,7 +166,8 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
   const isRestoreComplete = unacceptedShortfalls.length === 0
   const leftOut = declinedSteps.length > 0 && `left out: ${declinedSteps.map(({ sentence }) => sentence).join('; ')}`
   const laterCommands = declinedSteps.flatMap(({ commands }) => commands.slice(0, 1))
-  const laterHint = laterCommands.length === 0 ? null : `to do it later: ${laterCommands.join('; ')}`
+  const laterHint =
+    laterCommands.length === 0 ? null : advise`to do it later: ${joinAdvice(laterCommands.map(shellLine), '; ')}`
   const [repair] = compact(unacceptedShortfalls.map((each) => each.repair))
   const [exit, cause] = [
     missedTargets.length > 0 ? 'breached' : 'ok',

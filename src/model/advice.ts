@@ -263,6 +263,27 @@ export interface AdviceRecord {
   readonly command: AdvisedCommand | null
   /** The repair, or the sentence around the command. */
   readonly text: readonly TextPart[]
+  /** The commands of other tools that `text` has in its strings. The journals of kdr 0.11.0 and older lack them. */
+  readonly lines?: readonly string[]
+}
+
+/** Returns the field `lines` for a message that is stored as text. A message without such commands gets none. */
+export const toShellLinesField = (message: Message | null): Pick<AdviceRecord, 'lines'> => {
+  const lines = listLayoutParts(message ?? '').filter(isShellLine)
+  return lines.length === 0 ? {} : { lines: lines.map(({ line }) => line) }
+}
+
+/** Sets the commands of other tools apart again in a stored text. `lines` has them in the order of the text. */
+export const restoreLayout = ({ text, lines = [] }: Pick<AdviceRecord, 'text' | 'lines'>): readonly LayoutPart[] => {
+  const pending = [...lines]
+  const split = (part: TextPart): readonly LayoutPart[] => {
+    const [line] = pending
+    if (line === undefined || isCommandPart(part) || !part.includes(line)) return [part]
+    pending.shift()
+    const at = part.indexOf(line)
+    return [part.slice(0, at), { line }, ...split(part.slice(at + line.length))]
+  }
+  return text.flatMap(split)
 }
 
 const grantsSomething = ({ words }: AdvisedCommand): boolean => words.some((word) => /^--(allow|force)(=|$)/.test(word))
@@ -271,23 +292,23 @@ const grantsSomething = ({ words }: AdvisedCommand): boolean => words.some((word
 export const toAdviceRecord = (hint: Message): AdviceRecord => {
   const next = getNextCommand(hint)
   const parts = listTextParts(hint).filter((part) => part !== '')
-  if (next === null || grantsSomething(next)) return { command: null, text: parts }
+  if (next === null || grantsSomething(next)) return { command: null, text: parts, ...toShellLinesField(hint) }
 
   const nextIndex = parts.indexOf(next)
   // A next command that begins the text needs no mark. Anywhere else, `isNext` tells it from the other commands.
   const command: AdvisedCommand = nextIndex === 0 ? next : { ...next, isNext: true }
-  return { command, text: parts.with(nextIndex, command) }
+  return { command, text: parts.with(nextIndex, command), ...toShellLinesField(hint) }
 }
 
 /** Converts stored advice back into a message. This is the reverse of `toAdviceRecord`. */
-export const fromAdviceRecord = ({ command, text }: AdviceRecord): Message => {
+export const fromAdviceRecord = ({ command, text, ...rest }: AdviceRecord): Message => {
   if (command !== null && text.length === 1) return adviseCommand(omitIsNext(command))
 
   const parts = text.map((part) => (isCommandPart(part) ? omitIsNext(part) : part))
   const markedIndex = text.findIndex((part) => isCommandPart(part) && part.isNext)
   // If no part has the mark `isNext`, the next command is the first part.
   const next = command === null ? '' : (parts[Math.max(markedIndex, 0)] ?? '')
-  return buildMessage(parts, isCommandPart(next) ? next : null)
+  return buildMessage(restoreLayout({ ...rest, text: parts }), isCommandPart(next) ? next : null)
 }
 
 const omitIsNext = ({ isNext: _, ...command }: AdvisedCommand): AdvisedCommand => command
@@ -305,10 +326,18 @@ export const advisesCommand = (advice: AdviceRecord | null, ...words: KdrCommand
  * `pinsCluster`, it writes all flags into them. That is for a run that is not about one cluster: a failover, a failback,
  * or a run on a backup store.
  */
-export const pinAdvice = ({ command, text }: AdviceRecord, selection?: CommandSelection, pinsCluster = true) => {
+export const pinAdvice = (
+  { command, text, ...rest }: AdviceRecord,
+  selection?: CommandSelection,
+  pinsCluster = true,
+) => {
   const pin = (each: AdvisedCommand): AdvisedCommand =>
     pinsCluster
       ? { ...pick(each, ['isNext', 'omits']), words: resolveCommand(each, selection), hasCluster: true }
       : keepChoices(each, selection?.typed)
-  return { command: command && pin(command), text: text.map((part) => (isCommandPart(part) ? pin(part) : part)) }
+  return {
+    command: command && pin(command),
+    text: text.map((part) => (isCommandPart(part) ? pin(part) : part)),
+    ...rest,
+  }
 }

@@ -9,6 +9,7 @@ import { compact } from '../../collections.ts'
 import type { Gate, RunEvent } from '../../engine/events.ts'
 import { isDestructiveEffect, isHarmlessEffect } from '../../engine/step.ts'
 import { formatTaskTitle } from '../../engine/task-titles.ts'
+import { restoreLayout } from '../../model/advice.ts'
 import { getGuardName } from '../../model/guards.ts'
 import { formatLocation } from '../../model/location.ts'
 import { hasUnexpectedDoubt, sumLostRecords } from '../../model/loss.ts'
@@ -17,6 +18,7 @@ import { formatFollowUp, listUrgentNeeds, type StepFindings } from '../../model/
 import { isOvertakenMark } from '../../report/journal-summary.ts'
 import { plural } from '../../units.ts'
 import { type HeadingOptions, Headings } from './headings.ts'
+import { formatRepair } from './next.ts'
 import { QUIET_WAIT_MS } from './progress.ts'
 import { formatUrgentNeed, listGateLines } from './question.ts'
 import {
@@ -95,6 +97,12 @@ export class Checklist {
 
   indent(text: string): readonly string[] {
     return wrapText(text, this.#options.columns(), '      ')
+  }
+
+  /** Formats the hint of a failed task. */
+  formatHint(hint: string, lines: readonly string[] = []): readonly string[] {
+    const text = restoreLayout({ text: [`hint: ${hint}`], lines })
+    return formatRepair(text, { columns: this.#options.columns() }, '      ', '      ')
   }
 
   #follow(event: RunEvent): void {

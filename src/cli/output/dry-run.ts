@@ -79,8 +79,8 @@ class DryRunSteps {
     return this.#checklist.formatUrgentNeeds(event)
   }
 
-  formatHint(hint: string): readonly string[] {
-    return this.#checklist.indent(`hint: ${hint}`)
+  formatHint(hint: string, lines?: readonly string[]): readonly string[] {
+    return this.#checklist.formatHint(hint, lines)
   }
 
   /** A dry run goes on after a refusal, so a guard may refuse many tasks. Without -v, it gives its reason once. */
@@ -305,7 +305,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
     else if (event.type !== 'run.finished') {
       buffered.push(steps.format(event))
       if (event.type === 'step.failed' && event.hint !== null && !hints.has(event.hint))
-        hints.set(event.hint, buffered.push(steps.formatHint(event.hint)) - 1)
+        hints.set(event.hint, buffered.push(steps.formatHint(event.hint, event.lines)) - 1)
     } else {
       const repeatedHint = hints.get(event.hint)
       if (repeatedHint !== undefined) buffered.splice(repeatedHint, 1)

@@ -1,6 +1,6 @@
 // Formats the advice that ends a run or an error, such as `Next: kdr diagnose`. Advice is a list of text parts and
-// commands. Each command gets a line of its own, which is never wrapped, so that it can be pasted. In the advice of a
-// journal, the commands of other tools are part of the text, so only `wrapText` can keep them whole.
+// commands. Each command gets a line of its own, which is never wrapped, so that it can be pasted. In older
+// journals, the commands of other tools are only a part of the text, so only `wrapText` can keep them whole.
 import type { LayoutPart } from '../../message.ts'
 import {
   type AdviceRecord,
@@ -8,6 +8,7 @@ import {
   isNamedLoss,
   isShellLine,
   mergeProse,
+  restoreLayout,
   spellParts,
 } from '../../model/advice.ts'
 import { type CommandSelection, spellCommand } from '../../model/kdr-command.ts'
@@ -48,10 +49,10 @@ export const describeNextCommand = ({ text }: AdviceRecord, selection: CommandSe
  * that as a note.
  */
 export const formatNext = (advice: AdviceRecord, layout: AdviceLayout, label = 'Next'): readonly string[] => {
-  if (advice.command === null) return formatRepair(advice.text, layout, `${label}: `, '  ')
-  const note = describeNextCommand(advice, layout.selection)
+  const text = restoreLayout(advice)
+  if (advice.command === null) return formatRepair(text, layout, `${label}: `, '  ')
   return [
-    ...(note === null ? [] : wrapText(note, layout.columns, 'Note: ', '  ')),
+    ...(advice.text.every(isCommandPart) ? [] : formatRepair(text, layout, 'Note: ', '  ')),
     `${label}: ${spellCommand(advice.command, layout.selection)}`,
   ]
 }

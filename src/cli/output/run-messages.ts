@@ -13,7 +13,6 @@ import {
   type FollowUp,
   formatFollowUp,
   hasMissedRto,
-  isAboutAffectedGroups,
   isIncomplete,
   listOwnStepRemarks,
   listShownFollowUps,
@@ -295,7 +294,7 @@ const wrapLines = (lines: readonly Message[], { columns, selection }: AdviceLayo
 /** The ending shows the commands that reset offsets for at most this many consumer groups. */
 const MAX_GROUP_RESETS = 5
 
-/** Formats the `To do:` lines. A command that mends something gets its own unwrapped line, to be pasted. */
+/** Formats the `To do:` lines. A command gets its own unwrapped line, to be pasted. */
 export const formatFollowUps = (
   followUps: readonly FollowUp[],
   layout: AdviceLayout,
@@ -306,9 +305,9 @@ export const formatFollowUps = (
   const lines = followUps
     .filter((each) => !hidden.includes(each))
     .flatMap((each) =>
-      isAboutAffectedGroups(each) || (each.missing && each.command)
-        ? [...wrap(`${formatFollowUp({ ...each, command: null })}:`), `  ${each.command}`]
-        : wrap(formatFollowUp(each)),
+      each.command === null
+        ? wrap(formatFollowUp(each))
+        : [...wrap(`${formatFollowUp({ ...each, command: null })}:`), `  ${each.command}`],
     )
   if (hidden.length === 0) return lines
 

@@ -205,11 +205,15 @@ export const wrapMarkdownPage = (
 
 /** Formats one line for each value, with its label in the first column. */
 export const formatLabelledValues = (
-  facts: readonly (readonly [name: string, value: string])[],
+  facts: readonly (readonly [name: string, value: string, command?: string])[],
   columns: number,
 ): readonly string[] => {
   const width = Math.max(...facts.map(([name]) => name.length)) + 2
-  return facts.flatMap(([name, value]) => wrapText(value, columns, `  ${name.padEnd(width)}`, ' '.repeat(width + 2)))
+  const hang = ' '.repeat(width + 2)
+  return facts.flatMap(([name, value, command]) => [
+    ...wrapText(value, columns, `  ${name.padEnd(width)}`, hang),
+    ...(command === undefined ? [] : [hang + sanitiseText(command)]),
+  ])
 }
 
 export const formatThousands = (count: number): string => count.toLocaleString('en-US')

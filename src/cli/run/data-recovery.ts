@@ -119,7 +119,7 @@ export const buildDataOptions = (
   }
 }
 
-type ReportRows = readonly (readonly [label: string, value: string])[]
+type ReportRows = readonly (readonly [label: string, value: string, command?: string])[]
 
 const describeRepeatingGroups = (topics: readonly TopicReport[]): string => {
   const names = joinWithLimit(unique(topics.flatMap(({ groups }) => groups.map(({ group }) => group))))
@@ -158,7 +158,7 @@ const listTopicRows = (report: TopicReport, selection: CommandSelection | undefi
   return compact<ReportRows[number]>([
     ...listRestoredRows(report),
     appended > 0 && ['appended', `${plural(appended, 'record')} written since the deletion`],
-    removed > 0 && ['removed', `${plural(removed, 'record')}; to read them: ${spellCommands(readCopy, selection)}`],
+    removed > 0 && ['removed', `${plural(removed, 'record')}; to read them:`, spellCommands(readCopy, selection)],
     leftOut > 0 && ['left out', describeLeftOutRecords(leftOut)],
     saved !== null && ['saved', `the replaced topic, as ${saved}`],
     ...unsaved.map((period) => ['lost', describeUnsavedPeriod(period)] as const),

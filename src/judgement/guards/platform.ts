@@ -8,7 +8,7 @@
 // is never possible for CLAIMS.
 
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
-import { advise, asNext, type Message } from '../../model/advice.ts'
+import { advise, asNext, type Message, shellLine } from '../../model/advice.ts'
 import type { SurveyWith } from '../../model/facts.ts'
 import type { GuardId } from '../../model/guards.ts'
 import { isKnownAs, isKnownFalse, valueForDisplay } from '../../model/known.ts'
@@ -139,7 +139,12 @@ const checkWorkload = ({ name, workload }: ClusterNode): GuardRefusal | null => 
 const checkOperatorRuns = ({ name, operator }: ClusterNode): GuardRefusal | null => {
   if (operator === undefined || !isKnownFalse(operator.isRunning)) return null
   const because = `${name} would not be created again: the operator of ${operator.name} does not run`
-  return buildForcibleRefusal('RETURN', because, [name], `start it first: ${operator.commands.restart}`)
+  return buildForcibleRefusal(
+    'RETURN',
+    because,
+    [name],
+    advise`start it first: ${shellLine(operator.commands.restart)}`,
+  )
 }
 
 const checkKubernetesNode = ({ name, nodeTrouble, machine }: ClusterNode): GuardRefusal | null => {

@@ -37,7 +37,7 @@ import { findVoterRepairQuestion, type RepairQuestion } from '../../judgement/st
 import { awaitNodes } from '../../judgement/starts/outlook.ts'
 import { formatManualRepair } from '../../judgement/starts/pod-obstacles.ts'
 import { findLoggedDamage, getZooKeeperView, listBrokersOnNodes } from '../../judgement/survey-views.ts'
-import { advise, kdr, kdrNext } from '../../model/advice.ts'
+import { advise, kdr, kdrNext, shellLine } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
@@ -337,7 +337,7 @@ const resolveNodeStart = (
     blocked:
       `${member} has an empty disk, which must be formatted first. ` +
       'A majority has the committed log, so this is safe now',
-    hint: `${formatCommand}${isDynamicQuorum(now) ? ' --no-initial-controllers' : ''}; then run this again`,
+    hint: advise`${shellLine(`${formatCommand}${isDynamicQuorum(now) ? ' --no-initial-controllers' : ''}`)}; then run this again`,
   }
 }
 

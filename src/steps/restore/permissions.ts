@@ -28,6 +28,7 @@ import {
 } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { indexAcls } from '../../model/acls.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import { findLack } from '../../model/capabilities.ts'
 import {
   type AccessAndGroups,
@@ -459,7 +460,7 @@ const explainMissingPermissions = (
 
   return {
     blocked: `${subject} lacks permissions that this restore needs: ${grants.map(describeAclGrant).join('; ')}`,
-    hint: commands.length === 0 ? text : `${text} ${commands.join(' && ')}`,
+    hint: commands.length === 0 ? text : advise`${text} ${shellLine(commands.join(' && '))}`,
   }
 }
 

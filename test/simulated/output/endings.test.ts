@@ -21,13 +21,14 @@ import { readRunSummary, toPastRuns } from '../../../src/report/history.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
 import { topicScenario } from '../../../src/scenarios/topic/index.ts'
 import { expectSameRequest } from '../../helpers/advised-command.ts'
+import { expectPastableEnding } from '../../helpers/pasted-commands.ts'
 import { numbered, Shop } from '../data-recovery-setup.ts'
 import { RUNBOOK_CASES } from '../runbook-cases.ts'
 
 type Deps = RunDeps<unknown>
 type Cause = (deps: Deps) => Partial<Deps>
 
-const makeStep = (more: Partial<Pick<Step, 'resolve' | 'shortfalls' | 'loss' | 'lossWindow'>>): Step =>
+const makeStep = (more: Partial<Pick<Step, 'resolve' | 'shortfalls' | 'loss' | 'lossWindow' | 'followUps'>>): Step =>
   inspect<unknown>({
     ...{ id: 'added', title: 'Added', why: '', budget: { expected: 1, deadline: 1000 } },
     resolve: async () => ({ target: null }),
@@ -231,6 +232,7 @@ const expectAgreement = async (deps: Deps, [name, exitCode, word, headline, sent
 
   const screen = formatRunEnding(event, summary.started)
   expect(screen[0]).toMatch(headline)
+  expectPastableEnding(events)
   // The last screen is that of a colleague, who has typed none of the flags.
   const unwrapped = formatRunEnding(summary.finished!, summary.started, { columns: 1000 })
   const repetitions = await expectSameRequest(typed, [events.filter(({ type }) => type !== 'run.started'), unwrapped])
@@ -307,6 +309,46 @@ it('reports the records that a deleted topic had after its backup, also if their
     /At least 500 records were lost/,
     () => ({}),
   ])
+})
+
+it('prints the commands of a declined change and of a follow-up whole, also from the journal', async () => {
+  const [first, second, third] = ['a', 'b', 'c'].map(
+    (name) =>
+      `kafka-configs.sh --bootstrap-server kafka1:9092 --alter --entity-type topics --entity-name ${name} --delete-config retention.ms`,
+  ) as [string, string, string]
+  const optional = (id: string, command: string) =>
+    perform<null>({
+      ...{
+        id,
+        title: id,
+        why: '',
+        effect: 'change',
+        optional: true,
+        guards: [],
+        budget: { expected: 1, deadline: 1000 },
+      },
+      resolve: async () => ({ target: null }),
+      preview: () => ({ sentence: id, commands: [command] }),
+      act: fail,
+      summary: fail,
+    })
+  const deps = await (await RUNBOOK_CASES.find(({ id }) => id === 'offsets')!.open()).boot()
+  const added = [
+    optional('first', first),
+    optional('second', second),
+    makeStep({ followUps: () => [{ text: 'also run', command: third }] }),
+  ]
+  const { run, why } = await executeRun({
+    ...deps,
+    scenario: { ...deps.scenario, steps: (options) => [...deps.scenario.steps(options), ...added] },
+    approver: {
+      ask: async (gate, ...rest) =>
+        gate.commands?.some((each) => each === first || each === second)
+          ? { approved: false, by: 'operator', answer: 'n' }
+          : deps.approver.ask(gate, ...rest),
+    },
+  })
+  expect(expectPastableEnding(readRunSummary(deps.store, run).lines), why).toEqual([first, second, third])
 })
 
 it('repeats the choices of the command that began a run, also after its resume', async () => {

@@ -1,5 +1,6 @@
 // A restore without all permissions: kdr refuses it before it creates anything, and names each missing permission with
 // its command.
+
 import { describe, expect, it } from 'vitest'
 import type { SimAuthorizer } from '../../../src/adapters/simulated/cluster.ts'
 import { withCommandConfig } from '../../../src/cli/wiring/compose-world.ts'
@@ -8,6 +9,7 @@ import { unknown } from '../../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../../src/ports/kafka-backup.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { expectPastableEnding } from '../../helpers/pasted-commands.ts'
 import { composeRun, openSimulation } from '../harness.ts'
 import {
   backUpSimulation,
@@ -98,10 +100,12 @@ describe('a restore whose principal lacks a permission', () => {
   ])('is refused before anything is created if it lacks %s', async (one, other, words, command) => {
     const { store, name } = await backedUp()
     const second = openSimulation({ topics: [], rights: { may: without(one, other) } })
-    const result = await executeRun(asPrincipal('User:kdr', composeRestore(second, store, { name }).deps))
+    const { deps, events } = composeRestore(second, store, { name })
+    const result = await executeRun(asPrincipal('User:kdr', deps))
     expect(result.exit).toBe('refused')
     expect(result.why).toContain(`kdr (User:kdr) lacks permissions that this restore needs: ${words}`)
     expect(result.hint).toContain(`--add --allow-principal User:kdr ${command}`)
+    expect(expectPastableEnding(events)).toEqual([expect.stringContaining(command)])
     expect(second.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
 

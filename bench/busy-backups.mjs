@@ -18,9 +18,9 @@ import {
   computeTarPadding,
 } from '../src/backup/format/layout.ts'
 import { MANIFEST_ENTRY_PATH } from '../src/backup/format/manifest.ts'
+import { buildPartEnd } from '../src/backup/read/check-manifest.ts'
 import { openArchive } from '../src/backup/read/read-archive.ts'
-import { buildPartEnd } from '../src/backup/verify/check-manifest.ts'
-import { toVerificationFileName } from '../src/backup/verify/results.ts'
+import { toVerificationFileName } from '../src/backup/read/verifications.ts'
 import { BATCH_FIELD_OFFSET, crc32, crc32c } from '../src/model/batches/batch.ts'
 
 const CHAIN_BACKUPS = 60_480

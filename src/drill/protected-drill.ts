@@ -6,7 +6,7 @@
 import { runProtector } from '../backup/protect/protector.ts'
 import { completeProtectSchedule, type ProtectEvent, ProtectStatus } from '../backup/protect/status.ts'
 import { findBackup } from '../backup/read/catalog.ts'
-import { writeSavedSurvey } from '../backup/saved-surveys.ts'
+import { writeSavedSurvey } from '../backup/store/saved-surveys.ts'
 import { KdrError } from '../errors.ts'
 import { advise, kdr, type Message } from '../model/advice.ts'
 import { nameCommand } from '../model/kdr-command.ts'

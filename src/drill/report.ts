@@ -1,6 +1,6 @@
 // Builds and stores the report of a drill. A drill writes records to a test topic (the ledger). It passes if the
 // diagnosis and the outcome are the expected ones, and no acknowledged record is lost unless that loss was accepted.
-import { putSmallObject, removeIfPermitted } from '../backup/small-objects.ts'
+import { putSmallObject, removeIfPermitted } from '../backup/store/small-objects.ts'
 import { compact, joinTruncated } from '../collections.ts'
 import { ALL_PARTITIONS, listGateLosses } from '../engine/accepted-loss.ts'
 import type { Gate } from '../engine/events.ts'

@@ -3,7 +3,7 @@
 //
 // - A group with members stays committed beyond the end of the new log.
 // - Most topics with records went at once, and a group with members still subscribes to one of them.
-import { type DeletedTopic, describeLeftOutTopics } from '../backup/resets/deleted-topics.ts'
+import { type DeletedTopic, describeLeftOutTopics } from '../backup/history/deleted-topics.ts'
 import { compact, joinTruncated, sumBy } from '../collections.ts'
 import { advise, asNext, kdr, type Message } from '../model/advice.ts'
 import type { RunningGroup } from '../model/contents.ts'

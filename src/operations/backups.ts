@@ -46,7 +46,7 @@ const openOnDemand = <T>(scope: RunScope, open: () => Promise<T & { store: Backu
 /** `getOwner` names the run that owns the lease. */
 export const openArchives = (scope: RunScope, access: StoreAccess, getOwner?: ReadLeaseOwner): ArchiveSource => {
   const open = openOnDemand(scope, async () => {
-    const { openArchiveSource } = await import('../backup/restore/archive-source.ts')
+    const { openArchiveSource } = await import('../backup/open/archive-source.ts')
     const [store, { clock }] = [await access.open(), scope.ports.localState]
     const options = { dryRun: scope.dryRun === true, getOwner }
     return { store, source: openArchiveSource(store, await access.loadKeyring(), clock, options) }

@@ -1,6 +1,6 @@
 // The operation `verify`: checks that a cluster works. The checks write test records, and kdr records every change in
 // a journal first. So a verification is run by the same engine as a recovery, but it never asks a question.
-import { findMemberlessGroups } from '../backup/memberless-groups.ts'
+import { findMemberlessGroups } from '../backup/store/memberless-groups.ts'
 import type { EventSink } from '../engine/events.ts'
 import type { Approver } from '../engine/interaction.ts'
 import { createReceipt } from '../engine/step.ts'

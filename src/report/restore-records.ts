@@ -13,7 +13,7 @@ import {
 import type { RestorePlan } from '../backup/restore/plan.ts'
 import { RESTORE_KINDS, type RestoreRun, readRestoreRun } from '../backup/restore/restore-run.ts'
 import { LOAD_STEP_ID, listStageStepIds, PRESERVE_OFFSETS_STEP_ID } from '../backup/restore/step-ids.ts'
-import { listStoredObjects, putIfAbsent, readWholeObject } from '../backup/small-objects.ts'
+import { listStoredObjects, putIfAbsent, readWholeObject } from '../backup/store/small-objects.ts'
 import { compact, pick, sumBy, unique } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { decodeJournalValue } from '../engine/journal-values.ts'

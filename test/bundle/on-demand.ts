@@ -33,7 +33,7 @@ export const MODULES_NEEDING_BROKERS: readonly string[] = [
   'adapters/system/process-mark.ts',
   'backup/create/create-backup.ts',
   'backup/read/catalog.ts',
-  'backup/shards/shard-files.ts',
+  'backup/create/shard-files.ts',
   'cli/commands/backup/restore/shard.ts',
   'cli/commands/backup/create/shard.ts',
   'operations/diagnose/store-evidence.ts',

@@ -3,7 +3,7 @@
 import { createSimRunStore } from '../../src/adapters/simulated/run-store.ts'
 import { readStoreInventory } from '../../src/backup/prune/inventory.ts'
 import { findLossHolds } from '../../src/backup/prune/lost-records.ts'
-import { type ResetNote, readAllNotes, writeResetNote } from '../../src/backup/resets/notes.ts'
+import { type ResetNote, readAllNotes, writeResetNote } from '../../src/backup/store/reset-notes.ts'
 import type { StoredJournalEntry } from '../../src/engine/events.ts'
 import { type Known, unknown } from '../../src/model/known.ts'
 import { formatPartition, PartitionTable } from '../../src/model/partitions.ts'

@@ -1,7 +1,7 @@
 // A cluster in memory whose applications work in transactions while kdr looks at it: between any two answers, also of
 // one request, they take some steps. They follow Kafka's protocol: markers are written one by one after the decision,
 // and the next transaction begins after the last one.
-import { minOffset } from '../../src/backup/offsets.ts'
+import { minOffset } from '../../src/backup/format/offsets.ts'
 import { BATCH_FIELD_OFFSET } from '../../src/model/batches/batch.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import type { OffsetQuery, TopicPartition } from '../../src/ports/kafka.ts'

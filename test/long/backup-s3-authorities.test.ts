@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { openS3Store } from '../../src/adapters/s3/open-s3.ts'
-import { putSmallObject } from '../../src/backup/small-objects.ts'
+import { putSmallObject } from '../../src/backup/store/small-objects.ts'
 import { createKeyFiles } from '../helpers/key-files.ts'
 
 it('uploads 3 MiB to an S3 server whose certificate authority is in SSL_CERT_FILE', async () => {

@@ -2,7 +2,7 @@
 // printed, no group may skip a record that it has never read, unless kdr has named that group.
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
 import type { SimPartition } from '../../src/adapters/simulated/state.ts'
-import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
+import { writeSavedSurvey } from '../../src/backup/store/saved-surveys.ts'
 import { unique } from '../../src/collections.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
 import { splitShellWords } from '../../src/model/kdr-command.ts'

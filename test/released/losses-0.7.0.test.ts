@@ -6,7 +6,7 @@ import { openDirectoryStore } from '../../src/adapters/directory/open-directory.
 import { chooseLatest } from '../../src/backup/choose/latest.ts'
 import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { readManifestPair } from '../../src/backup/read/read-archive.ts'
-import { listStoredNames } from '../../src/backup/small-objects.ts'
+import { listStoredNames } from '../../src/backup/store/small-objects.ts'
 import { days, parseInstant } from '../../src/units.ts'
 import { makeBatch, makeFakePartition } from '../helpers/fake-cluster.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'

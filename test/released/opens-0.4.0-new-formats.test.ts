@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { afterAll, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
-import { readSavedNodes } from '../../src/backup/saved-nodes.ts'
+import { readSavedNodes } from '../../src/backup/store/saved-nodes.ts'
 import { listStoredRestoreRecords } from '../../src/report/restore-records.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { unpackReleasedSamples } from './release-samples.ts'

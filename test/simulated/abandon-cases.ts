@@ -1,6 +1,6 @@
 // The incidents for abandon-and-recover.ts: the branches of the five scenarios, and the three moves of a pair.
 import { expect } from 'vitest'
-import { openArchiveSource } from '../../src/backup/restore/archive-source.ts'
+import { openArchiveSource } from '../../src/backup/open/archive-source.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { PAIR_RUN_KINDS, type PairRunKind } from '../../src/model/pair/pair.ts'

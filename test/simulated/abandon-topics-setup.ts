@@ -1,8 +1,8 @@
 // A rebuild that was killed part-way, and `kdr runs abandon` for it.
 import { expect } from 'vitest'
+import { openArchiveSource } from '../../src/backup/open/archive-source.ts'
 import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { isSavedCopy } from '../../src/backup/read/chain-ids.ts'
-import { openArchiveSource } from '../../src/backup/restore/archive-source.ts'
 import type { AbandonOptions } from '../../src/engine/abandonment.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'

@@ -1,7 +1,7 @@
 // A simulated cluster with a topic, a group and a store, and the runs that recover the topic or the group's offsets.
-import { compareByPartition } from '../../src/backup/offsets.ts'
+import { compareByPartition } from '../../src/backup/format/offsets.ts'
 import { partitionByMurmur2 } from '../../src/backup/recover/route-records.ts'
-import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
+import { writeSavedSurvey } from '../../src/backup/store/saved-surveys.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'

@@ -1,6 +1,6 @@
 // The recoveries for a user of `kdr protect`, whose saved states can limit the loss of an election.
 import { readSurveysBeforeOutage } from '../../src/backup/choose/newest-logs.ts'
-import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
+import { writeSavedSurvey } from '../../src/backup/store/saved-surveys.ts'
 import { multiBrokerScenario } from '../../src/scenarios/multi-broker/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type Scenario } from '../../src/scenarios/shared/scenario.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'

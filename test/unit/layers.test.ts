@@ -40,6 +40,13 @@ const ALSO: Readonly<Record<string, readonly string[]>> = {
   operations: ['config'],
 }
 
+/** The folders of `src/backup`: each imports only those after it. */
+const BACKUP_FOLDERS = [
+  ...['protect', 'open', 'prune', 'shards', 'merge', 'create'],
+  ...['window', 'recover', 'choose', 'resets', 'moment', 'restore', 'legacy', 'continuation', 'verify', 'runs'],
+  ...['history', 'write', 'read', 'store', 'format'],
+]
+
 /** Packages, and the parts of Node that touch the machine, by the layers that may load them. */
 const LOADS: readonly (readonly [RegExp, readonly string[]])[] = [
   [/^(commander|inquirer|@inquirer\/.*|chalk)$/, ['cli']],
@@ -85,6 +92,21 @@ describe('the source', () => {
   it('imports only from lower layers', () => {
     const wrong = own.filter(({ file, what }) => !mayImport(layerOf(file)).includes(layerOf(what)))
     expect(wrong.map(({ file, what }) => `${file} imports ${what}`)).toEqual([])
+  })
+
+  it('imports only from lower folders within src/backup', () => {
+    const isInBackup = (file: string) => layerOf(file) === 'backup'
+    const rank = (file: string) => BACKUP_FOLDERS.indexOf(file.split('/')[1] ?? '')
+    expect(files.filter((file) => isInBackup(file) && rank(file) < 0)).toEqual([])
+    const wrong = own.filter(({ file, what }) => isInBackup(file) && isInBackup(what) && rank(what) < rank(file))
+    expect(wrong.map(({ file, what }) => `${file} imports ${what}`)).toEqual([])
+  })
+
+  it('decides by the kind of a note only in the history of the store', () => {
+    const byKind = /\bkind [!=]== '(noticed|restored|accepted|truncated|seen|loaded|copied|given-up)'/
+    const users = files.filter((file) => byKind.test(readFileSync(path.join(SRC, file), 'utf8')))
+    expect(users.filter((file) => !file.startsWith('backup/history/'))).toEqual([])
+    expect(users).toContain('backup/history/notes.ts')
   })
 
   it('loads client libraries and system modules only in the layers that may use them', () => {

@@ -5,10 +5,10 @@ import { advise, kdr } from '../../model/advice.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type ArchiveManifest, createNextStartFinder } from '../format/manifest.ts'
+import { tryReadManifest } from '../history/truncations.ts'
 import { lacksOnlyMetadata, listMetadataLacks } from '../moment/borrow.ts'
 import { describeParts } from '../moment/describe.ts'
 import type { BackupCandidate } from './candidates.ts'
-import { tryReadManifest } from './truncations.ts'
 
 const PARALLEL_MANIFESTS = 8
 /** The rows of the table of backups. */

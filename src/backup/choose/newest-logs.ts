@@ -12,8 +12,8 @@ import { type ArchiveManifest, isGapBackupFault } from '../format/manifest.ts'
 import { scanStoreFor } from '../read/catalog.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
-import { canBelongToCluster, listSavedSurveys, readSavedSurvey } from '../saved-surveys.ts'
-import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import { listTopicsLeftOutOfBackup } from '../read/topic-selection.ts'
+import { canBelongToCluster, listSavedSurveys, readSavedSurvey } from '../store/saved-surveys.ts'
 
 export interface BackedUpLog extends TopicPartition {
   readonly topicId: string | null

@@ -7,7 +7,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
-import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import { listTopicsLeftOutOfBackup } from '../read/topic-selection.ts'
 import { toBackedUpLogs } from './newest-logs.ts'
 
 interface WantedPartition extends TopicPartition {

@@ -13,10 +13,10 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { filterUnlistedParts } from '../read/catalog.ts'
 import { formatGapRestore } from '../read/chain-gaps.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
+import { parseBackupNameTime } from '../read/latest-backup.ts'
 import { listShownObjects } from '../read/sealed-hours.ts'
 import { classifyUnlistedArchives, readFinalManifestOfPart, type UnlistedArchive } from '../read/unlisted-archives.ts'
 import { formatRestoreOfTopics, type NotRestoredItem, type RestoreOptions } from '../restore/options.ts'
-import { parseBackupNameTime } from './history.ts'
 import { findRemainder, type LatestBackup } from './latest.ts'
 
 /** A running backup writes its manifest file right after its archive. */

@@ -9,8 +9,8 @@ import { getRestoreFlag } from '../../model/restore-flags.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
+import { findBackupAfterReset } from '../history/after-reset.ts'
 import { scanBackupStore } from '../read/catalog.ts'
-import { findBackupAfterReset } from './after-reset.ts'
 import { createContentsReader } from './candidate-contents.ts'
 import {
   type BackupCandidate,

@@ -10,8 +10,8 @@ import { findLastPassing } from '../history/search.ts'
 import { scanBackupStore, unfoldBackups } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import type { BackupListing } from '../read/links.ts'
+import type { OpenedStore } from '../read/opened-store.ts'
 import { readBackupSchemas } from '../read/saved-schemas.ts'
-import type { OpenedStore } from '../recover/incarnations.ts'
 
 /**
  * How long compaction keeps a tombstone by default (delete.retention.ms). After that, kdr cannot tell a schema that was

@@ -6,7 +6,7 @@ import { PROTECT_NAME_PATTERN } from '../format/layout.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
-import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import { listTopicsLeftOutOfBackup } from '../read/topic-selection.ts'
 
 /**
  * The most manifests that one search reads. After that, kdr accepts an older backup only if the store's listing alone

@@ -4,14 +4,16 @@
 //    Retention moves only the start of a log, and compaction neither end.
 // 2. After a rollback to a disk snapshot, the epochs repeat, and only the records show the loss (stored-batches.ts).
 // 3. The size of a cut is proven only if the leader's epoch has risen, and the records before the cut are the old ones.
+
 import { inChunks } from '../../collections.ts'
 import { type Known, unknown } from '../../model/known.ts'
 import { PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import type { TopicPartition } from '../../ports/kafka.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { KafkaReader, TopicPartition } from '../../ports/kafka.ts'
+import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import { type Instant, type Millis, minutes, parseInstant } from '../../units.ts'
-import { type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST } from '../create/options.ts'
-import { maxOffset, minOffset } from '../offsets.ts'
+import { maxOffset, minOffset } from '../format/offsets.ts'
 import { confirmDifference } from './merged-batches.ts'
 import {
   type BatchEvidence,
@@ -23,8 +25,10 @@ import {
   visitSegments,
 } from './stored-batches.ts'
 
-export interface LogPorts extends Pick<CreateBackupPorts, 'backup' | 'clock'> {
-  readonly kafka: Pick<CreateBackupPorts['kafka'], 'offsets' | 'endOfEpoch' | 'capabilities'>
+export interface LogPorts {
+  readonly backup: KafkaBackupReader
+  readonly clock: Clock
+  readonly kafka: Pick<KafkaReader, 'offsets' | 'endOfEpoch' | 'capabilities'>
   readonly store: BackupStoreReader
 }
 
@@ -259,3 +263,5 @@ export const compareLogs = async (
   if (comparison !== undefined) await compareRecords(ports, comparison, withKeptRecords, signal)
   return new PartitionMap(all.map((one) => [one.log, judgeLog(one)]))
 }
+
+export const PARTITIONS_PER_EPOCH_REQUEST = 5000

@@ -2,11 +2,10 @@
 // managed service such as WarpStream may merge or split batches for each fetch. There, only other records show a loss.
 import { onKdrError } from '../../errors.ts'
 import type { BatchView } from '../../model/batches/batch.ts'
-import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { type DecodedRecord, decodeRecords, isSameRecordContent } from '../../model/batches/records.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
-import { isSameRecordContent } from '../restore/checkpoint.ts'
 import { type BatchEvidence, type FoundSegment, readStoredBatches } from './stored-batches.ts'
 
 /** Compares the log's records with the stored ones. Only an equal record at `offset` confirms the log up to there. */

@@ -14,9 +14,8 @@ import { forEachConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
-import type { Instant } from '../../units.ts'
-import { validateFetchedBatches } from '../create/batches.ts'
-import { SLOW_FETCH_WAIT_MS } from '../create/probe-log.ts'
+import type { Instant, Millis } from '../../units.ts'
+import { validateFetchedBatches } from '../format/fetched-batches.ts'
 import {
   type ArchiveManifest,
   type ArchiveSegment,
@@ -25,7 +24,7 @@ import {
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
-import { maxOffset, minOffset } from '../offsets.ts'
+import { maxOffset, minOffset } from '../format/offsets.ts'
 import { openArchive, readManifestPair } from '../read/read-archive.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 
@@ -196,3 +195,9 @@ export const readStoredEpoch = (
     (batches) => batches.findLast(({ baseOffset }) => baseOffset <= offset)?.leaderEpoch ?? null,
     signal,
   )
+
+/**
+ * How long a slow fetch may wait. The broker may have to read from tiered storage, and returns nothing if that takes
+ * too long (KIP-405, KIP-1018).
+ */
+export const SLOW_FETCH_WAIT_MS: Millis = 5000

@@ -13,15 +13,15 @@ import {
   type BlockingTransaction,
   type InconsistentApplication,
 } from '../format/manifest.ts'
+import { maxOffset, minOffset } from '../format/offsets.ts'
 import { LOADING_REASON } from '../format/stored-reasons.ts'
-import { maxOffset, minOffset } from '../offsets.ts'
-import { listStoredNames } from '../small-objects.ts'
 import {
   type BackupTopicSelection,
   isLiteralTopicName,
   isSelectedForBackup,
   selectTopicsToBackUp,
-} from '../topic-selection.ts'
+} from '../read/topic-selection.ts'
+import { listStoredNames } from '../store/small-objects.ts'
 import { type BackupTypeChoice, chooseBackupType } from './choose-parent.ts'
 import { captureClusterMetadata } from './cluster-metadata.ts'
 import { formatHangingReason, type PartitionReadPlan } from './end-offsets.ts'

@@ -22,7 +22,7 @@ import {
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
-import { maxOffset } from '../offsets.ts'
+import { maxOffset } from '../format/offsets.ts'
 import type { ParentBackup } from '../read/catalog.ts'
 import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'

@@ -32,20 +32,14 @@ import {
 } from '../format/manifest.ts'
 import { filterUnlistedParts, scanBackupStore, updateStoreIndex } from '../read/catalog.ts'
 import { buildChainId } from '../read/chain-ids.ts'
+import { checkNewMetadata } from '../read/check-manifest.ts'
 import { listShownObjects } from '../read/sealed-hours.ts'
 import { classifyUnlistedArchives, rebuildManifestFile, writeRebuiltManifest } from '../read/unlisted-archives.ts'
-import {
-  isShardedBackupAbandoned,
-  isShardFile,
-  listPendingShardedBackups,
-  type PendingShardedBackup,
-} from '../shards/shard-files.ts'
-import { listStoredNames } from '../small-objects.ts'
-import { checkNewMetadata } from '../verify/check-manifest.ts'
-import { extendChainLock } from '../write/chain-lock.ts'
-import { withStoreLock } from '../write/store-lock.ts'
+import { listStoredNames } from '../store/small-objects.ts'
+import { withStoreLock } from '../store/store-lock.ts'
 import { type ArchiveWriter, openArchiveWriter } from '../write/write-archive.ts'
 import { type BackupPlan, buildProvisionalManifest, chooseBackupName, planBackup } from './backup-plan.ts'
+import { extendChainLock } from './chain-lock.ts'
 import { buildGroupBackups, createPositionCounters, serializeGroupBackups } from './consumer-groups.ts'
 import type {
   BackupContext,
@@ -56,6 +50,12 @@ import type {
 } from './options.ts'
 import { readRecordsIntoArchive } from './read-records.ts'
 import { requireKeyOfStore } from './require-key.ts'
+import {
+  isShardedBackupAbandoned,
+  isShardFile,
+  listPendingShardedBackups,
+  type PendingShardedBackup,
+} from './shard-files.ts'
 
 /**
  * Matches the file names of a backup, as `chooseBackupName` gives them. It does not match merged archives, which join

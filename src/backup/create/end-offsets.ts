@@ -23,6 +23,7 @@ import {
 } from '../../survey/replica-details.ts'
 import { formatInstant, type Instant, minutes, seconds } from '../../units.ts'
 import type { BlockingTransaction } from '../format/manifest.ts'
+import { maxOffset } from '../format/offsets.ts'
 import {
   bigintColumn,
   createNullableTextColumn,
@@ -32,7 +33,6 @@ import {
   numberColumn,
   PackedRows,
 } from '../format/packed-rows.ts'
-import { maxOffset } from '../offsets.ts'
 import type { CreateBackupPorts } from './options.ts'
 
 /**

@@ -18,8 +18,8 @@ import type { GroupOffsets, TopicListing, TopicMetadata } from '../../ports/kafk
 import { poll } from '../../ports/retry.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { BlockingTransaction, InconsistentApplication } from '../format/manifest.ts'
-import { maxOffset, minOffset } from '../offsets.ts'
-import { isRepartitionTopic } from '../topic-selection.ts'
+import { maxOffset, minOffset } from '../format/offsets.ts'
+import { isRepartitionTopic } from '../read/topic-selection.ts'
 import { chooseTransactionCut, START_ROUND, type TransactionCut, type TransactionPart } from './choose-cut.ts'
 import { readGroupsForBackup } from './consumer-groups.ts'
 import {

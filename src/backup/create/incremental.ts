@@ -24,8 +24,8 @@ import {
   type TopicRestart,
 } from '../format/manifest.ts'
 import { buildPartitionIndex, createPartitionFinder } from '../format/manifest-index.ts'
+import { maxOffset } from '../format/offsets.ts'
 import { decodeGap, POSTPONED_REASON, TRUNCATED_REASON } from '../format/stored-reasons.ts'
-import { maxOffset } from '../offsets.ts'
 import { type CompactionConfig, getTombstoneLife } from './compaction.ts'
 import { createReadPlanRows, type PartitionReadPlan } from './end-offsets.ts'
 import { listLoadingTopicsOfBackup } from './loading-topics.ts'

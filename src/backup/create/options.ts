@@ -108,7 +108,6 @@ export interface BackupContext<Options = CreateBackupOptions> {
 }
 
 export const TOPICS_PER_CONFIG_REQUEST = 500
-export const PARTITIONS_PER_EPOCH_REQUEST = 5000
 
 export interface CreateBackupResult {
   readonly name: string

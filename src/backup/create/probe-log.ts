@@ -1,18 +1,14 @@
 // Answers questions about a partition's log with single fetches, whose records kdr does not keep: whether an offset is
 // readable, where readable data begins again, and whether the log cleaner may have touched a range.
+
 import { onKdrError } from '../../errors.ts'
 import type { BatchView } from '../../model/batches/batch.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader, RawFetchOptions } from '../../ports/kafka-backup.ts'
-import { MIB, type Millis } from '../../units.ts'
-import { minOffset } from '../offsets.ts'
-import { validateFetchedBatches } from './batches.ts'
-
-/**
- * How long a slow fetch may wait. The broker may have to read from tiered storage, and returns nothing if that takes
- * too long (KIP-405, KIP-1018).
- */
-export const SLOW_FETCH_WAIT_MS: Millis = 5000
+import { MIB } from '../../units.ts'
+import { SLOW_FETCH_WAIT_MS } from '../continuation/stored-batches.ts'
+import { validateFetchedBatches } from '../format/fetched-batches.ts'
+import { minOffset } from '../format/offsets.ts'
 
 interface LogProbe {
   readonly backup: Pick<KafkaBackupReader, 'fetchRaw'>

@@ -12,11 +12,12 @@ import { isKnownTrue } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { type KafkaBackupReader, UNREADABLE_OFFSET_CODE } from '../../ports/kafka-backup.ts'
 import type { Instant, Millis } from '../../units.ts'
+import { SLOW_FETCH_WAIT_MS } from '../continuation/stored-batches.ts'
+import { validateFetchedBatches } from '../format/fetched-batches.ts'
 import type { PartitionBackup } from '../format/manifest.ts'
+import { minOffset } from '../format/offsets.ts'
 import { createSegmentRows } from '../format/packed-rows.ts'
 import { GAP_REASONS } from '../format/stored-reasons.ts'
-import { minOffset } from '../offsets.ts'
-import { validateFetchedBatches } from './batches.ts'
 import {
   CompactionWatcher,
   createLogQueries,
@@ -31,7 +32,7 @@ import { isUnansweredError } from './fetch-retries.ts'
 import { CORRUPT_BATCH_CODE, createPrefetcher, type FetchContext, type FetchedBatches } from './fetcher.ts'
 import type { RecordReadJob } from './log-changes.ts'
 import { PartitionBackupState, type PartitionStateContext } from './partition-state.ts'
-import { findNextReadableOffset, isInActiveSegment, SLOW_FETCH_WAIT_MS } from './probe-log.ts'
+import { findNextReadableOffset, isInActiveSegment } from './probe-log.ts'
 
 export interface PartitionReadContext
   extends FetchContext,

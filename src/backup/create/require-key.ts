@@ -4,7 +4,7 @@ import { advise, kdr } from '../../model/advice.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
-import { readAllNotes } from '../resets/notes.ts'
+import { readAllNotes } from '../store/reset-notes.ts'
 import type { CreateBackupOptions, CreateBackupPorts } from './options.ts'
 
 export const missingEncryptionKeyError = ({ name }: BackupManifest, store: string): KdrError =>

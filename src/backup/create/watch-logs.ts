@@ -16,8 +16,8 @@ import {
   LIST_OFFSETS_CHUNK_SIZE,
   type PartitionWithLeader,
 } from '../../survey/replica-details.ts'
+import { maxOffset } from '../format/offsets.ts'
 import { createLazyArray } from '../format/packed-rows.ts'
-import { maxOffset } from '../offsets.ts'
 import { PLAN_ROUND, START_ROUND, type TransactionEvidence } from './choose-cut.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
 import type { CreateBackupPorts } from './options.ts'

@@ -6,9 +6,9 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
-import { skipDamagedFile } from '../resets/states.ts'
-import { listSavedSurveys, readSavedSurvey, type SavedSurveyFile } from '../saved-surveys.ts'
-import { createDeletionDater } from '../survey-history.ts'
+import { listSavedSurveys, readSavedSurvey, type SavedSurveyFile } from '../store/saved-surveys.ts'
+import { skipDamagedFile } from './cluster-states.ts'
+import { createDeletionDater } from './survey-history.ts'
 import {
   type SavedTopic,
   type TopicIdentity,

@@ -1,7 +1,8 @@
 // Reads from the notes of a store which records are back in a cluster: by a restore, by a recovery, or by themselves.
 import { unique } from '../../collections.ts'
-import { listLeftTopics } from '../resets/noted-losses.ts'
-import { getRestoredUntil, type ResetNote } from '../resets/notes.ts'
+import type { ResetNote } from '../store/reset-notes.ts'
+import { listLeftTopics } from './noted-losses.ts'
+import { getRestoredUntil } from './notes.ts'
 
 /** A topic that a note says is back. Without an id, any topic of that name counts as this one. */
 export type RestoredTopic = Pick<ResetNote['topics'][number], 'name' | 'id' | 'logs'>

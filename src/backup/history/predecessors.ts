@@ -5,10 +5,11 @@
 // - A noticed reset or equal addresses make one likely, which is enough to choose a backup. The former id that
 //   kdr protect records in a chain's id rests on equal addresses too.
 // - A cluster that has made a backup since, or that is still configured under another name, was only copied.
+import { unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { findFormerClusterId } from '../read/chain-ids.ts'
-import type { ResetNote } from '../resets/notes.ts'
+import { findFormerClusterId, isSavedCopy } from '../read/chain-ids.ts'
+import type { ResetNote } from '../store/reset-notes.ts'
 
 export type ClusterBackup = Pick<BackupManifest, 'cluster_id' | 'date' | 'chain'>
 
@@ -89,4 +90,20 @@ export const selectPresentIds = <Id extends string | null>(
 ): readonly Id[] => {
   const replaced = new Set(ids.flatMap((id) => listFormerIds(evidence, id)))
   return ids.filter((id) => !replaced.has(id))
+}
+
+/** Returns the backups of a cluster, also those from before its rebuilds, oldest first. */
+export const listClusterHistory = (
+  backups: readonly BackupManifest[],
+  clusterId: string | null,
+  notes: readonly ResetNote[] = [],
+): readonly BackupManifest[] => {
+  const ids = new Set([clusterId, ...listFormerIds({ backups, notes }, clusterId)])
+  return backups.filter(({ cluster_id }) => ids.has(cluster_id))
+}
+
+/** Returns the ids of the clusters that have a backup with topics, except clusters that a rebuilt one has replaced. */
+export const listPresentClusters = (backups: readonly BackupManifest[]): readonly (string | null)[] => {
+  const withTopics = backups.filter((one) => one.topics > 0 && !isSavedCopy(one))
+  return selectPresentIds({ backups: withTopics }, unique(withTopics.map(({ cluster_id }) => cluster_id)))
 }

@@ -5,7 +5,7 @@ import { type Instant, parseInstant } from '../../units.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { decodeGap } from '../format/stored-reasons.ts'
 import { getGeneration } from '../read/chain-ids.ts'
-import { listExcludedTopics } from '../topic-selection.ts'
+import { listExcludedTopics } from '../read/topic-selection.ts'
 import { listChanges } from './search.ts'
 
 /** A topic with one id. The id is null on a Kafka without topic ids. */

@@ -6,7 +6,7 @@ import { onCode } from '../../errors.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { toPartFileName } from '../format/layout.ts'
-import { hasObject, listStoredObjects } from '../small-objects.ts'
+import { hasObject, listStoredObjects } from '../store/small-objects.ts'
 
 const SCRIPT_FOLDERS = ['full-backups/', 'incremental-backups/']
 

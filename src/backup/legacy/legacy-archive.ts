@@ -6,10 +6,10 @@ import { pushToGroup, sumBy } from '../../collections.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { MAX_INSTANT, MIB } from '../../units.ts'
-import { encodeAtOwnOffsets } from '../create/batches.ts'
 import { buildBackupManifest } from '../format/backup-manifest.ts'
 import { computeSha256InWorker } from '../format/crypto-threads.ts'
 import { addDamageLocation, corruptArchiveError } from '../format/errors.ts'
+import { encodeAtOwnOffsets } from '../format/fetched-batches.ts'
 import { buildSegmentPath } from '../format/layout.ts'
 import {
   ARCHIVE_FORMAT,

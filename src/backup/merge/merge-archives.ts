@@ -29,7 +29,7 @@ import { ARCHIVE_FORMAT, type ArchiveManifest, type BackupManifest, type MergeRe
 import { scanBackupStore, scanStoreFor } from '../read/catalog.ts'
 import type { CatalogCache } from '../read/catalog-cache.ts'
 import { requireLink } from '../read/chain.ts'
-import { getFirstSequence, getOriginal, linkBackups } from '../read/links.ts'
+import { findReplacedNames, getFirstSequence, getOriginal, linkBackups } from '../read/links.ts'
 import { type IndexedArchive, openArchive } from '../read/read-archive.ts'
 import {
   classifyUnlistedArchives,
@@ -37,14 +37,13 @@ import {
   rebuildManifestFile,
   writeRebuiltManifest,
 } from '../read/unlisted-archives.ts'
-import { hasObject, listStoredNames, putSmallObject } from '../small-objects.ts'
-import { findDamagedArchive, recordVerification } from '../verify/results.ts'
-import { verifyArchiveFiles } from '../verify/verify-file.ts'
-import { withStoreLock } from '../write/store-lock.ts'
+import { findDamagedArchive, recordVerification } from '../read/verifications.ts'
+import { verifyArchiveFiles } from '../read/verify-file.ts'
+import { hasObject, listStoredNames, putSmallObject } from '../store/small-objects.ts'
+import { withStoreLock } from '../store/store-lock.ts'
 import { openArchiveWriter } from '../write/write-archive.ts'
 import { copyEntry, mergePartitions } from './merge-partitions.ts'
 import type { MergePlan } from './plan-merges.ts'
-import { findReplacedNames } from './replaced-archives.ts'
 import { listMergedRestarts, markLossyRestarts } from './topic-restarts.ts'
 
 export interface MergeOptions

@@ -19,7 +19,7 @@ import { PartitionBackupRows } from '../format/packed-rows.ts'
 import { isMendedBy } from '../read/links.ts'
 import type { IndexedArchive } from '../read/read-archive.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
-import { type ArchivePartitionRef, indexArchivePartitions, iterateSegments } from '../restore/stored-partitions.ts'
+import { type ArchivePartitionRef, indexArchivePartitions, iterateSegments } from '../read/stored-partitions.ts'
 import type { ArchiveWriter } from '../write/write-archive.ts'
 
 /** The size up to which segments are joined. It is about that of a segment in a backup from the cluster. */

@@ -16,9 +16,9 @@ import type { PartitionBackup } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { sumOverSegment } from '../read/segment-parts.ts'
+import { listStoredPartitions, readStoredSegment } from '../read/stored-partitions.ts'
+import { isStreamsTopic } from '../read/topic-selection.ts'
 import type { RestoreArchive, RestoreChain, RewoundTopics } from '../restore/options.ts'
-import { listStoredPartitions, readStoredSegment } from '../restore/stored-partitions.ts'
-import { isChangelogTopic, isRepartitionTopic } from '../topic-selection.ts'
 
 type Archives = RestoreChain['archives']
 
@@ -103,9 +103,6 @@ export const findTransactionalTopics = async (
     }
   return { producersByTopic, undecided: [...sampled].filter((topic) => !producersByTopic.has(topic)) }
 }
-
-/** Returns whether the name is that of an internal topic of Kafka Streams. */
-export const isStreamsTopic = (topic: string): boolean => isRepartitionTopic(topic) || isChangelogTopic(topic)
 
 /**
  * Finds the topics whose records must match each other and the offsets of groups. `written` has those of transactions

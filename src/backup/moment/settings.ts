@@ -3,7 +3,7 @@
 // functions are pure.
 import { compact, sumBy, unique } from '../../collections.ts'
 import type { Instant } from '../../units.ts'
-import type { StoredPartition } from '../restore/stored-partitions.ts'
+import type { StoredPartition } from '../read/stored-partitions.ts'
 import { getRetentionBytes, getRetentionMs } from '../restore/topic-configs.ts'
 
 /** A topic's own settings in one backup, and the defaults of the brokers then. */

@@ -6,8 +6,8 @@
 import { compact, unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { createNextStartFinder, isGapBackupFault, isPostponedGap, type PartitionBackup } from '../format/manifest.ts'
+import { isRepartitionTopic } from '../read/topic-selection.ts'
 import type { RestoreArchive } from '../restore/options.ts'
-import { isRepartitionTopic } from '../topic-selection.ts'
 
 /** Consecutive archives of one chain that have one log of a topic. Both indexes are included. */
 interface ArchiveSpan {

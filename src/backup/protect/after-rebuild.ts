@@ -6,8 +6,8 @@ import { days, type Instant, parseInstant } from '../../units.ts'
 import { PROTECT_NAME_PATTERN } from '../format/layout.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { getGeneration } from '../read/chain-ids.ts'
-import { listSavedSurveys, readSavedSurvey } from '../saved-surveys.ts'
-import { PROTECT_LEASE_KEY } from '../write/store-lock.ts'
+import { listSavedSurveys, readSavedSurvey } from '../store/saved-surveys.ts'
+import { PROTECT_LEASE_KEY } from '../store/store-lock.ts'
 
 /** The id of the step whose result is `BackupsAfterRebuild`. */
 export const BACKUPS_STEP_ID = 'check-backups'

@@ -13,7 +13,7 @@ import { getTombstoneLife } from '../create/compaction.ts'
 import { readGroupsForBackup } from '../create/consumer-groups.ts'
 import type { PartitionReadPlan } from '../create/end-offsets.ts'
 import type { BackupContext } from '../create/options.ts'
-import { selectTopicsToBackUp } from '../topic-selection.ts'
+import { selectTopicsToBackUp } from '../read/topic-selection.ts'
 
 /**
  * Even an idle cluster gets a backup this often, so that a reader of the backup store can see that the backups still

@@ -6,10 +6,10 @@ import { kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { type ClusterIds, readBackupState } from '../history/cluster-states.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
-import { type ClusterIds, readBackupState } from '../resets/states.ts'
 
 /** Returns the name of a rebuild's folder. `number` counts the rebuilds after this backup from 1. */
 export const getOpenedFolderName = (after: string, number: number): string =>

@@ -9,9 +9,11 @@ import { type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { findLoadingTopics } from '../create/loading-topics.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { type ClusterExtent, isRestoredTopic, toClusterIds } from '../history/cluster-extents.ts'
+import { isUserTopic, sharesTopic } from '../history/cluster-states.ts'
+import { isResetAccepted } from '../history/noted-losses.ts'
+import { type RestoreNote, selectRestoreNotes } from '../history/notes.ts'
 import { getOriginal } from '../read/links.ts'
-import { isResetAccepted } from '../resets/noted-losses.ts'
-import { type ResetNote, type RestoreNote, selectRestoreNotes } from '../resets/notes.ts'
 import {
   type BackedUpLog,
   checkReturnedRecords,
@@ -19,9 +21,8 @@ import {
   listBackedUpLogs,
   mayBeBack,
 } from '../resets/returned-records.ts'
-import { isUserTopic, sharesTopic } from '../resets/states.ts'
 import type { RestoreArchive } from '../restore/options.ts'
-import { type ClusterExtent, isRestoredTopic, toClusterIds } from './lost-cluster.ts'
+import type { ResetNote } from '../store/reset-notes.ts'
 import type { OpenedTopics } from './opened-topics.ts'
 
 /**

@@ -7,13 +7,14 @@ import { onCode } from '../../errors.ts'
 import type { RestorableMoment } from '../../model/saved-survey.ts'
 import { createSerialQueue } from '../../ports/async.ts'
 import { parseInstant } from '../../units.ts'
-import { chooseLatestBackup, listClusterHistory, listRestorableBackups } from '../choose/history.ts'
 import { findKeyChange } from '../choose/parents.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
+import { listClusterHistory } from '../history/predecessors.ts'
 import { type StoreListing, scanBackupStore } from '../read/catalog.ts'
 import { type CatalogCache, getCatalogCache } from '../read/catalog-cache.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
+import { chooseLatestBackup, listRestorableBackups } from '../read/latest-backup.ts'
 import {
   type ChainLinks,
   findIncompleteLinks,
@@ -24,7 +25,7 @@ import {
   listChain,
 } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
-import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import { listTopicsLeftOutOfBackup } from '../read/topic-selection.ts'
 import type { CachedStore } from './cached-store.ts'
 
 /** The few facts from an archive's manifest that the view remembers. */

@@ -10,6 +10,7 @@ import { errorMessage, hasCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { type Instant, MIB } from '../../units.ts'
+import { listPendingShardedBackups, type PendingShardedBackup } from '../create/shard-files.ts'
 import { formatArchiveProblem, isUnreadableArchive } from '../format/errors.ts'
 import {
   type ArchiveManifest,
@@ -19,14 +20,13 @@ import {
   type OffsetGap,
   type PartitionBackup,
 } from '../format/manifest.ts'
-import { maxOffset, minOffset } from '../offsets.ts'
+import { maxOffset, minOffset } from '../format/offsets.ts'
 import { type ScanRequest, scanStoreFor } from '../read/catalog.ts'
 import { orderBackups } from '../read/chain-ids.ts'
 import { type ChainLinks, isMendedBy, linkBackups } from '../read/links.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { classifyUnlistedArchives, readFinalManifestOfPart, type UnlistedArchive } from '../read/unlisted-archives.ts'
-import { listPendingShardedBackups, type PendingShardedBackup } from '../shards/shard-files.ts'
-import { listStoredObjects } from '../small-objects.ts'
+import { listStoredObjects } from '../store/small-objects.ts'
 
 /** A range of offsets that a backup lacks: from the first value up to, not including, the second. */
 export type MissingOffsetRange = readonly [bigint, bigint]

@@ -5,10 +5,8 @@ import { compact, joinTruncated, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
-import { findTruncatedTopics, listBackupsToCompare, selectUnnotedTruncations } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { isSavedCopy } from '../read/chain-ids.ts'
-import { linkBackups } from '../read/links.ts'
+import { isUserTopic, selectStateBackups } from '../history/cluster-states.ts'
 import {
   isLeftByRestore,
   isOpenReset,
@@ -16,9 +14,12 @@ import {
   listNotedLosses,
   listRestoreSources,
   type NotedLoss,
-} from '../resets/noted-losses.ts'
-import { getRestoredUntil, listSettlingNotes, type ResetNote, readAllNotes } from '../resets/notes.ts'
-import { isUserTopic, selectStateBackups } from '../resets/states.ts'
+} from '../history/noted-losses.ts'
+import { getRestoredUntil, listSettlingNotes } from '../history/notes.ts'
+import { findTruncatedTopics, listBackupsToCompare, selectUnnotedTruncations } from '../history/truncations.ts'
+import { isSavedCopy } from '../read/chain-ids.ts'
+import { linkBackups } from '../read/links.ts'
+import { type ResetNote, readAllNotes } from '../store/reset-notes.ts'
 import { groupIntoChains, type InventoriedBackup } from './inventory.ts'
 import { findUnreturnedRecords } from './unreturned-records.ts'
 import { findUnsavedRestores, listAbandonedTopics, type UnsavedRestore } from './unsaved-restores.ts'

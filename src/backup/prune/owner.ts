@@ -5,8 +5,8 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type ClusterEvidence, listProvenIds, selectPresentIds } from '../history/predecessors.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import type { CatalogCache } from '../read/catalog-cache.ts'
-import { readAllNotes } from '../resets/notes.ts'
-import { listSavedNames, type SavedClusterName } from '../saved-names.ts'
+import { readAllNotes } from '../store/reset-notes.ts'
+import { listSavedNames, type SavedClusterName } from '../store/saved-names.ts'
 
 export interface StoredClusters extends Pick<ClusterEvidence, 'backups' | 'notes'> {
   /** The ids of the clusters that have backups. */

@@ -3,15 +3,15 @@
 
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { listReplacedArchives, type ReplacedQuery } from '../merge/replaced-archives.ts'
 import { unfoldBackups } from '../read/catalog.ts'
 import { listLeasedArchives } from '../read/read-leases.ts'
 import { listWholeStore } from '../read/sealed-hours.ts'
-import { readAllNotes } from '../resets/notes.ts'
+import { readAllNotes } from '../store/reset-notes.ts'
 import { readStoreInventory } from './inventory.ts'
 import { findLossHolds } from './lost-records.ts'
 import { findSuccessors } from './owner.ts'
 import { type PrunePlan, planPrune } from './plan.ts'
+import { listReplacedArchives, type ReplacedQuery } from './replaced-archives.ts'
 import type { PrunePolicy } from './retention-rules.ts'
 import { findSpareTopics } from './spare-topics.ts'
 

@@ -11,11 +11,11 @@ import { compact, sumBy, unique } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { days, formatInstant, type Instant } from '../../units.ts'
+import { isShardedBackupAbandoned } from '../create/shard-files.ts'
 import { PART_SUFFIX_PATTERN } from '../format/layout.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { getOriginal } from '../read/links.ts'
 import type { UnlistedArchive } from '../read/unlisted-archives.ts'
-import { isShardedBackupAbandoned } from '../shards/shard-files.ts'
 import {
   type BackupRemoval,
   groupIntoChains,

@@ -9,7 +9,7 @@ import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { recordPrunedBackup } from '../read/deleted-backups.ts'
 import { linkBackups } from '../read/links.ts'
-import { hasObject, putSmallObject, readSmallObject } from '../small-objects.ts'
+import { hasObject, putSmallObject, readSmallObject } from '../store/small-objects.ts'
 import type { BackupRemoval } from './inventory.ts'
 import type { PrunePlan } from './plan.ts'
 

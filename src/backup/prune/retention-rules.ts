@@ -13,7 +13,7 @@ import { compact, pushToGroup } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { days, type Instant, plural } from '../../units.ts'
 import { getGeneration } from '../read/chain-ids.ts'
-import { topicGlobToRegExp } from '../topic-selection.ts'
+import { topicGlobToRegExp } from '../read/topic-selection.ts'
 import {
   CLUSTER_METADATA_KEY,
   type MissingOffsetRange,

@@ -8,10 +8,10 @@
 import { sumBy } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
-import { tryReadManifest } from '../choose/truncations.ts'
-import { type CopiedTopic, listCopiedTopics } from '../resets/copied-topics.ts'
-import type { ResetNote } from '../resets/notes.ts'
-import { selectStateBackups } from '../resets/states.ts'
+import { selectStateBackups } from '../history/cluster-states.ts'
+import { type CopiedTopic, listCopiedTopics } from '../history/copied-topics.ts'
+import { tryReadManifest } from '../history/truncations.ts'
+import type { ResetNote } from '../store/reset-notes.ts'
 import { groupIntoChains, type InventoriedBackup, type StoredChain, toCoverageKey } from './inventory.ts'
 
 const toCopyKey = ({ name, id }: CopiedTopic['original']): string => toCoverageKey({ topic: name, id })

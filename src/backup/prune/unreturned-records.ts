@@ -2,14 +2,14 @@
 // older, which may still run on another machine, note that end after a look at three partitions of each topic.
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
-import { tryReadManifest } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
-import { findNotedBackup, judgeNotedLoss } from '../resets/noted-losses.ts'
-import type { ResetNote } from '../resets/notes.ts'
+import { selectStateBackups } from '../history/cluster-states.ts'
+import { findNotedBackup, judgeNotedLoss } from '../history/noted-losses.ts'
+import { tryReadManifest } from '../history/truncations.ts'
 import { getRestoredEnd, listBackedUpLogs } from '../resets/returned-records.ts'
 import { openChainUnlessDamaged } from '../resets/shrunken-logs.ts'
-import { selectStateBackups } from '../resets/states.ts'
+import type { ResetNote } from '../store/reset-notes.ts'
 
 export interface UnreturnedRecords {
   /** The backup with the lost records. */

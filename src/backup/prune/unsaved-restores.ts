@@ -3,12 +3,12 @@
 // itself: a later topic of the same name is no copy of it. All functions are pure.
 
 import { type Instant, parseInstant } from '../../units.ts'
+import { selectStateBackups } from '../history/cluster-states.ts'
+import { listRestoreSources } from '../history/noted-losses.ts'
 import { listNotedReturns, type NotedReturn, type RestoredTopic } from '../history/noted-returns.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import { countLoadedRecords } from '../recover/topic-loads.ts'
-import { listRestoreSources } from '../resets/noted-losses.ts'
-import type { ResetNote } from '../resets/notes.ts'
-import { selectStateBackups } from '../resets/states.ts'
+import type { ResetNote } from '../store/reset-notes.ts'
 import { groupIntoChains, type InventoriedBackup, type TopicCoverage } from './inventory.ts'
 
 /** A topic in the last backup of a chain that has all its records. */

@@ -17,9 +17,9 @@ import {
   type TopicBackup,
 } from '../format/manifest.ts'
 import { decodeMetadataLack, type MetadataPart } from '../format/stored-reasons.ts'
-import { manifestToSavedSurvey } from '../saved-surveys.ts'
-import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import { manifestToSavedSurvey } from '../store/saved-surveys.ts'
 import { listExportedRecords } from './saved-schemas.ts'
+import { listTopicsLeftOutOfBackup } from './topic-selection.ts'
 
 /**
  * Matches the broker settings that do not outlive their cluster. Listeners come from the deployment. Throttles belong

@@ -7,13 +7,11 @@ import { advise, kdr, type Message } from '../../model/advice.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
-import { chooseLatestBackup } from '../choose/history.ts'
 import { MAX_MANIFEST_FILE_BYTES, parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
 import { joinRecipients } from '../format/encryption.ts'
 import { IDENTITY_ENTRY_PATH, MERGED_FILE_PATTERN, PART_SUFFIX_PATTERN } from '../format/layout.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
-import { readWholeObject } from '../small-objects.ts'
-import { findCorruptBackups, listVerifications } from '../verify/results.ts'
+import { readWholeObject } from '../store/small-objects.ts'
 import { type ArchiveOutline, type CatalogCache, forgetDeleted, getCatalogCache } from './catalog-cache.ts'
 import { isSavedCopy, orderBackups } from './chain-ids.ts'
 import {
@@ -25,6 +23,7 @@ import {
   mayHideBackup,
   type SealedHour,
 } from './folds.ts'
+import { chooseLatestBackup } from './latest-backup.ts'
 import {
   type BackupDamage,
   type BackupListing,
@@ -39,6 +38,7 @@ import { readManifestFiles } from './manifest-files.ts'
 import { headManifestFile, openArchive } from './read-archive.ts'
 import { hasChangedHour, listShownObjects, listWholeHours, noteChangedObjects } from './sealed-hours.ts'
 import { writeStoreIndex } from './store-index.ts'
+import { findCorruptBackups, listVerifications } from './verifications.ts'
 
 export interface ParentBackup {
   readonly backupManifest: BackupManifest

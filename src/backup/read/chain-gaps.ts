@@ -17,8 +17,8 @@ import {
   type TopicRestart,
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
+import { minOffset } from '../format/offsets.ts'
 import { createLazyArray } from '../format/packed-rows.ts'
-import { minOffset } from '../offsets.ts'
 import { scanChain } from './catalog.ts'
 import { applyMending, indexUndamaged, openKnownArchives, requireLink } from './chain.ts'
 import {

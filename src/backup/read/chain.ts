@@ -18,7 +18,6 @@ import {
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
-import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
 import { scanChain, scanStoreFor } from './catalog.ts'
 import {
   type BackupListing,
@@ -30,6 +29,7 @@ import {
   linkBackups,
 } from './links.ts'
 import { type BackupArchive, createArchiveOpener, type IndexedArchive } from './read-archive.ts'
+import { checkArchiveCrcs, type VerifyProgressListener } from './verify-file.ts'
 
 const brokenChainError = (what: string, cause?: unknown): KdrError =>
   new KdrError(what, {

@@ -5,7 +5,7 @@ import { onKdrError } from '../../errors.ts'
 import type { BackupStore, BackupStoreReader, StoredVersion } from '../../ports/backup-store.ts'
 import { days, formatInstant, type Instant, plural } from '../../units.ts'
 import { parseManifestFileName } from '../format/backup-manifest.ts'
-import { putIfAbsent } from '../small-objects.ts'
+import { putIfAbsent } from '../store/small-objects.ts'
 
 const FULL_PREFIX = 'full_backup_'
 const PRUNED_FOLDER = 'pruned/'

@@ -220,3 +220,19 @@ export const findMergedInto = (name: string, backups: readonly BackupManifest[])
       getNameTime(chain.parent.name) < getNameTime(name) &&
       getNameTime(name) <= getNameTime(mergedName),
   )
+
+/** Finds the members of a merged archive that the store still has, the oldest first. */
+export const createMemberFinder = (backups: readonly BackupManifest[]) => {
+  const byDigest = new Map(backups.map((one) => [one.manifest.sha256, one]))
+  return ({ merged }: BackupManifest): readonly BackupManifest[] =>
+    merged?.replaces.flatMap(({ sha256 }) => byDigest.get(sha256) ?? []) ?? []
+}
+
+/** Returns the names of the archives whose records are in an undamaged merged one. */
+export const findReplacedNames = ({ backups }: BackupListing, links: ChainLinks): ReadonlySet<string> => {
+  const findMembers = createMemberFinder(backups)
+  const replaced = new Set(backups.filter(({ name }) => links.isUsable(name)).flatMap(findMembers))
+  // Iterating over a Set also visits what the loop adds, so this includes the members of members.
+  for (const archive of replaced) for (const member of findMembers(archive)) replaced.add(member)
+  return new Set(Array.from(replaced, ({ name }) => name))
+}

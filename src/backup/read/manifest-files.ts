@@ -10,7 +10,7 @@ import {
 } from '../format/backup-manifest.ts'
 import { BACKUP_NAME_PATTERN } from '../format/layout.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { readWholeObject } from '../small-objects.ts'
+import { readWholeObject } from '../store/small-objects.ts'
 
 /** The parsed manifest files, by file name. */
 export type ManifestFiles = Map<string, { readonly object: StoredObject; readonly content: BackupManifest }>

@@ -36,8 +36,8 @@ import {
 import type { ManifestIndex } from '../format/manifest-index.ts'
 import { ArchiveManifestParser, parseBackupMetadata } from '../format/manifest-json.ts'
 import { ManifestTables } from '../format/manifest-tables.ts'
-import { hasObject, readWholeObject } from '../small-objects.ts'
-import { checkManifestConsistency, findBackupNameProblems } from '../verify/check-manifest.ts'
+import { hasObject, readWholeObject } from '../store/small-objects.ts'
+import { checkManifestConsistency, findBackupNameProblems } from './check-manifest.ts'
 import {
   type ArchiveEntryReader,
   type BorrowedBuffer,

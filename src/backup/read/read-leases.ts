@@ -9,14 +9,14 @@ import type { Clock } from '../../ports/clock.ts'
 import { days, hours, type Instant } from '../../units.ts'
 import { parseJsonOrThrow, validateStoredJson } from '../format/json.ts'
 import { MERGED_FILE_PATTERN, PROTECT_NAME_PATTERN } from '../format/layout.ts'
+import { unreadableShardFileError } from '../store/marker-files.ts'
 import {
   listStoredNames,
   listStoredObjects,
   putIfAbsent,
   readWholeObject,
   removeIfPermitted,
-} from '../small-objects.ts'
-import { unreadableShardFileError } from '../write/marker-files.ts'
+} from '../store/small-objects.ts'
 import { listShownObjects } from './sealed-hours.ts'
 
 const LEASE_FOLDER = 'reading/'

@@ -6,9 +6,9 @@ import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts
 import { listManifestRecords, type SchemaRecord } from '../../model/schemas/records.ts'
 import type { BackupMetadata } from '../format/manifest.ts'
 import { toSchemaManifest } from '../format/schema-manifest.ts'
-import type { OpenedStore } from '../recover/incarnations.ts'
-import { readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
+import type { OpenedStore } from './opened-store.ts'
 import { openArchive } from './read-archive.ts'
+import { readStoredSegment, type StoredPartition } from './stored-partitions.ts'
 
 /** Returns the name of the registry's topic in a backup's export, or else the default name. */
 export const getBackupSchemasTopic = ({ schemas }: Pick<BackupMetadata, 'schemas'>): string =>

@@ -6,8 +6,8 @@ import { compact, sumBy, unique } from '../../collections.ts'
 import { forEachConcurrently, mapConcurrently, suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { hours as hoursToMillis, type Millis } from '../../units.ts'
-import { listNotedBackups, tryReadNotes } from '../resets/notes.ts'
-import { listStoredObjects } from '../small-objects.ts'
+import { listNotedBackups, tryReadNotes } from '../store/reset-notes.ts'
+import { listStoredObjects } from '../store/small-objects.ts'
 import { type CatalogCache, getCatalogCache, type SealedHours, type ShownObjects } from './catalog-cache.ts'
 import {
   areWorthSkipping,

@@ -10,7 +10,7 @@ import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/b
 import { type Instant, MIB } from '../../units.ts'
 import { backupManifestSchema, toManifestFileName } from '../format/backup-manifest.ts'
 import { decodeJsonText, MAX_COMPRESSION_RATIO } from '../format/json.ts'
-import { putIfAbsent, readWholeObject, removeIfPermitted } from '../small-objects.ts'
+import { putIfAbsent, readWholeObject, removeIfPermitted } from '../store/small-objects.ts'
 import type { CatalogCache, SealedHours, ShownObjects } from './catalog-cache.ts'
 import { areWorthSkipping, findLastHour, hasHiddenBackups, listDifferingHours, type SealedHour } from './folds.ts'
 

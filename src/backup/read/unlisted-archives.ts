@@ -30,14 +30,9 @@ import {
   type BackupManifest,
   MANIFEST_ENTRY_PATH,
 } from '../format/manifest.ts'
-import { hasObject, putSmallObject } from '../small-objects.ts'
-import {
-  buildPartEnd,
-  checkManifestConsistency,
-  findBackupNameProblems,
-  PART_END_BYTES,
-} from '../verify/check-manifest.ts'
-import { withStoreLock } from '../write/store-lock.ts'
+import { hasObject, putSmallObject } from '../store/small-objects.ts'
+import { withStoreLock } from '../store/store-lock.ts'
+import { buildPartEnd, checkManifestConsistency, findBackupNameProblems, PART_END_BYTES } from './check-manifest.ts'
 import { STORE_READ_CONCURRENCY } from './manifest-files.ts'
 import { readArchiveManifestInRange } from './read-archive.ts'
 

@@ -11,10 +11,11 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { SavedGroup } from '../../model/saved-survey.ts'
 import { type Instant, plural } from '../../units.ts'
 import { type BackupMetadata, type GroupBackup, isGapBackupFault, listGroupsWithOffsets } from '../format/manifest.ts'
-import { maxOffset } from '../offsets.ts'
+import { maxOffset } from '../format/offsets.ts'
+import type { StoredTopic } from '../read/opened-store.ts'
 import type { CombinedPartition } from './combined-manifest.ts'
 import { findLoadedRecords } from './compare-records.ts'
-import type { StoredTopic, TopicPart } from './incarnations.ts'
+import type { TopicPart } from './incarnations.ts'
 import {
   appendPartition,
   detectPartitioner,

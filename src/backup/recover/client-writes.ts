@@ -14,13 +14,13 @@ import {
 } from '../format/manifest.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { SAVED_COPY_CHAIN_PREFIX } from '../read/chain-ids.ts'
+import { type OpenedStore, openStoredTopic, readOnce, withSharedReads } from '../read/opened-store.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
+import { listStoredPartitions, type StoredPartition } from '../read/stored-partitions.ts'
 import type { RestoreArchive, RestoreChain } from '../restore/options.ts'
 import { createBacklogFinder } from '../restore/share-backlog.ts'
-import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 import { appendLaterTopics, type CombineContext, indexGroupsByTopic, type LaterTopic } from './append-records.ts'
 import { buildCombinedArchive, buildCombinedMetadata, type CombinedPartition } from './combined-manifest.ts'
-import { type OpenedStore, openStoredTopic, readOnce, withSharedReads } from './incarnations.ts'
 import { createSegmentRewriter, cutPartitionAtTime, toUnchangedSegment } from './route-records.ts'
 
 /**

@@ -19,12 +19,13 @@ import type { SavedGroup } from '../../model/saved-survey.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
 import { type ArchiveManifest, createNextStartFinder, type GroupBackup, type TopicBackup } from '../format/manifest.ts'
 import { decodeIncomplete } from '../format/stored-reasons.ts'
+import { type OpenedStore, openStoredTopic, type StoredTopic } from '../read/opened-store.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { sumOverSegment } from '../read/segment-parts.ts'
+import { listStoredPartitions, readStoredSegment, type StoredPartition } from '../read/stored-partitions.ts'
 import type { DeletedRecords, RestoreArchive } from '../restore/options.ts'
 import { applyLogStarts, sumDeletedRanges } from '../restore/retained.ts'
 import { createBacklogFinder } from '../restore/share-backlog.ts'
-import { listStoredPartitions, readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
 import { appendLaterTopics, type CombineContext, type LaterTopic, listTopicGroups } from './append-records.ts'
 import {
   buildCombinedArchive,
@@ -32,7 +33,7 @@ import {
   type CombinedPartition,
   countCombinedRecords,
 } from './combined-manifest.ts'
-import { type OpenedStore, openStoredTopic, type StoredTopic, type TopicPart } from './incarnations.ts'
+import type { TopicPart } from './incarnations.ts'
 import { combinePurgedTopic, type PurgeSummary } from './purged-records.ts'
 import type { TopicSources } from './recipe.ts'
 import { type CombinedSegment, createSegmentRewriter, cutPartitionAtTime, toUnchangedSegment } from './route-records.ts'

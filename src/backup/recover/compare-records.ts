@@ -3,11 +3,11 @@
 // has loaded.
 import { crc32 } from 'node:zlib'
 import { walkBatches } from '../../model/batches/batch.ts'
-import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { type DecodedRecord, decodeRecords, isSameRecordContent } from '../../model/batches/records.ts'
 import { MAX_INSTANT } from '../../units.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
-import { isFillerRecord, isSameRecordContent, readBackupRecord } from '../restore/checkpoint.ts'
-import { readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
+import { readStoredSegment, type StoredPartition } from '../read/stored-partitions.ts'
+import { isFillerRecord, readBackupRecord } from '../restore/checkpoint.ts'
 import { type CombinedSegment, toUnchangedSegment } from './route-records.ts'
 
 interface StoredRecords {

@@ -7,11 +7,12 @@ import { formatInstant, hours, type Instant, parseInstant } from '../../units.ts
 import { findRemainder } from '../choose/latest.ts'
 import type { BackupManifest, TopicBackup } from '../format/manifest.ts'
 import { createEndFinder } from '../history/lives.ts'
+import { findSettlement } from '../history/notes.ts'
 import type { TopicStateReader } from '../history/topic-states.ts'
 import { readCutTime } from '../moment/rewind.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
+import { openStoredTopic, readOnce, type StoredTopic } from '../read/opened-store.ts'
 import { openArchive } from '../read/read-archive.ts'
-import { findSettlement } from '../resets/notes.ts'
 import type { BrokerConfigDefaults } from '../restore/topic-configs.ts'
 import { type FirstRecord, readFirstRecords } from './compare-records.ts'
 import {
@@ -20,10 +21,7 @@ import {
   listIncarnations,
   listUsableBackupsOnce,
   NO_ID_PREFIX,
-  openStoredTopic,
-  readOnce,
   type StoredIncarnation,
-  type StoredTopic,
   type TopicPart,
 } from './incarnations.ts'
 import { listStoredExtents } from './purged-records.ts'

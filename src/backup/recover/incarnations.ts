@@ -5,50 +5,14 @@ import { compact } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
-import { listClusterHistory } from '../choose/history.ts'
-import type { ArchiveKeyring } from '../format/encryption.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { listClusterHistory } from '../history/predecessors.ts'
 import { listTopicStates, type TopicState, type TopicStateReader, toTopicState } from '../history/topic-states.ts'
 import { type ScanRequest, scanStoreFor } from '../read/catalog.ts'
-import { openBackupChain } from '../read/chain.ts'
 import { isAbandonedCopy } from '../read/chain-ids.ts'
 import { getOriginal, linkBackups } from '../read/links.ts'
-import { loadManifestPair } from '../read/read-archive.ts'
-import type { ReadLease } from '../read/read-leases.ts'
-import { tryReadNotes } from '../resets/notes.ts'
-import type { RestoreArchive } from '../restore/options.ts'
-import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
-
-/** A store with the keys for its archives. */
-export interface OpenedStore {
-  readonly store: BackupStoreReader
-  readonly keyring: ArchiveKeyring | null
-  /**
-   * Registers these archives as being read, so that kdr protect does not delete them after it has merged them into a
-   * larger one. A dry run has no such function.
-   */
-  readonly hold?: ReadLease['hold']
-  /** Opens a load that stands in for a backup (see topic-loads.ts). Returns null for the name of a real backup. */
-  readonly openLoad?: (name: string, signal: AbortSignal) => Promise<StoredTopic | null>
-  /** The reads that `readOnce` has begun, by their keys. */
-  readonly reads?: Map<string, Promise<unknown>>
-}
-
-/**
- * Returns a view of the store for one piece of work on many topics, which have the same backups. The view does not
- * notice later changes of the store.
- */
-export const withSharedReads = <Opened extends OpenedStore>(opened: Opened): Opened => ({ ...opened, reads: new Map() })
-
-/** Calls `read` only once for each key, if the store is a view of `withSharedReads`. */
-export const readOnce = <T>({ reads }: OpenedStore, key: string, read: () => Promise<T>): Promise<T> => {
-  const reading = reads?.get(key) ?? read()
-  reads?.set(key, reading)
-  return reading as Promise<T>
-}
-
-export const readManifestOnce = async (opened: OpenedStore, name: string, signal: AbortSignal) =>
-  (await readOnce(opened, `manifest ${name}`, () => loadManifestPair(opened.store, name, signal))).manifest
+import { type OpenedStore, readManifestOnce, readOnce } from '../read/opened-store.ts'
+import { tryReadNotes } from '../store/reset-notes.ts'
 
 /** Describes one incarnation from which a recovery takes records. */
 export interface TopicPart {
@@ -65,34 +29,6 @@ export interface TopicPart {
    * has are new.
    */
   readonly interrupted: boolean
-}
-
-/** A topic as one backup has it, with the earlier archives of its chain. */
-export interface StoredTopic {
-  readonly archive: RestoreArchive
-  readonly chain: readonly RestoreArchive[]
-  readonly partitions: readonly StoredPartition[]
-}
-
-/** Opens the chain of a backup for one topic, without reading a record. Throws the errors of `openBackupChain`. */
-export const openStoredTopic = async (
-  opened: OpenedStore,
-  backup: string,
-  topic: string,
-  signal: AbortSignal,
-): Promise<StoredTopic> => {
-  const { store, keyring, hold, openLoad } = opened
-  const loaded = await openLoad?.(backup, signal)
-  if (loaded) return loaded
-  const chain = await readOnce(opened, `chain ${backup}`, async () => {
-    const archives = await openBackupChain(store, backup, keyring, signal)
-    await hold?.(
-      archives.map(({ manifest }) => manifest.name),
-      signal,
-    )
-    return archives
-  })
-  return { archive: chain.at(-1) as RestoreArchive, chain, partitions: listStoredPartitions(chain, [topic]) }
 }
 
 /** Returns the time in the name of a backup, at the end of that second. */

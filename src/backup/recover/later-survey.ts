@@ -3,10 +3,11 @@ import { sumBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { iterateSavedPartitions, type SavedGroup } from '../../model/saved-survey.ts'
 import type { Instant } from '../../units.ts'
-import { maxOffset } from '../offsets.ts'
-import { listSavedSurveys, readSavedSurvey, type SavedSurveyFile } from '../saved-surveys.ts'
-import { createDeletionDater, findLastSurveyBeforeLoss } from '../survey-history.ts'
-import { type OpenedStore, readManifestOnce, readOnce, type TopicPart } from './incarnations.ts'
+import { maxOffset } from '../format/offsets.ts'
+import { createDeletionDater, findLastSurveyBeforeLoss } from '../history/survey-history.ts'
+import { type OpenedStore, readManifestOnce, readOnce } from '../read/opened-store.ts'
+import { listSavedSurveys, readSavedSurvey, type SavedSurveyFile } from '../store/saved-surveys.ts'
+import type { TopicPart } from './incarnations.ts'
 
 interface LaterSurvey {
   /** The offsets that the topic is known to have reached, by partition. */

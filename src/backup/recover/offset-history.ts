@@ -14,10 +14,11 @@ import { isGapBackupFault, listGroupsWithOffsets, type PartitionBackup } from '.
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { readCutTime } from '../moment/rewind.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
+import type { OpenedStore } from '../read/opened-store.ts'
 import { openArchive } from '../read/read-archive.ts'
-import { listSavedSurveys, parseSurveyName, readSavedSurvey } from '../saved-surveys.ts'
-import { listExcludedTopics, listTopicsLeftOutOfBackup } from '../topic-selection.ts'
-import { listUsableBackups, type OpenedStore } from './incarnations.ts'
+import { listExcludedTopics, listTopicsLeftOutOfBackup } from '../read/topic-selection.ts'
+import { listSavedSurveys, parseSurveyName, readSavedSurvey } from '../store/saved-surveys.ts'
+import { listUsableBackups } from './incarnations.ts'
 
 export interface PastOffset extends TopicPartition {
   readonly offset: bigint

@@ -3,10 +3,10 @@
 // or saved survey to the present one. Where a load has changed the offsets, kdr counts the records in its sources.
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatExactUtcTime } from '../../units.ts'
-import { minOffset } from '../offsets.ts'
-import { type ResetNote, readAllNotes } from '../resets/notes.ts'
+import { minOffset } from '../format/offsets.ts'
+import type { OpenedStore } from '../read/opened-store.ts'
 import { countInChainBefore } from '../restore/group-offsets.ts'
-import type { OpenedStore } from './incarnations.ts'
+import { type ResetNote, readAllNotes } from '../store/reset-notes.ts'
 import { listNotedLoads, type NotedLoad, type StoreWithLoads, withTopicLoads } from './topic-loads.ts'
 
 interface OffsetInTopic {

@@ -6,7 +6,7 @@ import { compareLogs, type LogContinuation, type LogPorts } from '../continuatio
 import { scanStoreFor } from '../read/catalog.ts'
 import { linkBackups, listChain } from '../read/links.ts'
 import { readManifestPair } from '../read/read-archive.ts'
-import { readAllNotes } from '../resets/notes.ts'
+import { readAllNotes } from '../store/reset-notes.ts'
 import type { OffsetSnapshot, PastOffset } from './offset-history.ts'
 import { listNotedLoads } from './topic-loads.ts'
 

@@ -7,12 +7,13 @@
 import { KdrError } from '../../errors.ts'
 import { iterateSavedPartitions } from '../../model/saved-survey.ts'
 import { type Instant, parseInstant } from '../../units.ts'
-import { minOffset } from '../offsets.ts'
+import { minOffset } from '../format/offsets.ts'
+import type { OpenedStore } from '../read/opened-store.ts'
 import { openArchive } from '../read/read-archive.ts'
 import type { RestoreArchive } from '../restore/options.ts'
-import { listSavedSurveys, readSavedSurvey } from '../saved-surveys.ts'
+import { listSavedSurveys, readSavedSurvey } from '../store/saved-surveys.ts'
 import { indexGroupsByTopic } from './append-records.ts'
-import { listUsableBackups, type OpenedStore } from './incarnations.ts'
+import { listUsableBackups } from './incarnations.ts'
 
 interface GroupPosition {
   readonly group: string

@@ -10,9 +10,10 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { createNextStartFinder, type PartitionBackup, type TopicBackup } from '../format/manifest.ts'
+import { intersectExtents, maxOffset, minOffset, subtractExtent } from '../format/offsets.ts'
 import { decodeGap, GAP_REASONS } from '../format/stored-reasons.ts'
-import { intersectExtents, maxOffset, minOffset, subtractExtent } from '../offsets.ts'
-import { indexArchivePartitions } from '../restore/stored-partitions.ts'
+import { type OpenedStore, openStoredTopic, type StoredTopic } from '../read/opened-store.ts'
+import { indexArchivePartitions } from '../read/stored-partitions.ts'
 import {
   type BrokerConfigDefaults,
   getRetentionBytes,
@@ -20,7 +21,6 @@ import {
   pickPortableConfigs,
 } from '../restore/topic-configs.ts'
 import { type CombinedPartition, countCombinedRecords } from './combined-manifest.ts'
-import { type OpenedStore, openStoredTopic, type StoredTopic } from './incarnations.ts'
 import {
   type CombinedSegment,
   createSegmentRewriter,

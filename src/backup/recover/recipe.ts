@@ -2,8 +2,8 @@
 // load. All functions are pure.
 import { compact, unique } from '../../collections.ts'
 import type { Instant } from '../../units.ts'
-import type { RecipePart } from '../resets/load-origin.ts'
 import type { TopicOrigin } from '../resets/loaded-topics.ts'
+import type { RecipePart } from '../store/load-origin.ts'
 import type { TopicPart } from './incarnations.ts'
 import type { PurgeSources } from './purged-records.ts'
 

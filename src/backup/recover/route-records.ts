@@ -14,7 +14,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, KIB, MIB } from '../../units.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
 import { type BorrowedBuffer, withBorrowedBuffer } from '../read/read-entries.ts'
-import { readStoredSegment, type StoredPartition, type StoredSegment } from '../restore/stored-partitions.ts'
+import { readStoredSegment, type StoredPartition, type StoredSegment } from '../read/stored-partitions.ts'
 
 type Partitioner = (key: Buffer, partitions: number) => number
 

@@ -2,15 +2,10 @@
 // lack records that Kafka has deleted, which only an earlier chain has.
 
 import type { BackupManifest } from '../format/manifest.ts'
-import { indexArchivePartitions } from '../restore/stored-partitions.ts'
+import { type OpenedStore, openStoredTopic, type StoredTopic } from '../read/opened-store.ts'
+import { indexArchivePartitions } from '../read/stored-partitions.ts'
 import { type FirstRecord, hasAnyRecord } from './compare-records.ts'
-import {
-  createStateReader,
-  listIncarnations,
-  type OpenedStore,
-  openStoredTopic,
-  type StoredTopic,
-} from './incarnations.ts'
+import { createStateReader, listIncarnations } from './incarnations.ts'
 
 /** The topic as one chain has it, from the backup `first` up to the backup `last`. */
 export interface TopicChain {

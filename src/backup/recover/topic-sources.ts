@@ -17,9 +17,10 @@ import { KdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext, kdrWithout, type Message } from '../../model/advice.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { findClusterBackup } from '../choose/latest.ts'
-import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '../history/truncations.ts'
 import { formatGapRestore } from '../read/chain-gaps.ts'
+import type { OpenedStore } from '../read/opened-store.ts'
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from './compare-records.ts'
 import { describeLife } from './describe-lives.ts'
 import {
@@ -30,7 +31,7 @@ import {
   openSearch,
   type TopicSearch,
 } from './incarnation-finder.ts'
-import type { OpenedStore, StoredIncarnation } from './incarnations.ts'
+import type { StoredIncarnation } from './incarnations.ts'
 import { choosePurgeSources, resolveRetention } from './purged-records.ts'
 import { type JudgedLife, listPartNames, type TopicSources } from './recipe.ts'
 import { countLoadedRecords, type NotedLoad, withTopicLoads } from './topic-loads.ts'

@@ -10,9 +10,9 @@ import { describeSettingChanges, explainDoubt } from '../moment/describe.ts'
 import { describeTopicsAtMoment, openLatestState } from '../moment/open.ts'
 import { decideMoment, indexArchives } from '../moment/state.ts'
 import { viewArchives } from '../moment/view.ts'
+import type { OpenedStore, StoredTopic } from '../read/opened-store.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreArchive, type RestoreChain } from '../restore/options.ts'
-import type { OpenedStore, StoredTopic } from './incarnations.ts'
 
 export type Borrowing = Pick<RestoreChain, 'borrowed' | 'postponed' | 'unprovenSettings'>
 

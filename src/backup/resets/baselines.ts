@@ -6,21 +6,22 @@ import type { PartitionTable } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { isFileError, isUserTopic, listUserTopics, selectStateBackups } from '../history/cluster-states.ts'
+import { findNotedBackup, hasFormerIds, listNotedLosses } from '../history/noted-losses.ts'
+import { isLoadNote, selectClusterNotes } from '../history/notes.ts'
 import {
   DISASTER_WINDOW_MS,
   findTruncatedTopics,
   isNotedSinceRead,
   listBackupsToCompare,
   tryReadManifest,
-} from '../choose/truncations.ts'
-import type { BackupManifest } from '../format/manifest.ts'
+} from '../history/truncations.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { getOriginal, linkBackups, listChain } from '../read/links.ts'
 import { readManifestPair } from '../read/read-archive.ts'
-import { findNotedBackup, hasFormerIds, listNotedLosses } from './noted-losses.ts'
-import { isLoadNote, type ResetNote, selectClusterNotes } from './notes.ts'
+import type { ResetNote } from '../store/reset-notes.ts'
 import { type EarlierLogs, listBackedUpTopics, listLoadedTopics } from './shrunken-logs.ts'
-import { isFileError, isUserTopic, listUserTopics, selectStateBackups } from './states.ts'
 
 export interface BaselineSearch {
   readonly store: BackupStoreReader

@@ -4,9 +4,9 @@ import type { PartitionTable } from '../../model/partitions.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import { createLeaderOffsetReader } from '../../survey/replica-details.ts'
 import type { ArchiveManifest } from '../format/manifest.ts'
-import type { StoredPartition } from '../restore/stored-partitions.ts'
-import type { ShrunkenTopic } from './notes.ts'
-import { isUserTopic } from './states.ts'
+import { isUserTopic } from '../history/cluster-states.ts'
+import type { StoredPartition } from '../read/stored-partitions.ts'
+import type { ShrunkenTopic } from '../store/reset-notes.ts'
 
 /** Counts the most records that these offsets can have. A manifest does not say where the holes of a segment are. */
 export const countRecordsBetween = (

@@ -3,9 +3,6 @@
 import { sumBy } from '../../collections.ts'
 import type { Instant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import type { RestoreArchive } from '../restore/options.ts'
-import { hasUnreadOffsets, listStoredPartitions } from '../restore/stored-partitions.ts'
-import { type BaselineSearch, listBaselines, toRestoreBaseline } from './baselines.ts'
 import {
   isLeftByRestore,
   isReset,
@@ -13,8 +10,12 @@ import {
   listLeftTopics,
   listNotedLosses,
   type NotedLoss,
-} from './noted-losses.ts'
-import { isLoadNote, type ResetNote, type ShrunkenTopic } from './notes.ts'
+} from '../history/noted-losses.ts'
+import { isLoadNote } from '../history/notes.ts'
+import { hasUnreadOffsets, listStoredPartitions } from '../read/stored-partitions.ts'
+import type { RestoreArchive } from '../restore/options.ts'
+import type { ResetNote, ShrunkenTopic } from '../store/reset-notes.ts'
+import { type BaselineSearch, listBaselines, toRestoreBaseline } from './baselines.ts'
 import { judgeLostTopic, mapLostOffsets, omitReturnedLogs, selectLostLogs } from './remaining-loss.ts'
 import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics, type ReturnedLog } from './returned-records.ts'
 import { type LeaderPorts, measureTruncation, openChainUnlessDamaged } from './shrunken-logs.ts'

@@ -4,10 +4,10 @@ import { sumBy } from '../../collections.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import type { Instant } from '../../units.ts'
 import { isExpiredGap } from '../format/manifest.ts'
+import type { StoredPartition } from '../read/stored-partitions.ts'
 import type { PartitionRestorePlan } from '../restore/plan.ts'
-import type { StoredPartition } from '../restore/stored-partitions.ts'
-import type { FormerTopic, RecoveryRecipe } from './load-origin.ts'
-import type { ResetNote } from './notes.ts'
+import type { FormerTopic, RecoveryRecipe } from '../store/load-origin.ts'
+import type { ResetNote } from '../store/reset-notes.ts'
 
 type LoadedPartition = Pick<PartitionRestorePlan, 'target' | 'partition' | 'base' | 'records'>
 

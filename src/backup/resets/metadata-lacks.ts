@@ -7,8 +7,8 @@ import { toKnown } from '../../model/known.ts'
 import type { ReadPorts } from '../../ports/world.ts'
 import { readAccessAndGroups } from '../../survey/contents.ts'
 import { backupToInventory } from '../read/backup-inventory.ts'
+import type { OpenedStore } from '../read/opened-store.ts'
 import { openArchive } from '../read/read-archive.ts'
-import type { OpenedStore } from '../recover/incarnations.ts'
 
 const CLUSTER_WIDE_KINDS: ReadonlySet<string> = new Set(['acl', 'user', 'quota', 'broker-setting'])
 

@@ -2,7 +2,7 @@
 import { sumBy } from '../../collections.ts'
 import type { LostRecords } from '../../model/loss.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { ShrunkenTopic } from './notes.ts'
+import type { ShrunkenTopic } from '../store/reset-notes.ts'
 import { type BackedUpLog, type LostLog, mayBeBack, type ReturnedLog } from './returned-records.ts'
 
 /** A note of kdr 0.9.0 or older names at most this many partitions of a topic. */

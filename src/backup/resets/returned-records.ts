@@ -8,12 +8,11 @@ import { inChunks, sumBy } from '../../collections.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import type { KafkaReader, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
-import { toLogPartition } from '../continuation/compare-logs.ts'
-import { PARTITIONS_PER_EPOCH_REQUEST } from '../create/options.ts'
+import { PARTITIONS_PER_EPOCH_REQUEST, toLogPartition } from '../continuation/compare-logs.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
+import { listStoredPartitions, type StoredPartition } from '../read/stored-partitions.ts'
 import type { DeletedRange, RestoreArchive } from '../restore/options.ts'
 import { mapDeletedRanges } from '../restore/retained.ts'
-import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 
 /** What a chain has of one partition. Offsets and epoch are those of the last archive with any of its records. */
 export interface BackedUpLog extends TopicPartition {

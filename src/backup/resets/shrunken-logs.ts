@@ -14,16 +14,16 @@ import {
   isPostponedGap,
   type PartitionBackup,
 } from '../format/manifest.ts'
+import { type ClusterIds, isFileError, isUserTopic } from '../history/cluster-states.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { getCatalogCache } from '../read/catalog-cache.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { countArchives, getOriginal, linkBackups, listChain } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
-import { hasUnreadOffsets, listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
+import { hasUnreadOffsets, listStoredPartitions, type StoredPartition } from '../read/stored-partitions.ts'
+import type { ResetNote, ShrunkenTopic } from '../store/reset-notes.ts'
 import { countRecordsBetween } from './count-records.ts'
-import type { ResetNote, ShrunkenTopic } from './notes.ts'
 import { lacksChainStart } from './returned-records.ts'
-import { type ClusterIds, isFileError, isUserTopic } from './states.ts'
 
 export type LeaderPorts = Omit<LogPorts, 'store'>
 

@@ -3,7 +3,7 @@
 import { inChunks } from '../../collections.ts'
 import { type Known, known } from '../../model/known.ts'
 import type { KafkaReader, TopicPartition } from '../../ports/kafka.ts'
-import { isUserTopic } from './states.ts'
+import { isUserTopic } from '../history/cluster-states.ts'
 
 const USER_PARTITIONS_PER_REQUEST = 1000
 

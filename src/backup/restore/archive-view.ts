@@ -6,12 +6,12 @@ import { type DecodedRecord, decodeRecords } from '../../model/batches/records.t
 import { PartitionMap } from '../../model/partitions.ts'
 import { forEachConcurrently } from '../../ports/async.ts'
 import type { Instant } from '../../units.ts'
-import { filterBatch } from '../create/batches.ts'
+import { filterBatch } from '../format/fetched-batches.ts'
 import type { ArchiveSegment, PartitionBackup } from '../format/manifest.ts'
 import { createLazyArray } from '../format/packed-rows.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { readStoredSegment, type StoredSegment } from '../read/stored-partitions.ts'
 import type { RestoreArchive } from './options.ts'
-import { readStoredSegment, type StoredSegment } from './stored-partitions.ts'
 
 interface RecordFilter {
   /** Says by the manifest which records of a segment stay. kdr reads it only if `some` do. */

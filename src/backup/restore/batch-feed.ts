@@ -10,13 +10,13 @@ import { freeBuffer } from '../../model/memory.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import { type Instant, KIB, MIB } from '../../units.ts'
 import type { BorrowedBuffer } from '../read/read-entries.ts'
-import { repackInThread } from './repack-threads.ts'
 import {
   locateRecordInSegments,
   readStoredSegment,
   type StoredPartition,
   type StoredSegment,
-} from './stored-partitions.ts'
+} from '../read/stored-partitions.ts'
+import { repackInThread } from './repack-threads.ts'
 
 export interface OutgoingBatch {
   readonly batch: Buffer

@@ -18,10 +18,10 @@ import { mapConcurrently } from '../../ports/async.ts'
 import { KIB, MIB } from '../../units.ts'
 import type { BackupMetadata } from '../format/manifest.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { readStoredSegment, type StoredPartition, type StoredSegment } from '../read/stored-partitions.ts'
 import { computeAverageBatchBytes } from './batch-feed.ts'
 import { isRepackedInOneThread } from './repack-threads.ts'
 import { createBacklogFinder, estimateBacklogBatches } from './share-backlog.ts'
-import { readStoredSegment, type StoredPartition, type StoredSegment } from './stored-partitions.ts'
 
 interface CodecSample {
   /** The codec of most compressed records, or 0 if hardly any is compressed. */

@@ -6,7 +6,7 @@ import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { findEdgeBatch, walkBatches } from '../../model/batches/batch.ts'
-import { copyRecord, type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { copyRecord, type DecodedRecord, decodeRecords, isSameRecordContent } from '../../model/batches/records.ts'
 import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -17,29 +17,16 @@ import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import { type Instant, KIB } from '../../units.ts'
 import { createLazyArray } from '../format/packed-rows.ts'
 import { splitByExpandedSize } from '../read/segment-parts.ts'
-import { decodeRecordInThread } from './repack-threads.ts'
 import {
   locateRecordInSegments,
   readStoredSegment,
   type StoredPartition,
   type StoredSegment,
-} from './stored-partitions.ts'
+} from '../read/stored-partitions.ts'
+import { decodeRecordInThread } from './repack-threads.ts'
 
 /** The size of one fetch. The broker sends a larger batch completely. */
 const CHECKPOINT_FETCH_BYTES = 64 * KIB
-
-const isSameBytes = (a: Buffer | null, b: Buffer | null): boolean => (a === null || b === null ? a === b : a.equals(b))
-
-/** Compares two records without their offsets, because a restore may change offsets. */
-export const isSameRecordContent = (a: DecodedRecord, b: DecodedRecord): boolean =>
-  a.timestamp === b.timestamp &&
-  isSameBytes(a.key, b.key) &&
-  isSameBytes(a.value, b.value) &&
-  a.headers.length === b.headers.length &&
-  a.headers.every(({ key, value }, at) => {
-    const other = b.headers[at]
-    return other !== undefined && key.equals(other.key) && isSameBytes(value, other.value)
-  })
 
 /**
  * The first and the last record of each partition that this process has loaded, by their position in the partition,

@@ -4,7 +4,13 @@
 import { compact, sumBy } from '../../collections.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import { formatBytes, MIB, type Millis, plural } from '../../units.ts'
-import { selectTopicsToRestore } from '../topic-selection.ts'
+import {
+  computePreservedBaseOffset,
+  computeRaisedBaseOffset,
+  findSourceEnd,
+  listStoredPartitions,
+  type StoredPartition,
+} from '../read/stored-partitions.ts'
 import { estimateFillerBytes } from './batch-feed.ts'
 import { type BatchShape, computeLoadWeight, readBatchShapes } from './batch-shapes.ts'
 import { type BrokerFreeSpace, checkRestoreDiskSpace, type PartitionSpaceNeed } from './disk-space.ts'
@@ -18,13 +24,7 @@ import {
 } from './forecast.ts'
 import type { RestoreArchive, RestoreOptions } from './options.ts'
 import { mapDeletedRanges } from './retained.ts'
-import {
-  computePreservedBaseOffset,
-  computeRaisedBaseOffset,
-  findSourceEnd,
-  listStoredPartitions,
-  type StoredPartition,
-} from './stored-partitions.ts'
+import { selectTopicsToRestore } from './select-topics.ts'
 
 /**
  * The most filler records that kdr writes to one partition. That many take some minutes, and about 1 GB of disk until

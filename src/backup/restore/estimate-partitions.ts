@@ -2,9 +2,9 @@
 // grown. The sample says how many records and bytes an offset has.
 import { sumBy } from '../../collections.ts'
 import type { PartitionBackup } from '../format/manifest.ts'
-import { minOffset } from '../offsets.ts'
+import { minOffset } from '../format/offsets.ts'
+import { indexArchivePartitions, listStoredPartitions, type StoredPartition } from '../read/stored-partitions.ts'
 import type { RestoreArchive } from './options.ts'
-import { indexArchivePartitions, listStoredPartitions, type StoredPartition } from './stored-partitions.ts'
 
 interface EstimatedPartition extends StoredPartition {
   /** The part that Kafka had deleted by the end of the chain. */

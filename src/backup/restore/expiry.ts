@@ -6,8 +6,8 @@ import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { days, GIB, type Instant, minutes, plural } from '../../units.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { readStoredSegment, type StoredPartition } from '../read/stored-partitions.ts'
 import type { RestorePlan, TopicRestorePlan } from './plan.ts'
-import { readStoredSegment, type StoredPartition } from './stored-partitions.ts'
 import {
   addExpiringRecords,
   type BrokerConfigDefaults,

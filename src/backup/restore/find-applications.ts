@@ -3,11 +3,10 @@
 
 import { mapConcurrently } from '../../ports/async.ts'
 import { type BackupMetadata, type GroupBackup, listGroupsWithOffsets, type TopicBackup } from '../format/manifest.ts'
-import { isStreamsTopic } from '../moment/rewind.ts'
-import { isChangelogTopic } from '../topic-selection.ts'
+import { listStoredPartitions } from '../read/stored-partitions.ts'
+import { isChangelogTopic, isStreamsTopic } from '../read/topic-selection.ts'
 import { readBackupRecord } from './checkpoint.ts'
 import type { RestoreChain } from './options.ts'
-import { listStoredPartitions } from './stored-partitions.ts'
 
 /**
  * Returns whether Kafka Streams wrote this commit metadata: in Base64, version 1 or 2, then a stream time of 8 bytes.

@@ -9,12 +9,12 @@ import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
 import type { Instant } from '../../units.ts'
 import type { ArchivedGroupOffset } from '../format/manifest.ts'
-import { maxOffset, minOffset } from '../offsets.ts'
+import { maxOffset, minOffset } from '../format/offsets.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { sumOverSegment } from '../read/segment-parts.ts'
+import { countDenseRecordsBefore, readStoredSegment, type StoredPartition } from '../read/stored-partitions.ts'
 import type { RestoreArchive } from './options.ts'
 import type { PartitionRestorePlan } from './plan.ts'
-import { countDenseRecordsBefore, readStoredSegment, type StoredPartition } from './stored-partitions.ts'
 
 /** Returns the number of kept records in these batches before `offset`. */
 const countInBatchesBefore = (bytes: Buffer, offset: bigint, toTime: Instant | null): number => {

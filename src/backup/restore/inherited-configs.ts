@@ -4,8 +4,8 @@
 import { joinTruncated } from '../../collections.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
 import { plural } from '../../units.ts'
-import type { TopicToRestore } from '../topic-selection.ts'
 import type { TopicRestorePlan } from './plan.ts'
+import type { TopicToRestore } from './select-topics.ts'
 import { type BrokerConfigDefaults, getDefaultRetentionMs, hasTieredStorage } from './topic-configs.ts'
 
 type InheritedKey = keyof typeof INHERITED_TOPIC_CONFIGS

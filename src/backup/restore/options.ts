@@ -12,7 +12,7 @@ import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { MetadataPart } from '../format/stored-reasons.ts'
 import type { ChainGap } from '../read/links.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
-import type { VerifyProgressListener } from '../verify/verify-file.ts'
+import type { VerifyProgressListener } from '../read/verify-file.ts'
 
 export interface RestoreOptions {
   /** The location of the backup store, as the operator gave it. A resumed run opens it again from this. */

@@ -21,15 +21,15 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { ProducerKind } from '../../ports/kafka-backup.ts'
 import { type Instant, plural } from '../../units.ts'
 import { isExpiredGap } from '../format/manifest.ts'
-import { maxOffset } from '../offsets.ts'
-import type { TopicToRestore } from '../topic-selection.ts'
+import { maxOffset } from '../format/offsets.ts'
+import type { StoredPartition } from '../read/stored-partitions.ts'
 import type { RestoreCheckpoint } from './checkpoint.ts'
 import { MAX_FILLED_OFFSETS, type PartitionCost, planCosts, type RestoreCostInput } from './costs.ts'
 import type { RestoreForecast } from './forecast.ts'
 import type { LeftOutRecords, NotRestoredItem } from './options.ts'
 import { describeRefusedSetting, type RefusedSetting } from './refused-settings.ts'
+import type { TopicToRestore } from './select-topics.ts'
 import { planSettingsOnly } from './setting-changes.ts'
-import type { StoredPartition } from './stored-partitions.ts'
 import {
   buildFinalTopicConfigs,
   buildLoadModeConfigs,

@@ -7,14 +7,14 @@ import { forEachConcurrently } from '../../ports/async.ts'
 import { parseInstant } from '../../units.ts'
 import type { ArchiveSegment, PartitionBackup } from '../format/manifest.ts'
 import { decodeGap } from '../format/stored-reasons.ts'
-import { cutArchive, keepFromOffset, measureRest, PARALLEL_CUTS, type PartitionCut } from './archive-view.ts'
-import type { DeletedRange, DeletedRecords, RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
 import {
   type ArchivePartitionRef,
   indexArchivePartitions,
   iterateSegments,
   type StoredSegment,
-} from './stored-partitions.ts'
+} from '../read/stored-partitions.ts'
+import { cutArchive, keepFromOffset, measureRest, PARALLEL_CUTS, type PartitionCut } from './archive-view.ts'
+import type { DeletedRange, DeletedRecords, RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
 
 /**
  * Returns a partition's log start offset as the last backup up to `toTime` saw it. Backups in which the partition did

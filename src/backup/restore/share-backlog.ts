@@ -3,8 +3,8 @@
 import { sumBy } from '../../collections.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { BackupMetadata } from '../format/manifest.ts'
-import { minOffset } from '../offsets.ts'
-import type { StoredPartition } from './stored-partitions.ts'
+import { minOffset } from '../format/offsets.ts'
+import type { StoredPartition } from '../read/stored-partitions.ts'
 
 /** Returns the first offset of the source that some share group has not finished, or undefined if none reads there. */
 export type BacklogFinder = (at: TopicPartition) => bigint | undefined

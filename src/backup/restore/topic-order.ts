@@ -3,7 +3,7 @@
 // All functions are pure.
 
 import { pushToGroup, unique } from '../../collections.ts'
-import { isStreamsTopic } from '../moment/rewind.ts'
+import { isStreamsTopic } from '../read/topic-selection.ts'
 
 export interface GroupTopics {
   readonly group: string

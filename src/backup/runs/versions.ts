@@ -3,7 +3,7 @@
 // so each write is a compare-and-swap. No clock is involved.
 import { hasCode, onKdrError } from '../../errors.ts'
 import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
-import { listStoredObjects, putIfAbsent, readWholeObject } from '../small-objects.ts'
+import { listStoredObjects, putIfAbsent, readWholeObject } from '../store/small-objects.ts'
 
 export interface ObjectVersion {
   /** The name without the version. */

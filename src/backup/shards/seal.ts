@@ -11,6 +11,7 @@ import type { SchemaManifest } from '../../model/schema-registry.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { GroupOffsets } from '../../ports/kafka-backup.ts'
 import { MIB } from '../../units.ts'
+import { extendChainLock } from '../create/chain-lock.ts'
 import { buildGroupBackups, indexCommittedOffsets, serializeGroupBackups } from '../create/consumer-groups.ts'
 import { buildBackupResult, buildFinalManifest, writeMetadataEntries } from '../create/create-backup.ts'
 import type {
@@ -19,6 +20,14 @@ import type {
   CreateBackupPorts,
   CreateBackupResult,
 } from '../create/options.ts'
+import {
+  backupShardResultSchema,
+  hasShardFile,
+  listShardFiles,
+  shardedBackupPlanSchema,
+  toShardedPlanName,
+  toShardFileName,
+} from '../create/shard-files.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import {
   ArchiveDamageError,
@@ -32,26 +41,17 @@ import type { ArchiveManifest, ArchivePartFile, InconsistentApplication } from '
 import { ArchiveManifestParser } from '../format/manifest-json.ts'
 import { createEntryRows, PartitionBackupRows } from '../format/packed-rows.ts'
 import { requireParentInStore } from '../read/chain.ts'
+import { checkNewMetadata, findMetadataProblems, UnreadableArchiveError } from '../read/check-manifest.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { overlayManifestFile } from '../read/unlisted-archives.ts'
-import { hasObject, putSmallObject, removeIfPermitted } from '../small-objects.ts'
-import { checkNewMetadata, findMetadataProblems, UnreadableArchiveError } from '../verify/check-manifest.ts'
-import { checkPartBoundaries, verifyArchiveFiles } from '../verify/verify-file.ts'
+import { checkPartBoundaries, verifyArchiveFiles } from '../read/verify-file.ts'
+import { readChecksummedLines, unreadableShardFileError } from '../store/marker-files.ts'
+import { hasObject, putSmallObject, removeIfPermitted } from '../store/small-objects.ts'
+import { type StoreLockRequest, withStoreLock } from '../store/store-lock.ts'
 import { verifyArchiveRecords } from '../verify/verify-records.ts'
-import { extendChainLock } from '../write/chain-lock.ts'
-import { readChecksummedLines, unreadableShardFileError } from '../write/marker-files.ts'
-import { type StoreLockRequest, withStoreLock } from '../write/store-lock.ts'
 import { openArchiveWriter } from '../write/write-archive.ts'
 import type { ShardedBackupPlan } from './plan-shards.ts'
 import { type BackupShardResult, requireSameRecipients, type ShardPositionRow } from './read-shard.ts'
-import {
-  backupShardResultSchema,
-  hasShardFile,
-  listShardFiles,
-  shardedBackupPlanSchema,
-  toShardedPlanName,
-  toShardFileName,
-} from './shard-files.ts'
 
 const damagedShardsError = (name: string, why: string): KdrError =>
   new KdrError(`kdr cannot seal ${name}: ${why}`, {

@@ -12,14 +12,14 @@ import type {
   CreateBackupPorts,
   CreateBackupResult,
 } from '../create/options.ts'
+import { bindJobToBackup, findJobBackup, hasShardFile, removeStaleJobBindings } from '../create/shard-files.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
-import { hasObject, listStoredNames, putIfAbsent } from '../small-objects.ts'
-import { JOB_MARKERS_FOLDER } from '../write/marker-files.ts'
-import { STALE_LOCK_TIMEOUT_MS } from '../write/store-lock.ts'
+import { JOB_MARKERS_FOLDER } from '../store/marker-files.ts'
+import { hasObject, listStoredNames, putIfAbsent } from '../store/small-objects.ts'
+import { STALE_LOCK_TIMEOUT_MS } from '../store/store-lock.ts'
 import { planShardedBackup } from './plan-shards.ts'
 import { type BackupShardResult, backUpShard } from './read-shard.ts'
 import { sealBackup } from './seal.ts'
-import { bindJobToBackup, findJobBackup, hasShardFile, removeStaleJobBindings } from './shard-files.ts'
 
 /**
  * How long worker 1, which plans the backup, waits for the others to report their racks. A worker that starts later

@@ -13,6 +13,7 @@
 
 import { compact, sumBy } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
+import { assignShardsBySize } from '../../model/shard-balance.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
@@ -22,8 +23,13 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { type ChainRoute, findChainRoute, indexUndamaged, openBackupChain, PARALLEL_ARCHIVES } from '../read/chain.ts'
 import { isMendedBy } from '../read/links.ts'
 import { type BackupArchive, loadManifestPair, openArchive } from '../read/read-archive.ts'
-import { assignShardsBySize } from '../shards/balance.ts'
-import type { BackupVerifyResult, PartitionFindings, VerifyCoverage, VerifyFindings, VerifyShard } from './results.ts'
+import type {
+  BackupVerifyResult,
+  PartitionFindings,
+  VerifyCoverage,
+  VerifyFindings,
+  VerifyShard,
+} from '../read/verifications.ts'
 
 interface ChainLinkStatus {
   readonly name: string
@@ -129,7 +135,7 @@ const checkChainFiles = async (
   links: readonly ChainLinkStatus[],
 ): Promise<ChainCheckTally<readonly ArchiveProblem[]>> => {
   const { store, opener: keyring, level, share: shard, line: progressLine, signal } = task
-  const { countVerifiableBytes, verifyArchiveFiles } = await import('./verify-file.ts')
+  const { countVerifiableBytes, verifyArchiveFiles } = await import('../read/verify-file.ts')
   const problems = links.flatMap(({ problem }) => problem ?? [])
   const totalBytes = sumBy(links, ({ backupManifest }) =>
     backupManifest === null ? 0 : countVerifiableBytes(backupManifest),
@@ -206,7 +212,7 @@ const checkTopicLists = async (
   if (encryption !== null && keyring === null)
     return [{ at: -1, problems: [], warnings: [{ what: NO_KEY_WARNING, where: name }] }]
 
-  const { findMetadataProblems } = await import('./check-manifest.ts')
+  const { findMetadataProblems } = await import('../read/check-manifest.ts')
   return [
     {
       at: -1,
@@ -341,7 +347,7 @@ export const checkBackupChain = async (
   // The warnings below are about the chain as a whole, so only the first worker adds them.
   if (!isFirstWorker) return withRecordFindings
 
-  const { findRestartsInChain } = await import('../restore/stored-partitions.ts')
+  const { findRestartsInChain } = await import('../read/stored-partitions.ts')
   const restartWarnings = findRestartsInChain(archives, archives.at(-1)?.manifest.topics ?? []).map(
     ({ why, archive }) => ({
       what: `${why} within the chain: a restore brings back the topic that begins here`,

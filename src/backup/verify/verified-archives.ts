@@ -11,8 +11,13 @@ import { scanStoreFor } from '../read/catalog.ts'
 import { findArchiveOrStandIn, linkBackups, listChain } from '../read/links.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import { listObjectsAround } from '../read/sealed-hours.ts'
-import { listStoredObjects } from '../small-objects.ts'
-import { findCorruptBackups, listVerifications, toVerificationFileName, VERIFIED_FOLDER } from './results.ts'
+import {
+  findCorruptBackups,
+  listVerifications,
+  toVerificationFileName,
+  VERIFIED_FOLDER,
+} from '../read/verifications.ts'
+import { listStoredObjects } from '../store/small-objects.ts'
 
 const VERIFICATION_MAX_AGE_MS = days(7)
 /**

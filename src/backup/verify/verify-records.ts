@@ -9,11 +9,11 @@ import { formatPartition } from '../../model/partitions.ts'
 import { SCHEMA_HEADER_BYTES } from '../../model/schema-registry.ts'
 import { type ArchiveProblem, createProblemList, toArchiveProblems } from '../format/errors.ts'
 import type { ArchiveSegment, BackupMetadata, PartitionBackup } from '../format/manifest.ts'
+import { findGroupsWithoutOffsets, findMetadataProblems } from '../read/check-manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { splitByExpandedSize } from '../read/segment-parts.ts'
-import { findGroupsWithoutOffsets, findMetadataProblems } from './check-manifest.ts'
-import type { PartitionFindings } from './results.ts'
+import type { PartitionFindings } from '../read/verifications.ts'
 
 /** The most problems to report for a partition. After them comes the number of the others. */
 const MAX_PROBLEMS_PER_PARTITION = 20

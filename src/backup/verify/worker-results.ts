@@ -7,9 +7,15 @@ import { withChecksum } from '../../model/formats/checksum.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
 import { parseChecksummedJson } from '../format/json.ts'
-import { hasObject, listStoredObjects, putSmallObject, readSmallObject, removeIfPermitted } from '../small-objects.ts'
-import { isOldJobMarker, JOB_MARKERS_FOLDER } from '../write/marker-files.ts'
-import type { VerifyFindings, VerifyShard } from './results.ts'
+import type { VerifyFindings, VerifyShard } from '../read/verifications.ts'
+import { isOldJobMarker, JOB_MARKERS_FOLDER } from '../store/marker-files.ts'
+import {
+  hasObject,
+  listStoredObjects,
+  putSmallObject,
+  readSmallObject,
+  removeIfPermitted,
+} from '../store/small-objects.ts'
 
 export interface VerifyWorker extends VerifyShard {
   /** A token that is unique to the Job. */

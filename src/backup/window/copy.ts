@@ -6,14 +6,15 @@ import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
 import { toAclKey } from '../../model/contents.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import { keepBatchRecords } from '../create/batches.ts'
+import type { openWindowChains } from '../choose/window-sources.ts'
+import { keepBatchRecords } from '../format/fetched-batches.ts'
 import type { BackupMetadata, TopicBackup } from '../format/manifest.ts'
-import { maxOffset, minOffset } from '../offsets.ts'
+import { maxOffset, minOffset } from '../format/offsets.ts'
+import { readStoredSegment } from '../read/stored-partitions.ts'
 import { buildCombinedArchive, type CombinedPartition } from '../recover/combined-manifest.ts'
 import { type CombinedSegment, describeSegment } from '../recover/route-records.ts'
 import type { PrecheckRequest, RestoreArchive, RestoreChain, RestoreOptions } from '../restore/options.ts'
-import { readStoredSegment } from '../restore/stored-partitions.ts'
-import { createTopicMatcher, selectTopicsToRestore } from '../topic-selection.ts'
+import { createTopicMatcher, selectTopicsToRestore } from '../restore/select-topics.ts'
 import { describeWindowLacks } from './lacks.ts'
 import {
   indexWindowRows,
@@ -24,7 +25,6 @@ import {
   type WindowRow,
 } from './parts.ts'
 import { readWindowPart } from './records.ts'
-import type { openWindowChains } from './sources.ts'
 
 const PARALLEL_WINDOW_PARTITIONS = 4
 const PARALLEL_PARTS = 4

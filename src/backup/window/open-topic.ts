@@ -4,13 +4,13 @@ import { compact } from '../../collections.ts'
 import { onCode, usageError } from '../../errors.ts'
 import { kdr } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { findWindowSources, openWindowChains } from '../choose/window-sources.ts'
 import { scanStoreFor } from '../read/catalog.ts'
 import { describeGapRecords } from '../read/chain-gaps.ts'
+import { indexArchivePartitions } from '../read/stored-partitions.ts'
 import type { NotRestoredItem, RestoreChain } from '../restore/options.ts'
-import { indexArchivePartitions } from '../restore/stored-partitions.ts'
 import { describeWindowLacks } from './lacks.ts'
 import { indexWindowRows, type TimeWindow } from './parts.ts'
-import { findWindowSources, openWindowChains } from './sources.ts'
 
 interface TopicReading {
   readonly store: BackupStoreReader

@@ -5,15 +5,14 @@
 // oldest archive that has read it, because compaction may have removed the record from later ones.
 import { pushToGroup } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
-import { copyRecord, decodeRecords } from '../../model/batches/records.ts'
+import { copyRecord, decodeRecords, isSameRecordContent } from '../../model/batches/records.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import type { Instant } from '../../units.ts'
 import { createNextStartFinder, type PartitionBackup } from '../format/manifest.ts'
-import { intersectExtents, maxOffset, minOffset, subtractExtent } from '../offsets.ts'
+import { intersectExtents, maxOffset, minOffset, subtractExtent } from '../format/offsets.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
-import { isSameRecordContent } from '../restore/checkpoint.ts'
+import { readStoredSegment, type StoredSegment } from '../read/stored-partitions.ts'
 import type { RestoreArchive } from '../restore/options.ts'
-import { readStoredSegment, type StoredSegment } from '../restore/stored-partitions.ts'
 
 /** Both ends are included. An open end is infinite. */
 export interface TimeWindow {

@@ -6,9 +6,9 @@ import { type DecodedRecord, decodeRecords } from '../../model/batches/records.t
 import { MIB } from '../../units.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { splitByExpandedSize } from '../read/segment-parts.ts'
+import { readStoredSegment, type StoredSegment } from '../read/stored-partitions.ts'
 import { createRecordSearch } from '../recover/compare-records.ts'
 import { toUnchangedSegment } from '../recover/route-records.ts'
-import { readStoredSegment, type StoredSegment } from '../restore/stored-partitions.ts'
 import type { TimeWindow, WindowLog, WindowPart } from './parts.ts'
 
 /** A stored batch, and those of its records that the window has. */

@@ -32,8 +32,8 @@ import {
 } from '../format/manifest.ts'
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
 import { createEntryRows } from '../format/packed-rows.ts'
-import { putSmallObject } from '../small-objects.ts'
-import { checkNewManifestFile, readBackNewManifest, UnreadableArchiveError } from '../verify/check-manifest.ts'
+import { checkNewManifestFile, readBackNewManifest, UnreadableArchiveError } from '../read/check-manifest.ts'
+import { putSmallObject } from '../store/small-objects.ts'
 import { type ArchivePartRange, openPartFileWriter } from './archive-stream.ts'
 
 export interface ArchiveWriter {

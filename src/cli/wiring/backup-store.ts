@@ -9,10 +9,10 @@ import type { S3StoreOptions } from '../../adapters/s3/client.ts'
 import type { OutageOptions } from '../../adapters/stores/bucket.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
+import type { ArchiveSourceOptions } from '../../backup/open/archive-source.ts'
 import { type CatalogCache, createCatalogCache, withCatalogCache } from '../../backup/read/catalog-cache.ts'
 import { describeDeletedBackups, findDeletedBackups } from '../../backup/read/deleted-backups.ts'
 import type { ReadLease } from '../../backup/read/read-leases.ts'
-import type { ArchiveSourceOptions } from '../../backup/restore/archive-source.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import {
@@ -330,7 +330,7 @@ export const createArchiveSource = async (
   store: BackupStore,
   options: ArchiveSourceOptions = {},
 ): Promise<ArchiveSource & Pick<ReadLease, 'release'>> => {
-  const { openArchiveSource } = await import('../../backup/restore/archive-source.ts')
+  const { openArchiveSource } = await import('../../backup/open/archive-source.ts')
   return openArchiveSource(store, await loadDecryptionKeys(chosen), systemClock, options)
 }
 

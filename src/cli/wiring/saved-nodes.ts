@@ -1,7 +1,7 @@
 // Saves the roles (such as broker or ZooKeeper) and the settings of a cluster's containers in the backup store. When
 // the containers are gone, kdr reads this back to know what the cluster consisted of.
 import { systemClock } from '../../adapters/system/clock.ts'
-import { readSavedNodes, writeSavedNodes } from '../../backup/saved-nodes.ts'
+import { readSavedNodes, writeSavedNodes } from '../../backup/store/saved-nodes.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import type { SavedNode } from '../../model/node.ts'
 import type { World } from '../../operations/world.ts'

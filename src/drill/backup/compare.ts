@@ -7,22 +7,21 @@
 //    does not rely on the restore's own translation of offsets.
 
 import { isExpiredGap, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
-import { maxOffset } from '../../backup/offsets.ts'
+import { maxOffset } from '../../backup/format/offsets.ts'
 import { withBorrowedBuffer } from '../../backup/read/read-entries.ts'
 import { splitByExpandedSize } from '../../backup/read/segment-parts.ts'
-import { isSameRecordContent } from '../../backup/restore/checkpoint.ts'
-import { MAX_FILLED_OFFSETS } from '../../backup/restore/costs.ts'
-import type { RestoreArchive } from '../../backup/restore/options.ts'
 import {
   computePreservedBaseOffset,
   listStoredPartitions,
   readStoredSegment,
   type StoredPartition,
-} from '../../backup/restore/stored-partitions.ts'
+} from '../../backup/read/stored-partitions.ts'
+import { MAX_FILLED_OFFSETS } from '../../backup/restore/costs.ts'
+import type { RestoreArchive } from '../../backup/restore/options.ts'
 import { sumBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
-import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { type DecodedRecord, decodeRecords, isSameRecordContent } from '../../model/batches/records.ts'
 import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'

@@ -1,4 +1,4 @@
-import { listStoredNames, putIfAbsent } from '../../backup/small-objects.ts'
+import { listStoredNames, putIfAbsent } from '../../backup/store/small-objects.ts'
 import { compact, unique } from '../../collections.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import type { StoredBackupDrill } from '../../judgement/readiness/check.ts'

@@ -4,7 +4,7 @@
 // Normally the loss is a difference of offsets. That does not work for a recreated topic, whose log starts over. There
 // kdr uses the report of the restore that filled the topic, or else the timestamps of the records.
 
-import { maxOffset } from '../../backup/offsets.ts'
+import { maxOffset } from '../../backup/format/offsets.ts'
 import type { RolledBackOffsets } from '../../backup/resets/rolled-back-logs.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { isLogRecreated, type SavedPartition, type SavedSurvey } from '../../model/saved-survey.ts'

@@ -1,6 +1,7 @@
 // Decodes and encodes the single records of a batch. kdr needs this to show and compare records, and to restore a batch
 // that it cannot send as it is: one with gaps, with log append time, or of an unsuitable size. Nothing is lost: null
 // differs from empty, and headers keep their order and duplicates.
+
 import { KIB } from '../../units.ts'
 import { freeBuffer } from '../memory.ts'
 import {
@@ -428,3 +429,16 @@ export const getRecordTimeRange = (batch: BatchView): ReturnType<typeof getBatch
 
 /** A producer's sequence numbers wrap around to 0 here. */
 export const SEQUENCE_MODULUS = 2 ** 31
+
+const isSameBytes = (a: Buffer | null, b: Buffer | null): boolean => (a === null || b === null ? a === b : a.equals(b))
+
+/** Compares two records without their offsets, because a restore may change offsets. */
+export const isSameRecordContent = (a: DecodedRecord, b: DecodedRecord): boolean =>
+  a.timestamp === b.timestamp &&
+  isSameBytes(a.key, b.key) &&
+  isSameBytes(a.value, b.value) &&
+  a.headers.length === b.headers.length &&
+  a.headers.every(({ key, value }, at) => {
+    const other = b.headers[at]
+    return other !== undefined && key.equals(other.key) && isSameBytes(value, other.value)
+  })

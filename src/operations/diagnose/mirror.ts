@@ -4,9 +4,9 @@
 //
 // A glance is a quick reading of the mirror's state on both clusters.
 
-import { listRestorableBackups } from '../../backup/choose/history.ts'
 import { findNewestWholeBackup } from '../../backup/choose/whole-cluster.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
+import { listRestorableBackups } from '../../backup/read/latest-backup.ts'
 import { compact, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'

@@ -1,5 +1,5 @@
 // Says which consumer groups a diagnosis watches, and whether it may wait for their next commit.
-import { topicGlobToRegExp } from '../../backup/topic-selection.ts'
+import { topicGlobToRegExp } from '../../backup/read/topic-selection.ts'
 import { DEFAULT_IGNORED_GROUPS, OUTSIDE_LOG_WINDOW_MS } from '../../model/group-progress.ts'
 import type { World } from '../world.ts'
 

@@ -1,7 +1,8 @@
 // Finds the topics for `kdr recover topic --deleted-since`. The options of the run get their names, so that a resume
 // works on the same ones.
+
+import { describeLeftOutTopics, findDeletedTopics } from '../../backup/history/deleted-topics.ts'
 import { doubtIndex } from '../../backup/read/catalog-cache.ts'
-import { describeLeftOutTopics, findDeletedTopics } from '../../backup/resets/deleted-topics.ts'
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'

@@ -1,6 +1,6 @@
 // Collects for `kdr recover offsets --after-loss` the groups that recoveries have named, those that `kdr assess` names
 // against the given baselines, and the repairs so far.
-import { parseSurveyName, readSavedSurvey } from '../../backup/saved-surveys.ts'
+import { parseSurveyName, readSavedSurvey } from '../../backup/store/saved-surveys.ts'
 import type { AssessBaseline } from '../../judgement/loss/partition.ts'
 import { isSameCluster } from '../../model/node.ts'
 import { isRoutineRun } from '../../model/run-id.ts'

@@ -1,26 +1,26 @@
 // Compares a cluster with its earlier states in the backup store, and decides which of its losses are still open.
 
 import { areContainerAddresses } from '../../backup/choose/candidates.ts'
-import type { BackupListing } from '../../backup/read/links.ts'
-import { readManifestPair } from '../../backup/read/read-archive.ts'
-import { countNewRecords } from '../../backup/resets/count-records.ts'
-import { type FoundReset, findReset } from '../../backup/resets/find-reset.ts'
-import { findTruncations, type Truncation, type TruncationSearch } from '../../backup/resets/find-truncations.ts'
-import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
-import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
-import { isOpenReset, listLossBackups } from '../../backup/resets/noted-losses.ts'
-import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/resets/notes.ts'
-import { isTopicLoadAt } from '../../backup/resets/notes.ts'
-import { isClusterRefilled, isLossCounted } from '../../backup/resets/remaining-loss.ts'
-import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics } from '../../backup/resets/returned-records.ts'
-import { openChainEnd, openChainUnlessDamaged } from '../../backup/resets/shrunken-logs.ts'
 import {
   type ClusterIds,
   type EarlierState,
   isUserTopic,
   listUserTopics,
   sharesTopic,
-} from '../../backup/resets/states.ts'
+} from '../../backup/history/cluster-states.ts'
+import { type FoundReset, findReset } from '../../backup/history/find-reset.ts'
+import { isOpenReset, listLossBackups } from '../../backup/history/noted-losses.ts'
+import { isTopicLoadAt } from '../../backup/history/notes.ts'
+import type { BackupListing } from '../../backup/read/links.ts'
+import { readManifestPair } from '../../backup/read/read-archive.ts'
+import { countNewRecords } from '../../backup/resets/count-records.ts'
+import { findTruncations, type Truncation, type TruncationSearch } from '../../backup/resets/find-truncations.ts'
+import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
+import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
+import { isClusterRefilled, isLossCounted } from '../../backup/resets/remaining-loss.ts'
+import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics } from '../../backup/resets/returned-records.ts'
+import { openChainEnd, openChainUnlessDamaged } from '../../backup/resets/shrunken-logs.ts'
+import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/store/reset-notes.ts'
 import { sumBy, unique } from '../../collections.ts'
 import { countLostByPartition } from '../../engine/incident.ts'
 import { isRunFinal } from '../../engine/run-state.ts'

@@ -1,6 +1,6 @@
 // Reads what kdr needs to judge the recently deleted topics of a cluster: the store, and the running consumer groups.
 // src/judgement/deleted-topics.ts says when a deletion is a loss.
-import { type DeletedTopic, findDeletedTopics } from '../../backup/resets/deleted-topics.ts'
+import { type DeletedTopic, findDeletedTopics } from '../../backup/history/deleted-topics.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import {
   NO_DELETIONS,

@@ -1,17 +1,5 @@
 // Writes the notes about lost data, for the commands that write to the backup store anyway. compare.ts finds the losses.
-import { scanBackupStore } from '../../backup/read/catalog.ts'
-import { getGeneration } from '../../backup/read/chain-ids.ts'
-import { describeLoadedLogs } from '../../backup/resets/loaded-topics.ts'
-import { hasFormerIds, listOpenIdChanges } from '../../backup/resets/noted-losses.ts'
-import {
-  type ClosingReason,
-  hasWitness,
-  listSettlingNotes,
-  type ResetNote,
-  selectClusterNotes,
-  writeResetNote,
-} from '../../backup/resets/notes.ts'
-import { mayBeBack, type ReturnedLog } from '../../backup/resets/returned-records.ts'
+
 import {
   type EarlierState,
   isUserTopic,
@@ -19,7 +7,14 @@ import {
   readBackupState,
   selectStateBackups,
   sharesTopic,
-} from '../../backup/resets/states.ts'
+} from '../../backup/history/cluster-states.ts'
+import { hasFormerIds, listOpenIdChanges } from '../../backup/history/noted-losses.ts'
+import { hasWitness, listSettlingNotes, selectClusterNotes } from '../../backup/history/notes.ts'
+import { scanBackupStore } from '../../backup/read/catalog.ts'
+import { getGeneration } from '../../backup/read/chain-ids.ts'
+import { describeLoadedLogs } from '../../backup/resets/loaded-topics.ts'
+import { mayBeBack, type ReturnedLog } from '../../backup/resets/returned-records.ts'
+import { type ClosingReason, type ResetNote, writeResetNote } from '../../backup/store/reset-notes.ts'
 import { compact, omitUndefined, pick, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { NO_DELETIONS, type TopicDeletions } from '../../judgement/deleted-topics.ts'

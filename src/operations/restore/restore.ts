@@ -1,10 +1,10 @@
 // The operation `restore`: chooses a backup, and restores it into a running cluster.
 
 import { chooseLatest, describeBackupAfterReset } from '../../backup/choose/latest.ts'
-import { withOmissions } from '../../backup/choose/omissions.ts'
 import { describePassedOver } from '../../backup/choose/passed-over.ts'
 import { withSources } from '../../backup/choose/sources.ts'
 import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
+import { withOmissions } from '../../backup/open/omissions.ts'
 import { describeKnownDamage, findBackup } from '../../backup/read/catalog.ts'
 import { doubtIndex } from '../../backup/read/catalog-cache.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'

@@ -6,6 +6,11 @@
 // 3. The newest usable survey or backup before the cutoff is the baseline (`findLatestBaseline`).
 
 import type { BackupManifest } from '../../backup/format/manifest.ts'
+import {
+  fillInLostTopics,
+  findLastSurveyBeforeLoss,
+  type LostTopicIdentity,
+} from '../../backup/history/survey-history.ts'
 import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
 import { scanStoreFor } from '../../backup/read/catalog.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
@@ -14,8 +19,7 @@ import {
   listSavedSurveys,
   manifestToSavedSurvey,
   readSavedSurvey,
-} from '../../backup/saved-surveys.ts'
-import { fillInLostTopics, findLastSurveyBeforeLoss, type LostTopicIdentity } from '../../backup/survey-history.ts'
+} from '../../backup/store/saved-surveys.ts'
 import { isPlainObject } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import type { PastRecovery } from '../../judgement/loss/assess.ts'

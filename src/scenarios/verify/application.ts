@@ -4,7 +4,7 @@
 // Earlier steps have already asked the health URLs and sent the test event. `problems` has what they found wrong, and
 // `probeFailures` says why such a step could not run.
 
-import { topicGlobToRegExp } from '../../backup/topic-selection.ts'
+import { topicGlobToRegExp } from '../../backup/read/topic-selection.ts'
 import type { Decision } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { describeFailedGroupCoordinators } from '../../judgement/diagnosis/coordinators.ts'

@@ -1,7 +1,7 @@
 // The tasks of `kdr runs abandon` that give topics their final settings although their restore is unfinished:
 // `keepTopics` for `--topics keep`, and `resetUnloadedTopics` for the topics that `--topics delete` leaves.
 
-import { maxOffset, minOffset } from '../../backup/offsets.ts'
+import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import {
   describeRetention,

@@ -1,6 +1,6 @@
 // The first step of `kdr recover offsets --after-loss`. It reads what recoveries and `kdr assess` have found, and where
 // the named groups are now. src/judgement/loss/group-repairs.ts then decides which of them go back.
-import { minOffset } from '../../backup/offsets.ts'
+import { minOffset } from '../../backup/format/offsets.ts'
 import { sumBy, unique } from '../../collections.ts'
 import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'

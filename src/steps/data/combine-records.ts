@@ -2,6 +2,7 @@
 // restore, append and remove. The result is one backup in memory, which the steps of a restore load.
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
+import { type OpenedStore, readManifestOnce, readOnce, withSharedReads } from '../../backup/read/opened-store.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
 import { listSavedEnds } from '../../backup/recover/client-writes.ts'
 import {
@@ -11,13 +12,7 @@ import {
   listUnreadGroupReasons,
 } from '../../backup/recover/combined-archive.ts'
 import { joinCombinedArchives } from '../../backup/recover/combined-manifest.ts'
-import {
-  listUsableBackupsOnce,
-  type OpenedStore,
-  readManifestOnce,
-  readOnce,
-  withSharedReads,
-} from '../../backup/recover/incarnations.ts'
+import { listUsableBackupsOnce } from '../../backup/recover/incarnations.ts'
 import { withTopicLoads } from '../../backup/recover/topic-loads.ts'
 import { joinBorrowings } from '../../backup/recover/topic-state.ts'
 import type { RestoreChain } from '../../backup/restore/options.ts'

@@ -1,8 +1,8 @@
 // Compares the groups of the live topics with their saved copy, right before kdr deletes them. The recovery takes the
 // offsets from that copy, so it discards those that were committed later, as between a stopped run and its resume.
 
+import { withSharedReads } from '../../backup/read/opened-store.ts'
 import { indexGroupsByTopic } from '../../backup/recover/append-records.ts'
-import { withSharedReads } from '../../backup/recover/incarnations.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { adviseOnUnknown } from '../../model/advice.ts'
 import { isGroupRunning } from '../../model/contents.ts'

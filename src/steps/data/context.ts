@@ -1,7 +1,7 @@
 // Types that `kdr recover topic` and `kdr recover offsets` share: their options, their backup store and their reports.
 import type { CreateBackupOptions } from '../../backup/create/options.ts'
 import type { BackupStatus } from '../../backup/format/manifest.ts'
-import type { OpenedStore } from '../../backup/recover/incarnations.ts'
+import type { OpenedStore } from '../../backup/read/opened-store.ts'
 import type { PurgeSummary } from '../../backup/recover/purged-records.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'

@@ -4,9 +4,9 @@
 // the "saved copy".
 
 import type { TopicBackup } from '../../backup/format/manifest.ts'
+import { type OpenedStore, withSharedReads } from '../../backup/read/opened-store.ts'
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
 import { listLifeLines } from '../../backup/recover/describe-lives.ts'
-import { type OpenedStore, withSharedReads } from '../../backup/recover/incarnations.ts'
 import { countOffsetsAfterBackup, readLaterSurvey } from '../../backup/recover/later-survey.ts'
 import { listSourceBackups, migrateTopicSources, type TopicSources } from '../../backup/recover/recipe.ts'
 import { withTopicLoads } from '../../backup/recover/topic-loads.ts'

@@ -1,7 +1,7 @@
 // The step of `kdr recover topic --restore-purged` that names the groups which have jumped over the purged records. It
 // moves none of them, because such a group would then also read the newer records twice.
-import { minOffset } from '../../backup/offsets.ts'
-import { openStoredTopic } from '../../backup/recover/incarnations.ts'
+import { minOffset } from '../../backup/format/offsets.ts'
+import { openStoredTopic } from '../../backup/read/opened-store.ts'
 import { findPurgeJumps, type PurgeJump } from '../../backup/recover/purge-jumps.ts'
 import { formatSetLeftOffsets, type LeftGroup, type LeftOffsets } from '../../backup/recover/run-offsets.ts'
 import { withTopicLoads } from '../../backup/recover/topic-loads.ts'

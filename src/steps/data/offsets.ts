@@ -1,8 +1,8 @@
 // The steps of `kdr recover offsets`, which sets the offsets of a consumer group back to those of a backup or a saved
 // survey. The steps choose the old offsets, commit them, read them back and report. They change no topic.
 import { getBackupStatus } from '../../backup/format/manifest.ts'
-import { compareByPartition, minOffset } from '../../backup/offsets.ts'
-import type { OpenedStore } from '../../backup/recover/incarnations.ts'
+import { compareByPartition, minOffset } from '../../backup/format/offsets.ts'
+import type { OpenedStore } from '../../backup/read/opened-store.ts'
 import {
   chooseOffsetSnapshot,
   type OffsetChoice,

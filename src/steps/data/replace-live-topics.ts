@@ -2,8 +2,9 @@
 // 1. `saveLiveTopics` backs up the topics that exist.
 // 2. `planTopicRestore` plans the restore as if they were already deleted.
 // 3. `replaceLiveTopics` deletes and recreates them.
+
+import { withSharedReads } from '../../backup/read/opened-store.ts'
 import { listLifeLines } from '../../backup/recover/describe-lives.ts'
-import { withSharedReads } from '../../backup/recover/incarnations.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { NOTE_TOPIC_IDS_STEP_ID } from '../../backup/restore/step-ids.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'

@@ -6,7 +6,7 @@
 // A topic that cannot be saved or replaced is left as it is, and the others go on.
 import { createBackup } from '../../backup/create/create-backup.ts'
 import type { BackupEventListener, CreateBackupOptions } from '../../backup/create/options.ts'
-import { maxOffset } from '../../backup/offsets.ts'
+import { maxOffset } from '../../backup/format/offsets.ts'
 import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/chain-ids.ts'
 import { compact, inChunks, joinTruncated, sumBy } from '../../collections.ts'
 import { act, type Guard, perform, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'

@@ -8,7 +8,7 @@
 //
 // In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
 // `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
-import { maxOffset, minOffset } from '../../backup/offsets.ts'
+import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'

@@ -9,7 +9,7 @@
 //
 // In a failback, the `source` is the standby, and the `target` is the primary. `now` is a survey of the primary.
 
-import { maxOffset } from '../../backup/offsets.ts'
+import { maxOffset } from '../../backup/format/offsets.ts'
 import { compact } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'

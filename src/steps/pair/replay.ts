@@ -13,7 +13,7 @@
 // In a failback, the `source` is the standby, and the `target` is the primary. `now` is a survey of the primary.
 // `getPairRecord(now)` is the state of the failback, which kdr stores on both clusters.
 
-import { maxOffset, minOffset } from '../../backup/offsets.ts'
+import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { sumBy } from '../../collections.ts'
 import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
 import { findEndOffset, replayFilterGuard } from '../../judgement/guards/pair.ts'

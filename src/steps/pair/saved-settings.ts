@@ -5,9 +5,9 @@
 // status `complete` if nothing went wrong while it was made.
 import { findNewestWholeBackup } from '../../backup/choose/whole-cluster.ts'
 import type { BackupManifest, TopicBackup } from '../../backup/format/manifest.ts'
+import type { OpenedStore } from '../../backup/read/opened-store.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
 import { listExportedRecords } from '../../backup/read/saved-schemas.ts'
-import type { OpenedStore } from '../../backup/recover/incarnations.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import { toKnown } from '../../model/known.ts'
 import { mapConcurrently } from '../../ports/async.ts'

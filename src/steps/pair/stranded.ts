@@ -8,9 +8,9 @@
 // step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { createHash } from 'node:crypto'
 import { requireKeyOfStore } from '../../backup/create/require-key.ts'
-import { maxOffset } from '../../backup/offsets.ts'
+import { maxOffset } from '../../backup/format/offsets.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
-import { verifyArchiveFiles } from '../../backup/verify/verify-file.ts'
+import { verifyArchiveFiles } from '../../backup/read/verify-file.ts'
 import { compact, pick, sumBy, unique } from '../../collections.ts'
 import { type Decision, decide, type Guard, perform, type Step } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'

@@ -4,7 +4,7 @@
 //
 // The clients move from the `source` cluster to the cluster `to`, and the `incoming` mirror copies in that direction.
 // `now` is a survey of the cluster that they move to.
-import { isChangelogTopic, isRepartitionTopic } from '../../backup/topic-selection.ts'
+import { isChangelogTopic, isRepartitionTopic } from '../../backup/read/topic-selection.ts'
 import { unique } from '../../collections.ts'
 import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { advise } from '../../model/advice.ts'

@@ -1,7 +1,7 @@
 // The steps of an unplanned failover for the topics and partitions that the mirror had not found yet. All their records
 // are part of the loss. kdr creates them empty on the standby, so that their clients can work.
 import { openBackupChain } from '../../backup/read/chain.ts'
-import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
+import { listStoredPartitions } from '../../backup/read/stored-partitions.ts'
 import { joinTruncated, sumBy } from '../../collections.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { getPair, hasSwitched, listTopicsOf } from '../../judgement/pair.ts'

@@ -7,7 +7,7 @@
 //
 // A `log` is a partition on the source, and its `copy` is that partition on the target. `now` is a survey of the
 // target, and `getPair(now).source` is that of the source.
-import { maxOffset, minOffset } from '../../backup/offsets.ts'
+import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { sumBy } from '../../collections.ts'
 import { type Decision, decide, type Guard } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'

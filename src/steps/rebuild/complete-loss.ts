@@ -6,12 +6,12 @@
 
 import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
+import { listExcludedTopics, listTopicsLeftOutOfBackup } from '../../backup/read/topic-selection.ts'
 import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
 import { describeForecast, isForecastNotable, migrateForecast } from '../../backup/restore/forecast.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { compareChoices } from '../../backup/restore/past-restores.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
-import { listExcludedTopics, listTopicsLeftOutOfBackup } from '../../backup/topic-selection.ts'
 import { compact, sumBy } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'

@@ -1,7 +1,7 @@
 // Keeps the jumps of a registry's id counter apart. Clients may have got the ids behind an earlier jump, although the
 // backup that a later run restores is older. So every step that jumps or restores schemas first reads what earlier runs
 // have recorded, and records its own ids before it writes to the registry.
-import { readSchemaIdNotes, writeSchemaIdNotes } from '../../backup/schema-id-notes.ts'
+import { readSchemaIdNotes, writeSchemaIdNotes } from '../../backup/store/schema-id-notes.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import {

@@ -2,12 +2,13 @@
 // go on without them. They are restored later (see replace-written.ts). kdr finds them from the records in the cluster,
 // so a resumed run finds the same topics. A client's record after the last restored one of its partition does no harm.
 
-import { maxOffset, minOffset } from '../../backup/offsets.ts'
-import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
+import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
+import { readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import type { PartitionRestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { joinTruncated, unique } from '../../collections.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
+import { isSameRecordContent } from '../../model/batches/records.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'

@@ -3,9 +3,9 @@
 
 import { findTransactionalTopics, hasConsistentCut } from '../../backup/moment/rewind.ts'
 import { describeGapRecords } from '../../backup/read/chain-gaps.ts'
+import { isChangelogTopic } from '../../backup/read/topic-selection.ts'
 import type { NotRestoredItem, RestoreChain, RewoundTopics } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
-import { isChangelogTopic } from '../../backup/topic-selection.ts'
 import { compact } from '../../collections.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 

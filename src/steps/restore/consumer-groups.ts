@@ -6,11 +6,11 @@
 // `repairGroupOffsets`, at the end of the file, resets groups that are beyond the end of a log.
 
 import { type GroupBackup, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
+import { findGroupsWithoutOffsets } from '../../backup/read/check-manifest.ts'
 import { formatSetLeftOffsets, type LeftGroup, type LeftOffsets } from '../../backup/recover/run-offsets.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { COMMIT_GROUPS_STEP_ID, MAP_GROUPS_STEP_ID } from '../../backup/restore/step-ids.ts'
-import { findGroupsWithoutOffsets } from '../../backup/verify/check-manifest.ts'
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'

@@ -5,7 +5,10 @@
 // partitions to restore, and the "load" writes their records. A partition's `base` is the offset that its first
 // restored record gets. To reach it, kdr writes filler records and deletes them again.
 
+import { openRestoreChain } from '../../backup/open/restore-chain.ts'
 import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
+import { listStoredPartitions, type StoredPartition } from '../../backup/read/stored-partitions.ts'
+import { listExcludedTopics } from '../../backup/read/topic-selection.ts'
 import {
   type ArchiveSource,
   adviseOnForeignRecords,
@@ -19,11 +22,9 @@ import {
   type RestorePlan,
   type TopicRestorePlan,
 } from '../../backup/restore/plan.ts'
-import { openRestoreChain } from '../../backup/restore/point-in-time.ts'
+import { listRestoreTargetNames } from '../../backup/restore/select-topics.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import type { StageIdPrefix } from '../../backup/restore/step-ids.ts'
-import { listStoredPartitions, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
-import { listExcludedTopics, listRestoreTargetNames } from '../../backup/topic-selection.ts'
 import { compact, pick, sumBy, unique } from '../../collections.ts'
 import type { Decision, Guard, GuardRefusal, Precaution, StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'

@@ -1,9 +1,9 @@
 // Adds the recently deleted topics to the refusal of a restore, because `kdr recover topic` brings those back and
 // leaves the intact ones alone.
-import { findDeletedTopics } from '../../backup/resets/deleted-topics.ts'
+import { findDeletedTopics } from '../../backup/history/deleted-topics.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { LIVE_TOPIC_ADVICE } from '../../backup/restore/plan.ts'
-import { createTopicMatcher } from '../../backup/topic-selection.ts'
+import { createTopicMatcher } from '../../backup/restore/select-topics.ts'
 import type { Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import {

@@ -7,7 +7,7 @@ import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan, RestorePlan } from '../../backup/restore/plan.ts'
 import { decodeOmittedSettings, decodeRefusedSettings } from '../../backup/restore/refused-settings.ts'
 import type { RestoreRun } from '../../backup/restore/restore-run.ts'
-import { restoresNoTopic } from '../../backup/topic-selection.ts'
+import { restoresNoTopic } from '../../backup/restore/select-topics.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { type ClientAccess, findBrokerDefaults, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import {

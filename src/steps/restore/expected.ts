@@ -5,7 +5,7 @@ import type { ArchiveSegment, BackupMetadata, TopicBackup } from '../../backup/f
 import { decodeGap } from '../../backup/format/stored-reasons.ts'
 import { metadataToInventory, toInventoryTopic } from '../../backup/read/backup-inventory.ts'
 import type { RestoreArchive, RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
-import { createTopicMatcher, restoresNoTopic } from '../../backup/topic-selection.ts'
+import { createTopicMatcher, restoresNoTopic } from '../../backup/restore/select-topics.ts'
 import { type AclBinding, hasLoadMarker, LOAD_MARKER, STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
 import type { Inventory } from '../../model/inventory/inventory.ts'
 import { known, mapKnown } from '../../model/known.ts'

@@ -1,21 +1,16 @@
 import { sumOverSegment } from '../../backup/read/segment-parts.ts'
 import {
-  isSameRecordContent,
-  readBackupRecord,
-  readRestoreCheckpoint,
-  readTargetRecord,
-} from '../../backup/restore/checkpoint.ts'
-import type { RestoreOptions } from '../../backup/restore/options.ts'
-import type { PartitionRestoreFacts } from '../../backup/restore/plan.ts'
-import {
   computePreservedBaseOffset,
   computeRaisedBaseOffset,
   findSourceEnd,
   type StoredPartition,
-} from '../../backup/restore/stored-partitions.ts'
-import type { TopicToRestore } from '../../backup/topic-selection.ts'
+} from '../../backup/read/stored-partitions.ts'
+import { readBackupRecord, readRestoreCheckpoint, readTargetRecord } from '../../backup/restore/checkpoint.ts'
+import type { RestoreOptions } from '../../backup/restore/options.ts'
+import type { PartitionRestoreFacts } from '../../backup/restore/plan.ts'
+import type { TopicToRestore } from '../../backup/restore/select-topics.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
-import { decodeRecords } from '../../model/batches/records.ts'
+import { decodeRecords, isSameRecordContent } from '../../model/batches/records.ts'
 import { countRecordsUpTo } from '../../model/batches/time-limit.ts'
 import { type ClusterContents, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { mapConcurrently } from '../../ports/async.ts'

@@ -1,6 +1,7 @@
 // Says what it means that a restore leaves out the records which Kafka had deleted: for its questions, and for its
 // ending. All functions are pure.
 import { type BackupMetadata, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
+import { isRepartitionTopic } from '../../backup/read/topic-selection.ts'
 import {
   type DeletedRecords,
   formatRestoreOfTopics,
@@ -11,7 +12,6 @@ import {
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { sumDeletedRanges } from '../../backup/restore/retained.ts'
 import { getRetentionMs, pickPortableConfigs } from '../../backup/restore/topic-configs.ts'
-import { isRepartitionTopic } from '../../backup/topic-selection.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { PartitionMap } from '../../model/partitions.ts'

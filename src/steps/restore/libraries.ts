@@ -2,9 +2,9 @@
 // restore that needs none of the missing ones goes ahead.
 
 import { withBorrowedBuffer } from '../../backup/read/read-entries.ts'
+import { listStoredPartitions, readStoredSegment } from '../../backup/read/stored-partitions.ts'
 import type { RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
-import { listStoredPartitions, readStoredSegment } from '../../backup/restore/stored-partitions.ts'
-import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
+import { selectTopicsToRestore } from '../../backup/restore/select-topics.ts'
 import { MissingLibraryError } from '../../errors.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { loadCodec } from '../../model/batches/compression.ts'

@@ -1,7 +1,8 @@
 // Tells the watch of the free disk space (backup/restore/space-watch.ts) what a load of records has yet to write.
+
+import type { StoredPartition } from '../../backup/read/stored-partitions.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { LoadSpaceWatch, type SpaceWatchOptions, type SpaceWatchPorts } from '../../backup/restore/space-watch.ts'
-import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { getStoredPartition, type RestoreContext, type StoredPartitions, toTargetPartition } from './context.ts'
 
 /** Whether the restore deletes topics before it loads them. */

@@ -1,7 +1,7 @@
 // The step that ends a restore with --topic-prefix. It notes in the backup store that the new topics are copies.
 // Backups include them like any topic, so without the note, deleting a trial would make the next restore incomplete.
 import { describeLoadedLogs } from '../../backup/resets/loaded-topics.ts'
-import { writeResetNote } from '../../backup/resets/notes.ts'
+import { writeResetNote } from '../../backup/store/reset-notes.ts'
 import { createReceipt, nothingUnless, perform, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { explainUnread, findTopicId, hasFacts } from '../../model/facts.ts'

@@ -1,17 +1,16 @@
 // The step that records a finished restore in the backup store. Its note ends the pause of kdr protect, and tells
 // other machines that the cluster has its data again. The records are restored by then, so a store that refuses the
 // note only leaves a to-do.
+
+import { isUserTopic } from '../../backup/history/cluster-states.ts'
+import { findNewerBackup } from '../../backup/history/newer-backup.ts'
+import { getRestoredUntil, type RestoreNote, readRestoreNotes } from '../../backup/history/notes.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
+import { listTopicsLeftOutOfBackup } from '../../backup/read/topic-selection.ts'
 import { describeLoadedLogs, type LoadedLogs } from '../../backup/resets/loaded-topics.ts'
-import { findNewerBackup } from '../../backup/resets/newer-backup.ts'
-import { getRestoredUntil, type RestoreNote, readRestoreNotes, writeResetNote } from '../../backup/resets/notes.ts'
-import { isUserTopic } from '../../backup/resets/states.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
-import {
-  listTopicsLeftOutOfBackup,
-  type RestoreTopicOptions,
-  selectTopicsToRestore,
-} from '../../backup/topic-selection.ts'
+import { type RestoreTopicOptions, selectTopicsToRestore } from '../../backup/restore/select-topics.ts'
+import { writeResetNote } from '../../backup/store/reset-notes.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'

@@ -1,8 +1,9 @@
 // The steps that note a restore of only some topics, data or metadata in the store. The first names the sources right
 // after the load, in case the run never ends. The second ends the run, which may have brought back the last part of a
 // loss. It tells other machines if so, and the operator if only the records are back.
+
+import { listStoredPartitions } from '../../backup/read/stored-partitions.ts'
 import { describeFormerTopics, type TopicLoad } from '../../backup/resets/loaded-topics.ts'
-import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
 import { unique } from '../../collections.ts'
 import { createReceipt, perform, type Step } from '../../engine/step.ts'
 import { type ClusterReset, formatAccessRestore } from '../../judgement/store-evidence.ts'

@@ -2,8 +2,8 @@
 // closing comparison accepts the lack of a setting because the report names it.
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
+import { selectTopicsToRestore } from '../../backup/restore/select-topics.ts'
 import { buildFinalTopicConfigs } from '../../backup/restore/topic-configs.ts'
-import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
 import { findBrokerDefaults } from '../../model/contents.ts'
 import type { Survey } from '../../model/survey.ts'
 import { findTopicOverrides, indexTopicPlans, type RestoreContext, restoresMetadata } from './context.ts'

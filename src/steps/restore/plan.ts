@@ -5,7 +5,10 @@
 import { corruptArchiveError } from '../../backup/format/errors.ts'
 import { type BackupMetadata, getBackupStatus } from '../../backup/format/manifest.ts'
 import { describeBorrowedParts } from '../../backup/moment/describe.ts'
+import { findMetadataProblems } from '../../backup/read/check-manifest.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
+import { findRestartsInChain } from '../../backup/read/stored-partitions.ts'
+import { getBackupScope } from '../../backup/read/topic-selection.ts'
 import { readBatchShapes } from '../../backup/restore/batch-shapes.ts'
 import { listReportedSpace, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
 import { planExpiry } from '../../backup/restore/expiry.ts'
@@ -19,14 +22,7 @@ import {
   type RestorePlan,
 } from '../../backup/restore/plan.ts'
 import { sumDeletedRanges } from '../../backup/restore/retained.ts'
-import { findRestartsInChain } from '../../backup/restore/stored-partitions.ts'
-import {
-  getBackupScope,
-  restoresNoTopic,
-  selectTopicsToRestore,
-  type TopicToRestore,
-} from '../../backup/topic-selection.ts'
-import { findMetadataProblems } from '../../backup/verify/check-manifest.ts'
+import { restoresNoTopic, selectTopicsToRestore, type TopicToRestore } from '../../backup/restore/select-topics.ts'
 import { compact } from '../../collections.ts'
 import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'

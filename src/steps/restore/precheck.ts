@@ -1,10 +1,11 @@
 // The "precheck" reads a backup's records before a restore changes anything, so that a damaged backup is noticed early.
 // Every segment is checked again when it is loaded. The precheck matters most before kdr deletes a topic to replace it,
 // because that topic may be the last good copy of its records.
+
+import type { VerifyProgressListener } from '../../backup/read/verify-file.ts'
 import type { PrecheckRequest, RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
-import { createTopicMatcher } from '../../backup/topic-selection.ts'
-import type { VerifyProgressListener } from '../../backup/verify/verify-file.ts'
+import { createTopicMatcher } from '../../backup/restore/select-topics.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { days, formatBytes } from '../../units.ts'
 

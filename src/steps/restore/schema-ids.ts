@@ -3,9 +3,9 @@
 // settings, which a registry needs in order to start.
 
 import { getBackupSchemasTopic, listExportedRecords, readStoredRecords } from '../../backup/read/saved-schemas.ts'
+import { listStoredPartitions } from '../../backup/read/stored-partitions.ts'
 import { countPlaceholders, type TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { NOTE_SCHEMA_IDS_STEP_ID } from '../../backup/restore/step-ids.ts'
-import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
 import { decide, type Step } from '../../engine/step.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'

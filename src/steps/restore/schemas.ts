@@ -3,8 +3,8 @@
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { getBackupSchemasTopic, listExportedRecords, readStoredRecords } from '../../backup/read/saved-schemas.ts'
-import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
-import { createTopicMatcher } from '../../backup/topic-selection.ts'
+import { listStoredPartitions } from '../../backup/read/stored-partitions.ts'
+import { createTopicMatcher } from '../../backup/restore/select-topics.ts'
 import type { Decision, Step } from '../../engine/step.ts'
 import { getRegistryView, listAnsweringUrls } from '../../judgement/schema-registry.ts'
 import { kdr } from '../../model/advice.ts'

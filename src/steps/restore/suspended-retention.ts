@@ -2,6 +2,7 @@
 // operator accepts that loss. The steps in this file can run at any later time, and give those topics the retention
 // that their run has left off, or else the one that they have in the backup.
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
+import { createTopicMatcher, selectTopicsToRestore } from '../../backup/restore/select-topics.ts'
 import {
   describeRetention,
   diffTopicConfigs,
@@ -9,7 +10,6 @@ import {
   pickRetention,
   RETENTION_KEYS,
 } from '../../backup/restore/topic-configs.ts'
-import { createTopicMatcher, selectTopicsToRestore } from '../../backup/topic-selection.ts'
 import { joinTruncated, joinTruncatedBy } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution, verify } from '../../engine/step.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'

@@ -11,13 +11,13 @@
 // "resting" retention. fit-target.ts adapts the restore's plan to the findings.
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
+import { selectTopicsToRestore } from '../../backup/restore/select-topics.ts'
 import {
   type BrokerConfigDefaults,
   buildFinalTopicConfigs,
   buildLoadModeConfigs,
   TIERING_KEYS,
 } from '../../backup/restore/topic-configs.ts'
-import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
 import { act, type Step } from '../../engine/step.ts'
 import { errorMessage, hasCode, unlessAborted } from '../../errors.ts'
 import { encodeBatches } from '../../model/batches/records.ts'

@@ -3,8 +3,8 @@
 // setting.
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { getUnknownConfigs } from '../../backup/restore/plan.ts'
+import type { TopicToRestore } from '../../backup/restore/select-topics.ts'
 import { pickUnknownConfigs } from '../../backup/restore/topic-configs.ts'
-import type { TopicToRestore } from '../../backup/topic-selection.ts'
 import { joinTruncated, unique } from '../../collections.ts'
 import { perform, type Step } from '../../engine/step.ts'
 import { mapKnown } from '../../model/known.ts'

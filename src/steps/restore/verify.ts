@@ -9,7 +9,8 @@
 import { isExpiredGap } from '../../backup/format/manifest.ts'
 import { createLazyArray } from '../../backup/format/packed-rows.ts'
 import { decodeGap, withoutArchiveName } from '../../backup/format/stored-reasons.ts'
-import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
+import type { StoredPartition } from '../../backup/read/stored-partitions.ts'
+import { readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import {
   type NotRestoredItem,
   RESTORE_REPORT_STEP_ID,
@@ -17,10 +18,9 @@ import {
   type RestoreReport,
 } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import { restoresNoTopic } from '../../backup/restore/select-topics.ts'
 import { LOAD_STEP_ID } from '../../backup/restore/step-ids.ts'
-import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
-import { restoresNoTopic } from '../../backup/topic-selection.ts'
 import { compact } from '../../collections.ts'
 import {
   createReceipt,
@@ -34,6 +34,7 @@ import {
 import { KdrError } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise, kdrNext, spellCommands } from '../../model/advice.ts'
+import { isSameRecordContent } from '../../model/batches/records.ts'
 import { hasLoadModeConfigs, keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { findTopicId } from '../../model/facts.ts'

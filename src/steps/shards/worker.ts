@@ -2,9 +2,9 @@
 // Kubernetes pod. It waits until the coordinator has published a plan in the backup store, claims its shard, and loads
 // that shard's partitions. These are steps 4 to 7 of the protocol in coordinator.ts.
 
+import { openRestoreChain } from '../../backup/open/restore-chain.ts'
 import type { RestoreChain } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
-import { openRestoreChain } from '../../backup/restore/point-in-time.ts'
 import {
   acquireRestoreShard,
   isLoadEndedError,

@@ -1,8 +1,8 @@
 // How a restore ends the pause of kdr protect, and what a second loss then brings back.
 
 import { expect, it, vi } from 'vitest'
-import { withRebuildOmissions } from '../../../src/backup/choose/omissions.ts'
 import { chooseRebuildBackup } from '../../../src/backup/choose/rebuild.ts'
+import { withRebuildOmissions } from '../../../src/backup/open/omissions.ts'
 import { openBackupChain } from '../../../src/backup/read/chain.ts'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import { executeRun } from '../../../src/engine/runner.ts'

@@ -2,7 +2,7 @@
 import { expect, it, vi } from 'vitest'
 import type { ProtectSetup } from '../../../src/backup/protect/status.ts'
 import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
-import { writeResetNote } from '../../../src/backup/resets/notes.ts'
+import { writeResetNote } from '../../../src/backup/store/reset-notes.ts'
 import { unknown } from '../../../src/model/known.ts'
 import { minutes } from '../../../src/units.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'

@@ -1,6 +1,6 @@
 // The moment that kdr protect saves for an idle cluster.
 import { expect, it } from 'vitest'
-import { findRestorableMoment } from '../../../src/backup/restorable-moment.ts'
+import { findRestorableMoment } from '../../../src/backup/read/restorable-moment.ts'
 import { takeSavedSurvey } from '../../../src/survey/saved-survey.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'

@@ -3,7 +3,7 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { readAllNotes, writeResetNote } from '../../../src/backup/resets/notes.ts'
+import { readAllNotes, writeResetNote } from '../../../src/backup/store/reset-notes.ts'
 import { hours } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { useCommandLine } from '../command-line.ts'

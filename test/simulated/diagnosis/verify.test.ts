@@ -2,8 +2,8 @@
 
 import { describe, expect, it } from 'vitest'
 import { kafkaResponseError } from '../../../src/adapters/kafka/protocol/error-codes.ts'
-import { findMemberlessGroups } from '../../../src/backup/memberless-groups.ts'
-import { writeSavedSurvey } from '../../../src/backup/saved-surveys.ts'
+import { findMemberlessGroups } from '../../../src/backup/store/memberless-groups.ts'
+import { writeSavedSurvey } from '../../../src/backup/store/saved-surveys.ts'
 import type { RunDeps, RunResult } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { computeOverallGrade, type VerifyGrade } from '../../../src/judgement/findings.ts'

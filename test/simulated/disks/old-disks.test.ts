@@ -6,7 +6,7 @@ import {
   findNewestSurveyedLogs,
   type NewestBackupFinder,
 } from '../../../src/backup/choose/newest-logs.ts'
-import { writeSavedSurvey } from '../../../src/backup/saved-surveys.ts'
+import { writeSavedSurvey } from '../../../src/backup/store/saved-surveys.ts'
 import { createDrillApprover, createGrantApprover } from '../../../src/engine/approval.ts'
 import type { Approver } from '../../../src/engine/interaction.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'

@@ -1,7 +1,7 @@
 // Losses counted on whole clusters: after an unclean election, after a deletion, and after a restore.
 import { describe, expect, it } from 'vitest'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
-import { manifestToSavedSurvey, parseSavedSurvey } from '../../../src/backup/saved-surveys.ts'
+import { manifestToSavedSurvey, parseSavedSurvey } from '../../../src/backup/store/saved-surveys.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { AssessBaseline } from '../../../src/judgement/loss/partition.ts'
 import type { SavedSurvey } from '../../../src/model/saved-survey.ts'

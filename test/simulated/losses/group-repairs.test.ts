@@ -1,6 +1,6 @@
 // kdr recover offsets --after-loss sets the groups that a loss has left beyond a cut back to that cut, once.
 import { expect, it } from 'vitest'
-import { writeSavedSurvey } from '../../../src/backup/saved-surveys.ts'
+import { writeSavedSurvey } from '../../../src/backup/store/saved-surveys.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import type { OperationPorts } from '../../../src/operations/ports.ts'

@@ -1,7 +1,7 @@
 // A log that comes back shorter under the same topic id: kdr names the backup that has its earlier records.
 import { expect, it } from 'vitest'
 import { chooseLatest } from '../../../src/backup/choose/latest.ts'
-import { findOmittedTopics } from '../../../src/backup/choose/omissions.ts'
+import { findOmittedTopics } from '../../../src/backup/open/omissions.ts'
 import { topicScenario } from '../../../src/scenarios/topic/index.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { numbered, Shop } from '../data-recovery-setup.ts'

@@ -1,6 +1,6 @@
 // Every jump of the schema ids goes above the earlier ones, whichever command made them, and on whichever machine.
 import { describe, expect, it } from 'vitest'
-import { listStoredNames, putSmallObject } from '../../../src/backup/small-objects.ts'
+import { listStoredNames, putSmallObject } from '../../../src/backup/store/small-objects.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { KdrError } from '../../../src/errors.ts'

@@ -5,8 +5,8 @@ import { produce, stageCluster, TOPICS } from '../lost-data-setup.ts'
 
 const planted = { mistake: '' }
 
-vi.doMock('../../../src/backup/topic-selection.ts', async (load) => {
-  const real = await load<typeof import('../../../src/backup/topic-selection.ts')>()
+vi.doMock('../../../src/backup/restore/select-topics.ts', async (load) => {
+  const real = await load<typeof import('../../../src/backup/restore/select-topics.ts')>()
   const selectTopicsToRestore: typeof real.selectTopicsToRestore = (topics, options) =>
     real.selectTopicsToRestore(
       topics.filter(({ name }) => planted.mistake !== 'topic' || name !== 'people'),
@@ -15,8 +15,8 @@ vi.doMock('../../../src/backup/topic-selection.ts', async (load) => {
   return { ...real, selectTopicsToRestore }
 })
 
-vi.doMock('../../../src/backup/restore/stored-partitions.ts', async (load) => {
-  const real = await load<typeof import('../../../src/backup/restore/stored-partitions.ts')>()
+vi.doMock('../../../src/backup/read/stored-partitions.ts', async (load) => {
+  const real = await load<typeof import('../../../src/backup/read/stored-partitions.ts')>()
   const listStoredPartitions: typeof real.listStoredPartitions = (archives, topics) =>
     real.listStoredPartitions(planted.mistake === 'records' ? archives.slice(0, 1) : archives, topics)
   return { ...real, listStoredPartitions }

@@ -1,7 +1,7 @@
 // A topic that kdr has loaded is damaged again before a backup has it. The note of the load then stands in for that
 // backup, in the next recovery and in the prune.
 import { describe, expect, it } from 'vitest'
-import { writeResetNote } from '../../../src/backup/resets/notes.ts'
+import { writeResetNote } from '../../../src/backup/store/reset-notes.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { restore } from '../../../src/operations/restore/restore.ts'

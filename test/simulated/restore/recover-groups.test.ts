@@ -1,7 +1,7 @@
 // Consumer groups after the recovery of a topic: their older offsets stay usable, and the ending names each group that
 // does not continue at the right record, with a command that works.
 import { describe, expect, it } from 'vitest'
-import { writeResetNote } from '../../../src/backup/resets/notes.ts'
+import { writeResetNote } from '../../../src/backup/store/reset-notes.ts'
 import type { RunResult } from '../../../src/engine/interaction.ts'
 import { recover } from '../../../src/operations/recover/recover.ts'
 import { restore } from '../../../src/operations/restore/restore.ts'

@@ -2,7 +2,7 @@
 // settings stay.
 import { describe, expect, it } from 'vitest'
 import { chooseLatest } from '../../../src/backup/choose/latest.ts'
-import { findOmittedTopics } from '../../../src/backup/choose/omissions.ts'
+import { findOmittedTopics } from '../../../src/backup/open/omissions.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'

@@ -2,7 +2,7 @@
 import { crc32 } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
 import { chooseLatest } from '../../../src/backup/choose/latest.ts'
-import { findOmittedTopics } from '../../../src/backup/choose/omissions.ts'
+import { findOmittedTopics } from '../../../src/backup/open/omissions.ts'
 import { findBackup, scanBackupStore } from '../../../src/backup/read/catalog.ts'
 import { isSavedCopy } from '../../../src/backup/read/chain-ids.ts'
 import { loadManifestPair } from '../../../src/backup/read/read-archive.ts'

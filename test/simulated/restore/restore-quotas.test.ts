@@ -1,6 +1,6 @@
 // A restore loads its records without the quotas that apply to kdr, and sets them afterwards.
 import { describe, expect, it, vi } from 'vitest'
-import { openArchiveSource } from '../../../src/backup/restore/archive-source.ts'
+import { openArchiveSource } from '../../../src/backup/open/archive-source.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { RunbookPart } from '../../../src/engine/step.ts'

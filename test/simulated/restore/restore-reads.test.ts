@@ -1,10 +1,10 @@
 // What a restore reads of its backup: each segment of the chosen topics once, if the backup is verified.
 import { describe, expect, it } from 'vitest'
+import { openArchiveSource } from '../../../src/backup/open/archive-source.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
-import { openArchiveSource } from '../../../src/backup/restore/archive-source.ts'
+import { recordVerification } from '../../../src/backup/read/verifications.ts'
+import { verifyArchiveFiles } from '../../../src/backup/read/verify-file.ts'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
-import { recordVerification } from '../../../src/backup/verify/results.ts'
-import { verifyArchiveFiles } from '../../../src/backup/verify/verify-file.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { ByteRange } from '../../../src/ports/backup-store.ts'

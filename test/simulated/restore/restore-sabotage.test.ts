@@ -1,8 +1,8 @@
 // A restore or a rebuild loses one thing of each kind, through the cluster or through its own plan. None may end well.
 import { describe, expect, it } from 'vitest'
-import { readAllNotes } from '../../../src/backup/resets/notes.ts'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import type { RestorePlan } from '../../../src/backup/restore/plan.ts'
+import { readAllNotes } from '../../../src/backup/store/reset-notes.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { Step } from '../../../src/engine/step.ts'

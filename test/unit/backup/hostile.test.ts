@@ -5,7 +5,7 @@ import { buildDeflatedMember, readGzipMember } from '../../../src/backup/format/
 import { buildTarHeader } from '../../../src/backup/format/layout.ts'
 import type { ArchiveManifest } from '../../../src/backup/format/manifest.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
-import { verifyArchiveFiles } from '../../../src/backup/verify/verify-file.ts'
+import { verifyArchiveFiles } from '../../../src/backup/read/verify-file.ts'
 import { FORGED_BACKUP_NAME, FORGED_MTIME, FORGED_SEGMENT_PATH, forgeArchive } from '../../helpers/forged-archive.ts'
 import type { MemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'

@@ -1,8 +1,8 @@
 // Finds the last survey before a loss in a few steps. The result must be the same as after reading all surveys.
 import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
-import type { SavedSurveyFile } from '../../../src/backup/saved-surveys.ts'
-import { findLastSurveyBeforeLoss, type LostTopicIdentity } from '../../../src/backup/survey-history.ts'
+import { findLastSurveyBeforeLoss, type LostTopicIdentity } from '../../../src/backup/history/survey-history.ts'
+import type { SavedSurveyFile } from '../../../src/backup/store/saved-surveys.ts'
 import { iterateSavedPartitions, type SavedSurvey } from '../../../src/model/saved-survey.ts'
 
 interface Life {

@@ -1,7 +1,7 @@
 // Turns a backup into a saved survey. Topics that the backup left out may have lost records.
 import { expect, it } from 'vitest'
 import type { ArchiveManifest } from '../../../src/backup/format/manifest.ts'
-import { manifestToSavedSurvey } from '../../../src/backup/saved-surveys.ts'
+import { manifestToSavedSurvey } from '../../../src/backup/store/saved-surveys.ts'
 import { makeEmptyManifest } from '../../helpers/sample-archive.ts'
 
 const surveyOf = (more: Partial<ArchiveManifest>) =>

@@ -14,7 +14,7 @@ import {
   pruneSavedSurveys,
   readSavedSurvey,
   writeSavedSurvey,
-} from '../../../src/backup/saved-surveys.ts'
+} from '../../../src/backup/store/saved-surveys.ts'
 import { iterateSavedPartitions, type SavedSurvey, serializeSavedSurvey } from '../../../src/model/saved-survey.ts'
 import { hours, minutes } from '../../../src/units.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'

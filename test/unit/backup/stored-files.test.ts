@@ -8,6 +8,7 @@ import type { CreateBackupOptions, CreateBackupPorts } from '../../../src/backup
 import { parseSchemaManifest, serializeSchemaManifest } from '../../../src/backup/format/schema-manifest.ts'
 import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
+import { SINGLE_VERIFY_SHARD } from '../../../src/backup/read/verifications.ts'
 import {
   type LoadMarkerStore,
   publishLoadPlan,
@@ -16,12 +17,11 @@ import {
   type ShardedLoadPlan,
   tryClaimShard,
 } from '../../../src/backup/restore/shard-markers.ts'
-import { decodeSavedSurvey, manifestToSavedSurvey } from '../../../src/backup/saved-surveys.ts'
 import { planShardedBackup } from '../../../src/backup/shards/plan-shards.ts'
 import { backUpShard } from '../../../src/backup/shards/read-shard.ts'
 import { sealBackup } from '../../../src/backup/shards/seal.ts'
+import { decodeSavedSurvey, manifestToSavedSurvey } from '../../../src/backup/store/saved-surveys.ts'
 import { checkBackupChain, readChainLinks } from '../../../src/backup/verify/check-chain.ts'
-import { SINGLE_VERIFY_SHARD } from '../../../src/backup/verify/results.ts'
 import {
   agreeOnBackupToVerify,
   collectVerifyFindings,

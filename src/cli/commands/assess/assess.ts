@@ -7,7 +7,7 @@
 
 import { resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { pruneSavedSurveys, writeSavedSurvey } from '../../../backup/saved-surveys.ts'
+import { pruneSavedSurveys, writeSavedSurvey } from '../../../backup/store/saved-surveys.ts'
 import { type ExitName, KdrError, onCode } from '../../../errors.ts'
 import { explainUnreachable } from '../../../judgement/diagnosis/unreachable.ts'
 import {

@@ -4,7 +4,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { findClusterBackup } from '../../../backup/choose/latest.ts'
-import { decodeSavedSurvey, parseSurveyName, readSavedSurvey } from '../../../backup/saved-surveys.ts'
+import { decodeSavedSurvey, parseSurveyName, readSavedSurvey } from '../../../backup/store/saved-surveys.ts'
 import { KdrError, onKdrError } from '../../../errors.ts'
 import type { AssessBaseline } from '../../../judgement/loss/partition.ts'
 import { kdr } from '../../../model/advice.ts'

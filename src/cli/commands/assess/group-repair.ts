@@ -1,5 +1,5 @@
 // Finds the command with which kdr sets back the consumer groups that `kdr assess` names.
-import { parseSurveyName } from '../../../backup/saved-surveys.ts'
+import { parseSurveyName } from '../../../backup/store/saved-surveys.ts'
 import { unique } from '../../../collections.ts'
 import type { LossAssessment } from '../../../judgement/loss/assess.ts'
 import { indexPastRepairs } from '../../../judgement/loss/group-repairs.ts'

@@ -1,7 +1,7 @@
 // Formats the result of kdr assess as text, JSON and CSV. An assessment counts the records that a cluster has lost
 // since an earlier backup or snapshot (`against`).
 
-import { isStreamsInternalTopic } from '../../../backup/topic-selection.ts'
+import { isStreamsInternalTopic } from '../../../backup/read/topic-selection.ts'
 import { compact, joinTruncated, sumBy, unique } from '../../../collections.ts'
 import { formatIdRanges } from '../../../engine/accepted-loss.ts'
 import type { BaselineLabel, GroupAssessment, LossAssessment } from '../../../judgement/loss/assess.ts'

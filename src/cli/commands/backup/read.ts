@@ -1,9 +1,9 @@
 // kdr backup read NAME --topic TOPIC: prints stored records as `kcat -J` does, one partition after the other. It writes
 // nothing to the store, and has only one segment in memory at a time.
 import { InvalidArgumentError } from 'commander'
-import { maxOffset } from '../../../backup/offsets.ts'
+import { maxOffset } from '../../../backup/format/offsets.ts'
+import { openArchiveSource } from '../../../backup/open/archive-source.ts'
 import { doubtIndex } from '../../../backup/read/catalog-cache.ts'
-import { openArchiveSource } from '../../../backup/restore/archive-source.ts'
 import { openTopicWindow } from '../../../backup/window/open-topic.ts'
 import { listWindowLogs, type TimeWindow } from '../../../backup/window/parts.ts'
 import { readWindowPart } from '../../../backup/window/records.ts'

@@ -12,14 +12,14 @@ import {
   listGroupsWithOffsets,
   type PartitionBackup,
 } from '../../../backup/format/manifest.ts'
+import { compareByPartition } from '../../../backup/format/offsets.ts'
 import { openIfLegacyArchive } from '../../../backup/legacy/loose-archives.ts'
-import { compareByPartition } from '../../../backup/offsets.ts'
 import { describeKnownDamage } from '../../../backup/read/catalog.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
 import { listLongChain, openChainSample } from '../../../backup/read/chain-sample.ts'
 import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
+import { listStoredPartitions } from '../../../backup/read/stored-partitions.ts'
 import { estimateStoredPartitions } from '../../../backup/restore/estimate-partitions.ts'
-import { listStoredPartitions } from '../../../backup/restore/stored-partitions.ts'
 import { readChainLinks } from '../../../backup/verify/check-chain.ts'
 import { compact, omitUndefined, sumBy } from '../../../collections.ts'
 import { type ExitName, KdrError, onKdrError, usageError } from '../../../errors.ts'

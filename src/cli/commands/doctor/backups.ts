@@ -2,7 +2,7 @@
 // recovered.
 import type { BackupCriteria } from '../../../backup/choose/candidates.ts'
 import { chooseRebuildBackup, computeBackupLossWindow } from '../../../backup/choose/rebuild.ts'
-import { findRestorableMoment } from '../../../backup/restorable-moment.ts'
+import { findRestorableMoment } from '../../../backup/read/restorable-moment.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import type { Known } from '../../../model/known.ts'

@@ -2,8 +2,9 @@
 // Kubernetes roles for a recovery and for running Jobs.
 //
 // A canary topic is a temporary topic with which kdr tests that records can be written and read.
-import { isRestoredTopic } from '../../../backup/protect/lost-cluster.ts'
-import { isUserTopic } from '../../../backup/resets/states.ts'
+import { isRestoredTopic } from '../../../backup/history/cluster-extents.ts'
+import { isUserTopic } from '../../../backup/history/cluster-states.ts'
+import { isSelectedForBackup } from '../../../backup/read/topic-selection.ts'
 import {
   type AclGrant,
   adviseOnGrants,
@@ -13,7 +14,6 @@ import {
   listRestorePermissions,
   type RequiredPermission,
 } from '../../../backup/restore/permissions.ts'
-import { isSelectedForBackup } from '../../../backup/topic-selection.ts'
 import { compact, unique } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'

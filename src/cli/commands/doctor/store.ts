@@ -2,8 +2,8 @@
 // uses a lock and a file of its own, so it disturbs no backup.
 import { randomBytes } from 'node:crypto'
 import { describeDeletedBackups, findDeletedBackups } from '../../../backup/read/deleted-backups.ts'
-import { putSmallObject, readSmallObject } from '../../../backup/small-objects.ts'
-import { withStoreLock } from '../../../backup/write/store-lock.ts'
+import { putSmallObject, readSmallObject } from '../../../backup/store/small-objects.ts'
+import { withStoreLock } from '../../../backup/store/store-lock.ts'
 import { compact } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError, onCode, onKdrError } from '../../../errors.ts'
 import { kdr } from '../../../model/advice.ts'

@@ -5,11 +5,11 @@
 // backups, and the results of drills. The checks themselves are in src/judgement/readiness.
 
 import { X509Certificate } from 'node:crypto'
-import { listRestorableBackups } from '../../../backup/choose/history.ts'
 import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'
 import { PROTECT_NAME_PATTERN } from '../../../backup/format/layout.ts'
+import { listRestorableBackups } from '../../../backup/read/latest-backup.ts'
 import { findMergedInto } from '../../../backup/read/links.ts'
-import { listVerifications } from '../../../backup/verify/results.ts'
+import { listVerifications } from '../../../backup/read/verifications.ts'
 import { compact } from '../../../collections.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'

@@ -7,7 +7,7 @@ import { openGcsStore } from '../../../../src/adapters/gcs/open-gcs.ts'
 import type { BackupRemoval } from '../../../../src/backup/prune/inventory.ts'
 import { removeReplacedArchives } from '../../../../src/backup/prune/remove.ts'
 import { findDeletedBackups } from '../../../../src/backup/read/deleted-backups.ts'
-import { listStoredNames } from '../../../../src/backup/small-objects.ts'
+import { listStoredNames } from '../../../../src/backup/store/small-objects.ts'
 import { listenDuringTest } from '../../../helpers/local-server.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 

@@ -4,7 +4,7 @@ import { createServer } from 'node:http'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { openS3Store } from '../../../../src/adapters/s3/open-s3.ts'
 import type { OutageOptions } from '../../../../src/adapters/stores/bucket.ts'
-import { listStoredNames } from '../../../../src/backup/small-objects.ts'
+import { listStoredNames } from '../../../../src/backup/store/small-objects.ts'
 import { listenOnLoopback } from '../../../helpers/local-server.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 

@@ -1,7 +1,7 @@
 // A topic of a rebuilt cluster has a new id. Its end offsets show whether it can have the records of the old one.
 import { expect, it } from 'vitest'
 import { chooseLatest } from '../../../../src/backup/choose/latest.ts'
-import { findOmittedTopics } from '../../../../src/backup/choose/omissions.ts'
+import { findOmittedTopics } from '../../../../src/backup/open/omissions.ts'
 import { buildChainId } from '../../../../src/backup/read/chain-ids.ts'
 import { hours } from '../../../../src/units.ts'
 import { makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { serializeGroupBackups } from '../../../../src/backup/create/consumer-groups.ts'
 import type { GroupBackup } from '../../../../src/backup/format/manifest.ts'
-import { checkNewMetadata } from '../../../../src/backup/verify/check-manifest.ts'
+import { checkNewMetadata } from '../../../../src/backup/read/check-manifest.ts'
 import { SAMPLE_METADATA } from '../../../helpers/sample-archive.ts'
 
 const group = (name: string, offset: string): GroupBackup => ({

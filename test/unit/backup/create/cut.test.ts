@@ -12,7 +12,7 @@ import {
 import { createBackup } from '../../../../src/backup/create/create-backup.ts'
 import type { CreateBackupOptions } from '../../../../src/backup/create/options.ts'
 import { openBackupChain } from '../../../../src/backup/read/chain.ts'
-import { listStoredPartitions, readStoredSegment } from '../../../../src/backup/restore/stored-partitions.ts'
+import { listStoredPartitions, readStoredSegment } from '../../../../src/backup/read/stored-partitions.ts'
 import { verifyArchiveRecords } from '../../../../src/backup/verify/verify-records.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'

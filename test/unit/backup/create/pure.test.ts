@@ -8,7 +8,7 @@ import {
 } from '../../../../src/adapters/simulated/clock.ts'
 import { createRateLimiter, FetchMemoryLimiter } from '../../../../src/backup/create/fetcher.ts'
 import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
-import { listTopicsLeftOutOfBackup, selectTopicsToBackUp } from '../../../../src/backup/topic-selection.ts'
+import { listTopicsLeftOutOfBackup, selectTopicsToBackUp } from '../../../../src/backup/read/topic-selection.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 
 const clockOf = () => createSimClock(new VirtualTime(), createSeededRandom(1, 'clock'), new ProcessLife(1))

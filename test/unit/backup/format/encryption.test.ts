@@ -12,7 +12,7 @@ import {
   parseAgeIdentities,
 } from '../../../../src/backup/format/encryption.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
-import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
+import { verifyArchiveFiles } from '../../../../src/backup/read/verify-file.ts'
 import { parseConfig } from '../../../../src/config/parse.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'

@@ -8,7 +8,7 @@ import { listRebuildCandidates } from '../../../../src/backup/choose/candidates.
 import { openLegacyArchive } from '../../../../src/backup/legacy/legacy-archive.ts'
 import { listLegacyArchives } from '../../../../src/backup/legacy/loose-archives.ts'
 import { isLegacyArchive, readLegacyBackup, streamLegacyRecords } from '../../../../src/backup/legacy/read-legacy.ts'
-import { findSegmentProblems } from '../../../../src/backup/verify/verify-file.ts'
+import { findSegmentProblems } from '../../../../src/backup/read/verify-file.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'
 import { measureLiveBuffers } from '../../../helpers/garbage.ts'

@@ -1,6 +1,7 @@
 // Merges of real archives in a store in memory: what the result has, and what may be deleted afterwards.
 import * as age from 'age-encryption'
 import { beforeEach, describe, expect, it } from 'vitest'
+import { toShardedPlanName } from '../../../../src/backup/create/shard-files.ts'
 import { createArchiveEncrypter, createArchiveKeyring } from '../../../../src/backup/format/encryption.ts'
 import type { ArchiveManifest, BackupChainLink } from '../../../../src/backup/format/manifest.ts'
 import { findStandInName, scanBackupStore } from '../../../../src/backup/read/catalog.ts'
@@ -8,8 +9,7 @@ import { createCatalogCache } from '../../../../src/backup/read/catalog-cache.ts
 import { findChainRoute, openBackupChain } from '../../../../src/backup/read/chain.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { createReadLease } from '../../../../src/backup/read/read-leases.ts'
-import { toShardedPlanName } from '../../../../src/backup/shards/shard-files.ts'
-import { recordVerification } from '../../../../src/backup/verify/results.ts'
+import { recordVerification } from '../../../../src/backup/read/verifications.ts'
 import { hasSameArchives } from '../../../../src/steps/restore/context.ts'
 import { hours, minutes, seconds } from '../../../../src/units.ts'
 import { type FakePartition, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'

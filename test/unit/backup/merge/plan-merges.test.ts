@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { planMerges } from '../../../../src/backup/merge/plan-merges.ts'
-import { listMergeCandidates } from '../../../../src/backup/merge/replaced-archives.ts'
+import { listMergeCandidates } from '../../../../src/backup/prune/replaced-archives.ts'
 import { days, seconds } from '../../../../src/units.ts'
 import { makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { isSameRebuild, measureCluster } from '../../../../src/backup/protect/lost-cluster.ts'
+import { isSameRebuild, measureCluster } from '../../../../src/backup/history/cluster-extents.ts'
 import { describeNewIds } from '../../../../src/backup/protect/pause.ts'
 
 const measure = (id: string | null, end: bigint) =>

@@ -1,8 +1,8 @@
 // The backups that a prune keeps beyond its rule, because they have records that no other backup has.
 import { expect, it } from 'vitest'
-import { findTruncatedTopics } from '../../../../src/backup/choose/truncations.ts'
+import { findTruncatedTopics } from '../../../../src/backup/history/truncations.ts'
 import { planStorePrune } from '../../../../src/backup/prune/plan-store.ts'
-import { writeResetNote } from '../../../../src/backup/resets/notes.ts'
+import { writeResetNote } from '../../../../src/backup/store/reset-notes.ts'
 import { formatInstant, hours } from '../../../../src/units.ts'
 import { makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'

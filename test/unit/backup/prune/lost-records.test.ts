@@ -1,6 +1,6 @@
 // Which notes hold a backup, and which release it. The notes are written here as a restore or an older kdr would.
 import { describe, expect, it } from 'vitest'
-import type { ResetNote } from '../../../../src/backup/resets/notes.ts'
+import type { ResetNote } from '../../../../src/backup/store/reset-notes.ts'
 import { days } from '../../../../src/units.ts'
 import { openLosingCluster } from '../../../helpers/losing-cluster.ts'
 

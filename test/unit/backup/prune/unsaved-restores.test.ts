@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { type InventoriedBackup, readStoreInventory } from '../../../../src/backup/prune/inventory.ts'
 import { findUnsavedRestores, listAbandonedTopics } from '../../../../src/backup/prune/unsaved-restores.ts'
-import type { ResetNote } from '../../../../src/backup/resets/notes.ts'
+import type { ResetNote } from '../../../../src/backup/store/reset-notes.ts'
 import { hours } from '../../../../src/units.ts'
 import { makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'

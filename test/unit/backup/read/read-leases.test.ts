@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { systemClock } from '../../../../src/adapters/system/clock.ts'
 import { createReadLease, listLeasedArchives, releaseLeasesOf } from '../../../../src/backup/read/read-leases.ts'
-import { buildProtectBackupName } from '../../../../src/backup/write/store-lock.ts'
+import { buildProtectBackupName } from '../../../../src/backup/store/store-lock.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'

@@ -6,7 +6,7 @@ import {
   rebuildManifestFile,
   relistBackup,
 } from '../../../../src/backup/read/unlisted-archives.ts'
-import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
+import { verifyArchiveFiles } from '../../../../src/backup/read/verify-file.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { type SampleArchiveOptions, writeSampleArchive } from '../../../helpers/sample-archive.ts'

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
 import { type BaselineSearch, listBaselines } from '../../../../src/backup/resets/baselines.ts'
-import type { ResetNote } from '../../../../src/backup/resets/notes.ts'
+import type { ResetNote } from '../../../../src/backup/store/reset-notes.ts'
 import { type LosingCluster, openLosingCluster } from '../../../helpers/losing-cluster.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 

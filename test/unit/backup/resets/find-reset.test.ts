@@ -1,7 +1,7 @@
 // Which backups with another cluster id count as this cluster's.
 import { expect, it } from 'vitest'
+import { findReset } from '../../../../src/backup/history/find-reset.ts'
 import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
-import { findReset } from '../../../../src/backup/resets/find-reset.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { writeSampleArchive } from '../../../helpers/sample-archive.ts'

@@ -1,6 +1,7 @@
 // Which notes end a loss and so release its backup to the prune, and which backup that is.
 import { describe, expect, it } from 'vitest'
 import type { BackupManifest } from '../../../../src/backup/format/manifest.ts'
+import type { EarlierState } from '../../../../src/backup/history/cluster-states.ts'
 import {
   findBackupBeforeTruncation,
   findNotedBackup,
@@ -9,16 +10,14 @@ import {
   judgeNotedLoss,
   listLossBackups,
   listNotedLosses,
-} from '../../../../src/backup/resets/noted-losses.ts'
+} from '../../../../src/backup/history/noted-losses.ts'
 import {
   hasOpenNote,
   listSettlingNotes,
-  type ResetNote,
-  type ShrunkenTopic,
   selectClusterNotes,
   selectRestoreNotes,
-} from '../../../../src/backup/resets/notes.ts'
-import type { EarlierState } from '../../../../src/backup/resets/states.ts'
+} from '../../../../src/backup/history/notes.ts'
+import type { ResetNote, ShrunkenTopic } from '../../../../src/backup/store/reset-notes.ts'
 import { formatInstant } from '../../../../src/units.ts'
 
 const IDS = { by: 'test', formerClusterId: 'old', clusterId: 'new', topics: [] }

@@ -1,6 +1,5 @@
 // What is left of a loss: by the answers for its partitions, and by the counts of a recovery.
 import { expect, it } from 'vitest'
-import type { ShrunkenTopic } from '../../../../src/backup/resets/notes.ts'
 import {
   isClusterRefilled,
   isLossCounted,
@@ -9,6 +8,7 @@ import {
   selectLostLogs,
 } from '../../../../src/backup/resets/remaining-loss.ts'
 import type { BackedUpLog, ReturnState } from '../../../../src/backup/resets/returned-records.ts'
+import type { ShrunkenTopic } from '../../../../src/backup/store/reset-notes.ts'
 
 /** Without `lostOffsets`, this is the note of an older release. */
 const makeLoss = (partitions: number[], lostOffsets?: number[]): ShrunkenTopic => ({

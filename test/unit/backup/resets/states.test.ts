@@ -1,6 +1,6 @@
 // The search for the last state of a cluster before a reset.
 import { expect, it } from 'vitest'
-import { findStateBeforeReset, type StateFile } from '../../../../src/backup/resets/states.ts'
+import { findStateBeforeReset, type StateFile } from '../../../../src/backup/history/cluster-states.ts'
 import { KdrError } from '../../../../src/errors.ts'
 
 /** `a1 b1` are the topics a and b, each with its first id. */

@@ -1,7 +1,7 @@
 // A feed gives every record of a partition once, and holds few segments in memory while it does.
 import { expect, it } from 'vitest'
+import type { StoredSegment } from '../../../../src/backup/read/stored-partitions.ts'
 import { openPartitionFeed } from '../../../../src/backup/restore/batch-feed.ts'
-import type { StoredSegment } from '../../../../src/backup/restore/stored-partitions.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 import { makeStoredRecord } from '../../../helpers/batches.ts'

@@ -1,6 +1,7 @@
 // How partitions share requests, on a simulated cluster that checks sequence numbers as brokers do.
 import { describe, expect, it } from 'vitest'
 import type { ArchiveSegment, PartitionBackup } from '../../../../src/backup/format/manifest.ts'
+import type { StoredPartition } from '../../../../src/backup/read/stored-partitions.ts'
 import {
   estimateFeedMemory,
   estimateFillerMemory,
@@ -10,7 +11,6 @@ import {
 import { loadPartitions, type RecordLoadOptions } from '../../../../src/backup/restore/load.ts'
 import type { RestoreArchive } from '../../../../src/backup/restore/options.ts'
 import type { PartitionToLoad } from '../../../../src/backup/restore/sender.ts'
-import type { StoredPartition } from '../../../../src/backup/restore/stored-partitions.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { encodeBatches } from '../../../../src/model/batches/records.ts'

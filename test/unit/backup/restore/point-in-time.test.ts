@@ -10,7 +10,10 @@ import {
 import { withSources } from '../../../../src/backup/choose/sources.ts'
 import { createBackup } from '../../../../src/backup/create/create-backup.ts'
 import { CUT_ENTRY_PATH } from '../../../../src/backup/format/layout.ts'
+import { openRestoreChain } from '../../../../src/backup/open/restore-chain.ts'
 import { openBackupChain } from '../../../../src/backup/read/chain.ts'
+import { findMetadataProblems } from '../../../../src/backup/read/check-manifest.ts'
+import { listStoredPartitions } from '../../../../src/backup/read/stored-partitions.ts'
 import {
   type ArchiveSource,
   DEFAULT_RESTORE_OPTIONS,
@@ -18,9 +21,6 @@ import {
   type RestoreChain,
 } from '../../../../src/backup/restore/options.ts'
 import type { RestorePlan } from '../../../../src/backup/restore/plan.ts'
-import { openRestoreChain } from '../../../../src/backup/restore/point-in-time.ts'
-import { listStoredPartitions } from '../../../../src/backup/restore/stored-partitions.ts'
-import { findMetadataProblems } from '../../../../src/backup/verify/check-manifest.ts'
 import { judgeRestoreConsistency } from '../../../../src/steps/restore/consistency.ts'
 import {
   FakeCluster,

@@ -14,8 +14,8 @@ import {
   type ShardedLoad,
   tryClaimShard,
 } from '../../../../src/backup/restore/shard-markers.ts'
-import { splitIntoShards } from '../../../../src/backup/shards/balance.ts'
 import { KdrError } from '../../../../src/errors.ts'
+import { splitIntoShards } from '../../../../src/model/shard-balance.ts'
 import type { ProcessLiveness } from '../../../../src/ports/workers.ts'
 import { minutes, seconds } from '../../../../src/units.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'

@@ -1,8 +1,8 @@
 // The batches of a share group's backlog, in the forecast and in the recovery of a topic.
 import { expect, it } from 'vitest'
+import type { StoredPartition, StoredSegment } from '../../../../src/backup/read/stored-partitions.ts'
 import { createSegmentRewriter } from '../../../../src/backup/recover/route-records.ts'
 import { estimateBacklogBatches } from '../../../../src/backup/restore/share-backlog.ts'
-import type { StoredPartition, StoredSegment } from '../../../../src/backup/restore/stored-partitions.ts'
 import { makeTinyBatches } from '../../../helpers/batches.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 

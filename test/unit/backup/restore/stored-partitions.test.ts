@@ -9,7 +9,7 @@ import {
   countDenseRecordsBefore,
   findRestartsInChain,
   listStoredPartitions,
-} from '../../../../src/backup/restore/stored-partitions.ts'
+} from '../../../../src/backup/read/stored-partitions.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { writeSampleArchive } from '../../../helpers/sample-archive.ts'

@@ -1,9 +1,9 @@
 // Each worker gets partitions near to it, as long as none has much more than its share.
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { BackupEvent, CreateBackupOptions, CreateBackupPorts } from '../../../../src/backup/create/options.ts'
-import { assignShardsBySize, type RackAffinity } from '../../../../src/backup/shards/balance.ts'
 import { planShardedBackup, readRackAffinity } from '../../../../src/backup/shards/plan-shards.ts'
 import { publishRack, waitForRacks } from '../../../../src/backup/shards/worker.ts'
+import { assignShardsBySize, type RackAffinity } from '../../../../src/model/shard-balance.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { openSourceCluster, produceSampleRecords } from '../../../simulated/restore-setup.ts'

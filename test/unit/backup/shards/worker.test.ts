@@ -1,9 +1,9 @@
 // The workers of one Job make one backup, whichever of them is killed, and whenever.
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { CreateBackupOptions, CreateBackupPorts } from '../../../../src/backup/create/options.ts'
+import { discardShardedBackup } from '../../../../src/backup/create/shard-files.ts'
 import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
-import { discardShardedBackup } from '../../../../src/backup/shards/shard-files.ts'
 import { runBackupWorker } from '../../../../src/backup/shards/worker.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { joinAdjacentRanges } from '../../../../src/backup/verify/joined-reads.ts'
+import { joinAdjacentRanges } from '../../../../src/backup/read/joined-reads.ts'
 import { MIB } from '../../../../src/units.ts'
 
 it('reads small entries together, and stored or compressed segments by themselves', () => {

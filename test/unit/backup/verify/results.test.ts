@@ -2,7 +2,7 @@
 // counts.
 import { expect, it } from 'vitest'
 import { toManifestFileName } from '../../../../src/backup/format/backup-manifest.ts'
-import { listVerifications, recordVerification } from '../../../../src/backup/verify/results.ts'
+import { listVerifications, recordVerification } from '../../../../src/backup/read/verifications.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 
 const soon = () => AbortSignal.timeout(10_000)

@@ -8,7 +8,7 @@ import type {
   PartitionBackup,
 } from '../../../../src/backup/format/manifest.ts'
 import type { BackupArchive } from '../../../../src/backup/read/read-archive.ts'
-import { flattenFindings } from '../../../../src/backup/verify/results.ts'
+import { flattenFindings } from '../../../../src/backup/read/verifications.ts'
 import { verifyArchiveRecords } from '../../../../src/backup/verify/verify-records.ts'
 import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, crc32c, walkBatches } from '../../../../src/model/batches/batch.ts'
 import { type DecodedRecord, encodeBatches } from '../../../../src/model/batches/records.ts'

@@ -3,14 +3,14 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { METADATA_ENTRY_PATHS } from '../../../../src/backup/format/layout.ts'
 import { loadManifestPair } from '../../../../src/backup/read/read-archive.ts'
-import { checkBackupChain, readChainLinks } from '../../../../src/backup/verify/check-chain.ts'
 import {
   type BackupVerifyResult,
   mergeVerifyFindings,
   SINGLE_VERIFY_SHARD,
   type VerifyFindings,
   type VerifyShard,
-} from '../../../../src/backup/verify/results.ts'
+} from '../../../../src/backup/read/verifications.ts'
+import { checkBackupChain, readChainLinks } from '../../../../src/backup/verify/check-chain.ts'
 import {
   agreeOnBackupToVerify,
   collectVerifyFindings,

@@ -2,17 +2,17 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { withSources } from '../../../../src/backup/choose/sources.ts'
+import { openArchiveSource } from '../../../../src/backup/open/archive-source.ts'
+import { openRestoreChain } from '../../../../src/backup/open/restore-chain.ts'
+import { findMetadataProblems } from '../../../../src/backup/read/check-manifest.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { withBorrowedBuffer } from '../../../../src/backup/read/read-entries.ts'
-import { openArchiveSource } from '../../../../src/backup/restore/archive-source.ts'
+import { listStoredPartitions, readStoredSegment } from '../../../../src/backup/read/stored-partitions.ts'
 import {
   DEFAULT_RESTORE_OPTIONS,
   type RestoreArchive,
   type RestoreOptions,
 } from '../../../../src/backup/restore/options.ts'
-import { openRestoreChain } from '../../../../src/backup/restore/point-in-time.ts'
-import { listStoredPartitions, readStoredSegment } from '../../../../src/backup/restore/stored-partitions.ts'
-import { findMetadataProblems } from '../../../../src/backup/verify/check-manifest.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'

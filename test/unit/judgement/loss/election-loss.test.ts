@@ -2,7 +2,7 @@
 // nothing: broker 3 was the last in sync and is lost, and a saved state shows brokers 1 and 2 in sync before.
 import { describe, expect, it } from 'vitest'
 import { readSurveysBeforeOutage } from '../../../../src/backup/choose/newest-logs.ts'
-import { parseSavedSurvey, writeSavedSurvey } from '../../../../src/backup/saved-surveys.ts'
+import { parseSavedSurvey, writeSavedSurvey } from '../../../../src/backup/store/saved-surveys.ts'
 import {
   type ElectionFacts,
   estimateElectionLoss,

@@ -1,6 +1,6 @@
 // An earlier note, a returned disk or a load must not hide another loss of the same log.
 import { expect, it } from 'vitest'
-import type { ResetNote } from '../../../../src/backup/resets/notes.ts'
+import type { ResetNote } from '../../../../src/backup/store/reset-notes.ts'
 import { type LosingCluster, openLosingCluster } from '../../../helpers/losing-cluster.ts'
 
 const countLost = async (lab: LosingCluster) => (await lab.look()).smallLoss?.records

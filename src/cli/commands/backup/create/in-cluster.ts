@@ -1,7 +1,7 @@
 // kdr backup create --in-cluster: starts a Kubernetes Job whose pods (the workers) read the records and store them.
 // This machine only follows their logs, and shows their combined progress.
 import type { BackupEvent, BackupProgress, CreateBackupResult } from '../../../../backup/create/options.ts'
-import { discardShardedBackup, type ShardDiscardResult } from '../../../../backup/shards/shard-files.ts'
+import { discardShardedBackup, type ShardDiscardResult } from '../../../../backup/create/shard-files.ts'
 import { compact, sumBy } from '../../../../collections.ts'
 import { isBucketLocation } from '../../../../config/backup.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'

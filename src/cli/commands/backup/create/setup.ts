@@ -10,8 +10,8 @@ import type {
   CreateBackupResult,
 } from '../../../../backup/create/options.ts'
 import { formatBackupGap } from '../../../../backup/format/gaps.ts'
+import { listExcludedTopics } from '../../../../backup/read/topic-selection.ts'
 import { canDecrypt } from '../../../../backup/read/try-keys.ts'
-import { listExcludedTopics } from '../../../../backup/topic-selection.ts'
 import { compact, joinTruncated, omitUndefined, pick } from '../../../../collections.ts'
 import { isBucketLocation } from '../../../../config/backup.ts'
 import { type ExitName, errorMessage, KdrError, onCode, unlessAborted } from '../../../../errors.ts'

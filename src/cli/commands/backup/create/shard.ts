@@ -38,7 +38,7 @@ const waitForShardPlan = async (
   line: TransferLine,
   signal: AbortSignal,
 ): Promise<string> => {
-  const { findBackupAwaitingShard } = await import('../../../../backup/shards/shard-files.ts')
+  const { findBackupAwaitingShard } = await import('../../../../backup/create/shard-files.ts')
   const find = async (attempt: number): Promise<string | null> => {
     const name = await findBackupAwaitingShard(store, shard, of, clock.now(), signal)
     if (name === null && attempt === 1) line.note(`waiting for shard 1 of ${of}, which plans the backup`)

@@ -1,6 +1,6 @@
 // Prints the verification of a backup, whether this kdr or pods have read it.
 import { toManifestFileName } from '../../../../backup/format/backup-manifest.ts'
-import type { BackupVerifyResult } from '../../../../backup/verify/results.ts'
+import type { BackupVerifyResult } from '../../../../backup/read/verifications.ts'
 import type { ExitName } from '../../../../errors.ts'
 import { advise, kdr, type Message, spellCommands } from '../../../../model/advice.ts'
 import { type PlainWord, toPlainWord } from '../../../../model/evidence.ts'

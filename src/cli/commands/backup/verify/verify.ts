@@ -8,15 +8,15 @@ import { openIfLegacyArchive } from '../../../../backup/legacy/loose-archives.ts
 import type { BackupArchive } from '../../../../backup/read/read-archive.ts'
 import { createReadLease } from '../../../../backup/read/read-leases.ts'
 import { overlayManifestFile, rebuildManifestFile, relistBackup } from '../../../../backup/read/unlisted-archives.ts'
-import type { NotRestoredItem } from '../../../../backup/restore/options.ts'
-import { checkBackupChain, listMissingContent, readChainLinks } from '../../../../backup/verify/check-chain.ts'
 import {
   type BackupVerifyResult,
   mergeVerifyFindings,
   recordVerification,
   SINGLE_VERIFY_SHARD,
   type VerifyFindings,
-} from '../../../../backup/verify/results.ts'
+} from '../../../../backup/read/verifications.ts'
+import type { NotRestoredItem } from '../../../../backup/restore/options.ts'
+import { checkBackupChain, listMissingContent, readChainLinks } from '../../../../backup/verify/check-chain.ts'
 import {
   agreeOnBackupToVerify,
   collectVerifyFindings,

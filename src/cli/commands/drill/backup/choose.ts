@@ -4,10 +4,11 @@
 // Several clusters may share a backup store. Other commands ask the cluster for its id to find its backups, but this
 // drill must not connect to it. So it compares the configured broker addresses with those that each backup has
 // recorded.
-import { listClusterHistory } from '../../../../backup/choose/history.ts'
+
 import { chooseLatest } from '../../../../backup/choose/latest.ts'
 import { findNewestWholeBackup } from '../../../../backup/choose/whole-cluster.ts'
 import type { ArchiveManifest, BackupManifest } from '../../../../backup/format/manifest.ts'
+import { listClusterHistory } from '../../../../backup/history/predecessors.ts'
 import { findBackup } from '../../../../backup/read/catalog.ts'
 import { linkBackups } from '../../../../backup/read/links.ts'
 import type { ClusterSection } from '../../../../config/schema.ts'

@@ -9,11 +9,12 @@
 //
 // The drill never connects to the real cluster. It reads only the settings of its backup store.
 import type { BackupManifest } from '../../../../backup/format/manifest.ts'
+import { listStoredPartitions } from '../../../../backup/read/stored-partitions.ts'
+import { listTopicsLeftOutOfBackup } from '../../../../backup/read/topic-selection.ts'
 import { tryKeys } from '../../../../backup/read/try-keys.ts'
 import { listChainSpaceNeeds } from '../../../../backup/restore/costs.ts'
 import type { ArchiveSource, RestoreArchive } from '../../../../backup/restore/options.ts'
-import { listStoredPartitions } from '../../../../backup/restore/stored-partitions.ts'
-import { listTopicsLeftOutOfBackup, selectTopicsToRestore } from '../../../../backup/topic-selection.ts'
+import { selectTopicsToRestore } from '../../../../backup/restore/select-topics.ts'
 import { sumBy } from '../../../../collections.ts'
 import { estimateLabBytes, requireLabSpace } from '../../../../drill/backup/disk-space.ts'
 import {

@@ -1,9 +1,10 @@
 // Saves a result for a drill that could not even open its backup, as with a lost key or a missing archive. Without it,
 // kdr readiness would go on reporting the last drill that passed.
-import { listPresentClusters } from '../../../../backup/choose/history.ts'
+
 import type { BackupManifest } from '../../../../backup/format/manifest.ts'
+import { listPresentClusters } from '../../../../backup/history/predecessors.ts'
 import { scanBackupStore } from '../../../../backup/read/catalog.ts'
-import { listStoredNames } from '../../../../backup/small-objects.ts'
+import { listStoredNames } from '../../../../backup/store/small-objects.ts'
 import {
   type BackupDrillFindings,
   type BackupDrillProblem,

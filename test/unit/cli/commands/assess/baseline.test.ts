@@ -1,7 +1,7 @@
 // The default baseline of kdr assess: never a survey from after the loss.
 import { beforeAll, describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
-import { writeSavedSurvey } from '../../../../../src/backup/saved-surveys.ts'
+import { writeSavedSurvey } from '../../../../../src/backup/store/saved-surveys.ts'
 import { findAssessBaseline } from '../../../../../src/cli/commands/assess/baseline.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
 import type { RestoredPartitionReport } from '../../../../../src/judgement/loss/partition.ts'

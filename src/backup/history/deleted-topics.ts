@@ -14,6 +14,7 @@ import { createCopyCheck, listCopiedTopics } from './copied-topics.ts'
 import { createEndFinder, isSameLife, listLives, type SeenLife } from './lives.ts'
 import { findNotedBackup } from './noted-losses.ts'
 import { findSettlement, isLoadNote } from './notes.ts'
+import { listProvenIds } from './predecessors.ts'
 import { cacheTopicStates, listTopicStates, type TopicIdentity, toTopicKey } from './topic-states.ts'
 
 /** A life, as a backup has read it or a restore has written it. */
@@ -94,8 +95,11 @@ export const findDeletedTopics = async (
   const { present, since, now, isLate } = search
   const { clusterId } = present
   const backups = search.backups ?? (await scanBackupStore(store, signal)).backups
-  const notes = (search.notes ?? (await readAllNotes(store, signal))).filter((note) => note.clusterId === clusterId)
-  const own = backups.filter((one) => one.cluster_id === clusterId && !isSavedCopy(one))
+  const allNotes = search.notes ?? (await readAllNotes(store, signal))
+  // A predecessor that is only likely may never have been restored here, so its topics do not count as deleted.
+  const clusterIds = [clusterId, ...listProvenIds({ backups, notes: allNotes }, clusterId)]
+  const notes = allNotes.filter((note) => clusterIds.includes(note.clusterId))
+  const own = backups.filter((one) => clusterIds.includes(one.cluster_id) && !isSavedCopy(one))
   const first = selectStateBackups(own).findLast(({ date }) => parseInstant(date) <= since)
   const recent = own.slice(first === undefined ? 0 : own.indexOf(first))
   const read = cacheTopicStates(({ name }) =>

@@ -135,7 +135,7 @@ const describeRecreated = ({ name: topic, last }: ChainLife, count: number | nul
     [
       `${topic} was deleted and created again after ${formatInstant(parseInstant(last.date))}`,
       `${last.name} has the old one${count === null ? '' : `, with ${count} records`}`,
-      advise`${kdrNext('recover', 'topic', topic)} brings back both`,
+      advise`${kdrNext('recover', 'topic', topic, '--backup', last.name)} brings back both`,
     ],
     '; ',
   ),

@@ -192,15 +192,19 @@ describe('a topic whose loss was accepted', () => {
   })
 })
 
-it('finds a topic in the backups of the cluster that a restore has replaced', async () => {
+it('finds the topics that were deleted in the cluster which a restore has replaced', async () => {
   const { run, cluster, backUp, deploy } = await stageCluster(openCommandLine())
-  await backUp()
-  await cluster.write.restore.deleteTopics(['orders'], NO_ABORT)
+  const first = await backUp()
+  await cluster.write.restore.deleteTopics(['orders', 'people'], NO_ABORT)
+  await createTopics(cluster, ['people'])
+  await produce(cluster, ['people'], 'd')
   await backUp(' --incremental')
   const rebuilt = deploy({ seed: 3 })
-  await run(20, `backup restore latest all ${GRANTS}`)
-  await run(0, `recover topic orders ${GRANTS}`)
-  expect(readValues(rebuilt, 'orders')).toEqual([...'abc'])
+  const { text } = await run(20, `backup restore latest all ${GRANTS}`)
+  expect(text).toContain(`kdr recover topic people --backup ${first}`)
+  await run(0, `recover topic people --backup ${first} ${GRANTS}`)
+  await run(0, `recover topic --deleted-since 2020-01-01T00:00:00Z ${GRANTS}`)
+  expect([readValues(rebuilt, 'orders'), readValues(rebuilt, 'people')]).toEqual([[...'abc'], [...'abcd']])
 })
 
 it('names the backup of another cluster id that has the topic', async () => {

@@ -50,6 +50,13 @@ const isOtherCluster = (clusters: StoredClusters, id: string, { name, otherNames
   return names.some((one) => otherNames.includes(one)) && !names.some((one) => one === name)
 }
 
+/** A rule that belongs to no cluster cannot tell a renamed cluster from a copy, so other names mean another cluster. */
+const listDifferentlyNamed = (clusters: StoredClusters, id: string | null): readonly string[] => {
+  const own = listRecordedNames(clusters, id)
+  const isOther = (other: string) => !listRecordedNames(clusters, other).some((name) => own.includes(name))
+  return own.length === 0 ? [] : clusters.names.map(({ clusterId }) => clusterId).filter(isOther)
+}
+
 /** Describes each cluster of the store, without those that another has followed. */
 export const describePresentClusters = (clusters: StoredClusters): readonly string[] =>
   selectPresentIds(clusters, clusters.ids).map((id) => describeStoredCluster(clusters, id))
@@ -86,6 +93,7 @@ export const mapForeignClusters = (
   id: string | null,
 ): ReadonlyMap<string | null, string> => {
   const others = clusters.names.map(({ clusterId }) => clusterId).filter((one) => isOtherCluster(clusters, one, owner))
+  if (owner.name === null) others.push(...listDifferentlyNamed(clusters, id))
   const own = id === null || others.includes(id) ? [] : [id, ...listProvenIds({ ...clusters, others }, id)]
   const explain = (other: string): string => {
     const cluster = describeStoredCluster(clusters, other)
@@ -96,10 +104,7 @@ export const mapForeignClusters = (
   return new Map(clusters.ids.filter((other) => !own.includes(other)).map((other) => [other, explain(other)]))
 }
 
-/**
- * Maps each cluster id to the ids of the clusters whose backups let its own expire. `foreign` is that of the rule. A rule
- * without it belongs to no cluster, so kdr cannot tell a renamed cluster from a copy: other names mean another cluster.
- */
+/** Maps each cluster id to the ids of the clusters whose backups let its own expire. `foreign` is that of the rule. */
 export const findSuccessors = async (
   store: BackupStoreReader,
   evidence: ClusterEvidence,
@@ -108,12 +113,7 @@ export const findSuccessors = async (
 ): Promise<ReadonlyMap<string | null, readonly string[]>> => {
   const ids = listBackedUpIds(evidence)
   const clusters = { ...evidence, ids, names: ids.length > 1 ? await listSavedNames(store, signal) : [] }
-  const listOthers = (id: string) => {
-    if (foreign !== undefined) return [...foreign.keys()]
-    const own = listRecordedNames(clusters, id)
-    const isOther = (other: string) => !listRecordedNames(clusters, other).some((name) => own.includes(name))
-    return own.length === 0 ? [] : clusters.names.map(({ clusterId }) => clusterId).filter(isOther)
-  }
+  const listOthers = (id: string) => (foreign === undefined ? listDifferentlyNamed(clusters, id) : [...foreign.keys()])
   const successors = new Map<string | null, string[]>()
   for (const id of ids)
     for (const former of listProvenIds({ ...clusters, others: listOthers(id) }, id)) pushToGroup(successors, former, id)

@@ -83,6 +83,14 @@ describe('the clusters that a rule applies to', () => {
     expect(await listOwn('staging')).toEqual(['b'])
   })
 
+  it('do not include a source with another name, if the rule belongs to no cluster', async () => {
+    const { backUp, note, listOwn } = openStore()
+    await backUp('a', 'prod')
+    await note('restored', 'a', 'b')
+    await backUp('b', 'dr')
+    expect(await listOwn(null)).toEqual(['b'])
+  })
+
   it('do not include the source of a restore that is still configured under its own name', async () => {
     const { backUp, note, listOwn } = openStore()
     await backUp('a', 'prod')

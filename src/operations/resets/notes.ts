@@ -162,18 +162,24 @@ const listLoadNotes = (
 const MAX_WITNESS_TOPICS = 100
 const DELETIONS_TIMEOUT_MS = seconds(5)
 
-/** Notes the topic ids that a backup with --topic lacks. Without them, deleting its topics would look like a reset. */
+/**
+ * Notes topic ids that the last backup lacks: those that its --topic has left out, or those that a restore has just
+ * loaded. Without them, deleting the backup's other topics would look like a reset.
+ */
 const listWitnessNotes = async (
-  { store, listing, present, signal }: ResetContext,
+  { store, listing, present, loaded, signal }: ResetContext,
   { notes }: Comparison,
   at: Instant,
 ): Promise<readonly NewNote[]> => {
   const { clusterId } = present
   const last = selectStateBackups(listing.backups).findLast(({ cluster_id }) => cluster_id === clusterId)
-  if (last === undefined || getGeneration(last) > 0) return []
+  if (last === undefined || (loaded === undefined && getGeneration(last) > 0)) return []
   const state = await readBackupState(store, last.name, signal)
   const saved = new Set(state.topics.map(({ id }) => id))
-  const topics = present.topics.filter(({ id }) => id !== null && !saved.has(id)).slice(0, MAX_WITNESS_TOPICS)
+  const names = loaded && new Set(loaded.partitions.map(({ target }) => target))
+  const topics = present.topics
+    .filter(({ name, id }) => id !== null && !saved.has(id) && (names?.has(name) ?? true))
+    .slice(0, MAX_WITNESS_TOPICS)
   const isNoted = hasWitness(notes, { clusterId, topics })
   if (isNoted || topics.length === 0 || !sharesTopic(state, present)) return []
   return [{ kind: 'seen', at, lastSeenAt: parseInstant(last.date), formerClusterId: clusterId, clusterId, topics }]
@@ -217,7 +223,7 @@ export const noteLosses = (
       ...listTruncationNotes(context, comparison, occasion, at),
       ...(await listNewIdNotes(context, comparison, occasion, at)),
     ])
-    if (occasion === 'backup') await write(await listWitnessNotes(context, comparison, at))
+    if (occasion === 'backup' || target.loaded) await write(await listWitnessNotes(context, comparison, at))
 
     const deletions =
       occasion === 'restore' ? NO_DELETIONS : await findRecentDeletions(context, comparison, DELETIONS_TIMEOUT_MS)

@@ -32,9 +32,10 @@ const listLiveIds = (now: Survey): ReadonlySet<string> => new Set(compact(listVi
 
 /**
  * Whether the cluster has had the ACLs of the backup, and no reset since. One topic proves that, if it still has its id
- * from the backup or from a whole restore. Where topic ids can show no reset, the id of the cluster decides.
+ * from the backup or from a whole restore. So does a client's ACL that no restore of some topics creates. Where
+ * topic ids can show no reset, the id of the cluster decides.
  */
-const hasHadAcls = async (restore: RestoreContext, world: ReadWorld, now: Survey, { topics }: BackupMetadata) => {
+const hasHadAcls = async (restore: RestoreContext, world: ReadWorld, now: Survey, { topics, acls }: BackupMetadata) => {
   const liveIds = listLiveIds(now)
   const wholeRestores = listPastRestores(world, now).filter(
     ({ isRestored, options }) => isRestored && options.topics.length === 0 && options.what !== 'data',
@@ -43,7 +44,12 @@ const hasHadAcls = async (restore: RestoreContext, world: ReadWorld, now: Survey
     compact([id, ...wholeRestores.map((each) => each.topics.get(name)?.id)])
   if (topics.flatMap(listIds).some((id) => liveIds.has(id))) return true
 
-  const canShowReset = restore.chosen.value().scope === 'cluster' && now.partitions.known && topics.some(({ id }) => id)
+  const [live, login] = [getAccessPart(now, 'acls'), await world.backup.principal()]
+  const isOfClient = ({ principal, resourceType, patternType }: AclBinding) =>
+    principal !== login && (resourceType === 'GROUP' || patternType === 'PREFIXED')
+  const hasOldAcl = live.known && acls.some((acl) => isOfClient(acl) && live.value.has(toAclKey(acl)))
+  const canShowReset =
+    !hasOldAcl && restore.chosen.value().scope === 'cluster' && now.partitions.known && topics.some(({ id }) => id)
   const { archives } = await openChosenChain(restore, world, world.clock.deadline(minutes(10)))
   return !canShowReset && (!now.clusterId.known || now.clusterId.value === archives.at(-1)?.manifest.cluster_id)
 }

@@ -2,10 +2,12 @@
 import { readdirSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { toAclKey } from '../../../src/model/contents.ts'
 import { formatInstant } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { parseAcl } from '../authorizer.ts'
 import { useCommandLine } from '../command-line.ts'
-import { createTopics, produce, readValues, stageCluster } from '../lost-data-setup.ts'
+import { ACL, createTopics, produce, readValues, stageCluster } from '../lost-data-setup.ts'
 
 const openCommandLine = useCommandLine()
 const GRANTS = '--allow change,delete --confirm prod'
@@ -225,4 +227,17 @@ it('names a backup that was away during the recovery', async () => {
   expect(read()).toBe('abc')
   for (const name of files) renameSync(join(store, '..', name), join(store, name))
   expect(await recover('orders', 5)).toContain(`kdr backup restore ${last} all --topic orders --topic-prefix earlier.`)
+})
+
+it('takes two restores of some topics for no reset, and revives no revoked ACL', async () => {
+  const { run, cluster, backUp } = await stageCluster(openCommandLine())
+  await cluster.write.restore.createAcls([parseAcl('ALLOW User:billing READ GROUP billing')], NO_ABORT)
+  const backup = await backUp()
+  cluster.state.security.acls?.delete(toAclKey(ACL))
+  await cluster.write.restore.deleteTopics(['orders', 'payments'], NO_ABORT)
+  await run(0, `backup restore ${backup} all --topic orders --topic payments ${GRANTS}`)
+  await cluster.write.restore.deleteTopics(['people'], NO_ABORT)
+  const { text } = await run(0, `backup restore ${backup} all --topic people ${GRANTS}`)
+  expect(text).not.toContain('reset')
+  expect(cluster.state.security.acls?.has(toAclKey(ACL))).toBe(false)
 })

@@ -99,7 +99,7 @@ export const SCHEDULE = [
       'simulated/*/(incident-loss|affected-groups|group-repairs|disk-retries|damaged-files|stalled-links|blind-looks|slow-copies)',
       'simulated/*/(operator|stall-evidence|zookeeper-sets|removed-segments|one-diagnosis|elections|expired-certificates)',
       'simulated/*/(*kill|plan|disk-full|stuck-partitions|coordinators|stalled-disk|unreached-broker|unclean-elections)',
-      'simulated/searches/(disturbed-calls|seeds|life|losses|random-faults|follow-next|every-scenario|unreachable-broker)',
+      'simulated/searches/(disturbed-calls|seeds|life|losses*|random-faults|follow-next|every-scenario|unreachable-broker)',
       'simulated/*/(schema-registry|named-recovery|lost-partitions|election-endings|brokers-follow)',
     ],
   },
@@ -259,7 +259,7 @@ export const SCHEDULE = [
 export const SEARCHES = [
   { files: ['simulated/searches/random-faults'], seeds: 20, title: 'random seed' },
   { files: ['simulated/searches/seeds'], seeds: 15, title: 'break no safety invariant' },
-  { files: ['simulated/searches/(life|losses)'], seeds: 15, title: '(life|story) [0-9]' },
+  { files: ['simulated/searches/(life|losses*)'], seeds: 15, title: '(life|story) [0-9]' },
   { files: ['simulated/searches/home'], seeds: 25 },
   { files: ['simulated/failover/failover-seeds'], seeds: 5 },
   { files: ['simulated/searches/(hidden-facts|disturbed-calls)'], seeds: 1 },

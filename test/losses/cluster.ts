@@ -3,28 +3,35 @@ import { createSeededRandom, type SeededRandom } from '../../src/adapters/simula
 import { appendToLeader } from '../../src/adapters/simulated/controller.ts'
 import type { SimPartition } from '../../src/adapters/simulated/state.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
-import { openSimulation } from '../simulated/harness.ts'
 import type { Simulation } from '../simulated/simulation.ts'
 import type { LedgerRecord, LossLedger } from './ledger.ts'
 
-export class StoryCluster {
+/** Describes the topics of one broker. `partitionCounts` has the users' topics. */
+export const listStoryTopics = (partitionCounts: Readonly<Record<string, number>>) =>
+  Object.entries({ __consumer_offsets: 1, ...partitionCounts }).map(([name, partitions]) => ({
+    name,
+    partitions,
+    replicationFactor: 1,
+  }))
+
+export class StoryCluster<Servers extends Pick<Simulation, 'state' | 'clock' | 'write'> = Simulation> {
   readonly random: SeededRandom
-  readonly simulation: Simulation
+  /** A story may deploy another cluster in its place. */
+  simulation: Servers
   #written = 0
 
-  /** `partitionCounts` has the users' topics. */
-  constructor(seed: number, partitionCounts: Readonly<Record<string, number>>) {
+  constructor(seed: number, simulation: Servers) {
     this.random = createSeededRandom(seed, 'losses')
-    const topics = Object.entries({ __consumer_offsets: 1, ...partitionCounts }).map(([name, partitions]) => ({
-      name,
-      partitions,
-      replicationFactor: 1,
-    }))
-    this.simulation = openSimulation({ seed, mode: 'kraft', brokers: 1, topics, groups: [] })
+    this.simulation = simulation
   }
 
   pick<Item>(items: readonly Item[]): Item {
     return items[this.random.between(0, items.length - 1)] as Item
+  }
+
+  /** Draws one of these items by its weight. */
+  pickWeighted<Item>(items: readonly (readonly [number, Item])[]): Item {
+    return this.pick(items.flatMap(([weight, item]) => Array.from({ length: weight }, () => item)))
   }
 
   isDrawn(chance: number): boolean {
@@ -79,11 +86,8 @@ export class StoryCluster {
   }
 
   /** Creates a topic with two records in each partition. */
-  async createTopic(name: string, partitions: number): Promise<void> {
-    await this.simulation.write.restore.createTopics(
-      [{ name, partitions, replicationFactor: 1, configs: {} }],
-      NO_ABORT,
-    )
+  async createTopic(name: string, partitions: number, configs = {}): Promise<void> {
+    await this.simulation.write.restore.createTopics([{ name, partitions, replicationFactor: 1, configs }], NO_ABORT)
     for (const partition of this.listPartitions(name)) await this.append(partition, 2)
   }
 

@@ -28,10 +28,11 @@ import { minutes } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { makeHealthySurvey } from '../helpers/survey.ts'
+import { openSimulation } from '../simulated/harness.ts'
 import { openPorts } from '../simulated/operations.ts'
 import { startProtect } from '../simulated/protect-setup.ts'
 import { backUpSimulation, composeRestore, DEFAULT_RESTORE_OPTIONS } from '../simulated/restore-setup.ts'
-import { StoryCluster } from './cluster.ts'
+import { listStoryTopics, StoryCluster } from './cluster.ts'
 import { StoryGroups } from './groups.ts'
 import { LossLedger } from './ledger.ts'
 import { loseAndReturnDisks } from './returning-disks.ts'
@@ -83,7 +84,8 @@ class LossStory implements RecoveryStage {
     this.#runsLeft = this.#steps === STEPS.long ? 2 : 1
     this.#isWide = seed % 4 === 3
     this.#topics = this.#isWide ? { orders: 2, [WIDE_TOPIC]: 8 } : LASTING_TOPICS
-    this.cluster = new StoryCluster(seed, this.#topics)
+    const topics = listStoryTopics(this.#topics)
+    this.cluster = new StoryCluster(seed, openSimulation({ seed, mode: 'kraft', brokers: 1, topics, groups: [] }))
     this.groups = new StoryGroups(seed, this, Object.keys(this.#topics))
   }
 
@@ -371,7 +373,7 @@ class LossStory implements RecoveryStage {
       [this.#isWide ? 4 * lossWeight : 0, () => this.#loseDisks()],
       [isLossOpen ? 2 : 0, () => this.#accept()],
     ]
-    return this.cluster.pick(steps.flatMap(([weight, step]) => Array.from({ length: weight }, () => step)))
+    return this.cluster.pickWeighted(steps)
   }
 
   async play(): Promise<void> {

@@ -12,11 +12,11 @@ export const parseAcl = (text: string): AclBinding => {
   return { permission, principal, operation, resourceType, host: '*', ...pattern }
 }
 
-/** What a principal may do that is no super user. As `state.security.may`, it makes kdr that principal. */
-export const authorizeByAcls =
-  ({ state }: Simulation, principal: string, allowsEveryone = false): SimAuthorizer =>
+/** What these ACLs let a principal do that is no super user. */
+export const isAllowedByAcls =
+  (acls: readonly AclBinding[], principal: string, allowsEveryone = false): SimAuthorizer =>
   (type, name, operation) => {
-    const ofResource = [...(state.security.acls?.values() ?? [])].filter(
+    const ofResource = acls.filter(
       ({ resourceType, patternType, resourceName }) =>
         resourceType === type &&
         (patternType === 'PREFIXED' ? name.startsWith(resourceName) : [name, '*'].includes(resourceName)),
@@ -27,3 +27,9 @@ export const authorizeByAcls =
       own.some((acl) => acl.permission === permission && ['ALL', operation, ...implying].includes(acl.operation))
     return !has('DENY') && has('ALLOW', operation === 'DESCRIBE' ? ['READ', 'WRITE', 'DELETE', 'ALTER'] : [])
   }
+
+/** Goes by the cluster's ACLs at the time of each request. As `state.security.may`, it makes kdr that principal. */
+export const authorizeByAcls =
+  ({ state }: Simulation, principal: string, allowsEveryone = false): SimAuthorizer =>
+  (...request) =>
+    isAllowedByAcls([...(state.security.acls?.values() ?? [])], principal, allowsEveryone)(...request)

@@ -62,8 +62,11 @@ export const useCommandLine = () => {
     }
 
     let signals = new EventEmitter()
-    /** `screen` has both output streams, and `text` has them on one line. Each `machine` has journals of its own. */
-    const kdr = async (line: string, machine = 'laptop') => {
+    /**
+     * `screen` has both output streams, and `text` has them on one line. Each `machine` has journals of its own. The
+     * operator presses Ctrl-C as soon as the screen matches `until`.
+     */
+    const kdr = async (line: string, machine = 'laptop', until?: RegExp) => {
       const result = { code: 0, out: '', text: '' }
       const [stdin, stdout, stderr] = [new PassThrough(), new PassThrough(), new PassThrough()]
       stdout.on('data', (chunk) => {
@@ -72,6 +75,9 @@ export const useCommandLine = () => {
       for (const stream of [stdout, stderr])
         stream.on('data', (chunk) => {
           result.text += chunk
+          if (!until?.test(result.text)) return
+          until = undefined
+          signals.emit('SIGINT', 'SIGINT')
         })
       const env = {
         HOME: home,

@@ -1,0 +1,41 @@
+// Random stories of copies, restores and recoveries. Each gives back what the cluster had, to those who had it.
+import { playRestoreStory } from '../../losses/restores/story.ts'
+import { playStoryFamily } from '../../losses/seeds.ts'
+
+/**
+ * kdr 0.11.0 fails these stories. It brings erased records back in story 4, and lets a group skip a record in story 9.
+ * One producer stops all topics in story 25. A client reads a copy that it must not in story 26, and gets an ALLOW in
+ * story 29. The window of story 27 is wrong, and `kdr readiness` omits the suspended retention of story 67.
+ * The other stories add the remaining kinds of steps.
+ */
+const SAMPLE = [4, 9, 25, 26, 27, 29, 67, 152, 169]
+
+playStoryFamily({
+  title: 'gives back what the cluster of story %i had',
+  play: playRestoreStory,
+  sample: SAMPLE,
+  kinds: [
+    'ACL deleted with its topic',
+    'authorizer',
+    'copy',
+    'copy of a deleted topic',
+    'deletion',
+    'erasure',
+    'full backup',
+    'grant',
+    'incremental backup',
+    'late record',
+    'recovery',
+    'recreation',
+    'refused copy',
+    'restart at latest',
+    'restore of erased records',
+    'restore of some topics',
+    'restore to a time',
+    'retention left off',
+    'retrying producer',
+    'revocation',
+    'whole restore',
+    'window',
+  ],
+})

@@ -101,7 +101,8 @@ export const findDeletedTopics = async (
   const notes = allNotes.filter((note) => clusterIds.includes(note.clusterId))
   const own = backups.filter((one) => clusterIds.includes(one.cluster_id) && !isSavedCopy(one))
   const first = selectStateBackups(own).findLast(({ date }) => parseInstant(date) <= since)
-  const recent = own.slice(first === undefined ? 0 : own.indexOf(first))
+  // A full backup is sorted before an older incremental one that was missing when it began.
+  const recent = own.slice(first === undefined ? 0 : own.findIndex(({ date }) => date >= first.date))
   const read = cacheTopicStates(({ name }) =>
     readManifestPair(store, name, signal).then(({ manifest }) => manifest, skipDamagedFile),
   )

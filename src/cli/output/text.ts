@@ -208,7 +208,7 @@ export const formatLabelledValues = (
   facts: readonly (readonly [name: string, value: string, command?: string])[],
   columns: number,
 ): readonly string[] => {
-  const width = Math.max(...facts.map(([name]) => name.length)) + 2
+  const width = Math.max(0, ...facts.map(([name]) => name.length)) + 2
   const hang = ' '.repeat(width + 2)
   return facts.flatMap(([name, value, command]) => [
     ...wrapText(value, columns, `  ${name.padEnd(width)}`, hang),

@@ -14,7 +14,7 @@ import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { isUserTopic } from '../history/cluster-states.ts'
-import { type ClusterBackup, type ClusterEvidence, listFormerIds } from '../history/predecessors.ts'
+import { type ClusterBackup, type ClusterEvidence, listFormerIds, provesSuccession } from '../history/predecessors.ts'
 import { listLegacyArchives } from '../legacy/loose-archives.ts'
 import { lacksOnlyMetadata } from '../moment/borrow.ts'
 import { scanStoreFor } from '../read/catalog.ts'
@@ -315,8 +315,7 @@ const selectLostCluster = async (
   }
   if (live?.backups.some(({ at }) => since !== null && at < since)) {
     // An empty replacement that has restarted also has the addresses of the lost cluster, and the note of its reset.
-    const notes =
-      others.length === 0 ? [] : (await readAllNotes(store, signal)).filter(({ kind }) => kind !== 'noticed')
+    const notes = others.length === 0 ? [] : (await readAllNotes(store, signal)).filter(provesSuccession)
     return hasReplaced(live.id, others, { notes }) ? ours : null
   }
   const lookalikes = others.map(({ id }) => id)

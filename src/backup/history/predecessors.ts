@@ -29,7 +29,7 @@ interface Predecessor {
   readonly isProven: boolean
 }
 
-const isProof = ({ kind }: ResetNote): boolean => kind === 'restored' || kind === 'accepted'
+export const provesSuccession = ({ kind }: ResetNote): boolean => kind === 'restored' || kind === 'accepted'
 const getSuccessionTime = ({ at, restoredAt }: ResetNote): Instant => restoredAt ?? at
 
 /** Lists the clusters whose place this one has taken directly, once for each piece of evidence. */
@@ -44,7 +44,7 @@ const listReplacedClusters = (
   const recorded = findFormerClusterId(backups.filter(({ cluster_id }) => cluster_id === id))
   const byAddress = (recorded === null ? lookalikes : [recorded, ...lookalikes]).filter((one) => !hasRunBeside(one))
 
-  const events = notes.filter((note) => isProof(note) || note.kind === 'noticed')
+  const events = notes.filter((note) => provesSuccession(note) || note.kind === 'noticed')
   // A cluster that was itself restored later is alive too, even before its next backup.
   const hasLivedSince = (other: string, time: Instant) =>
     backups.some(({ cluster_id, date }) => cluster_id === other && parseInstant(date) > time) ||
@@ -53,7 +53,7 @@ const listReplacedClusters = (
     const former = note.clusterId === id ? note.formerClusterId : null
     return former === null || hasLivedSince(former, getSuccessionTime(note))
       ? []
-      : { id: former, isProven: isProof(note) }
+      : { id: former, isProven: provesSuccession(note) }
   })
   return [...byNote, ...byAddress.map((one) => ({ id: one, isProven: false }))]
 }

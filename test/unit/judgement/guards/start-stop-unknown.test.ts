@@ -150,7 +150,15 @@ describe('the safety checks when data cannot be read', () => {
   it('all have a test case in this file, except the checks of restores and failovers', () => {
     const ofPairs = Object.keys(GUARDS).slice(Object.keys(GUARDS).indexOf('right-pair'))
     expect(
-      new Set([...CASES.map(([name]) => name), 'only-ours', 'SAVED', 'PRODUCERS', 'still-stopped', ...ofPairs]),
+      new Set([
+        ...CASES.map(([name]) => name),
+        'only-ours',
+        'wider-copy',
+        'SAVED',
+        'PRODUCERS',
+        'still-stopped',
+        ...ofPairs,
+      ]),
     ).toEqual(new Set(Object.keys(GUARDS)))
   })
 })

@@ -1,8 +1,10 @@
 // Reads and saves restore records. These are not Kafka records, but summaries of past restores with their measured
 // speed. kdr uses them to forecast how long the next restore will take. A summary that cannot be read or saved never
 // stops a restore.
+
 import type { MeasuredLoad } from '../../backup/restore/options.ts'
-import { errorMessage, unlessAborted } from '../../errors.ts'
+import { tryReadNotes } from '../../backup/store/reset-notes.ts'
+import { errorMessage, onKdrError, unlessAborted } from '../../errors.ts'
 import { readRunSummary } from '../../report/history.ts'
 import {
   listLocalRestoreRecords,
@@ -47,7 +49,17 @@ export const readMeasuredLoads = async (
 export const readLeftRetention = async ({ localState, interrupt }: OperationPorts, chosen: StoreAccess) => {
   const records = await readRestoreRecords(localState, chosen, interrupt.signal)
   const sorted = records.toSorted((a, b) => a.run.localeCompare(b.run))
-  return Object.fromEntries(sorted.flatMap(({ heldRetention }) => Object.entries(heldRetention?.settings ?? {})))
+  const left = new Map(sorted.flatMap(({ heldRetention }) => Object.entries(heldRetention?.settings ?? {})))
+  // A backup saves a retention that is off, so a later recovery passes it on to the topic's new id.
+  const notes =
+    left.size === 0
+      ? []
+      : await chosen.use((store) => tryReadNotes(store, interrupt.signal)).catch(onKdrError(interrupt.signal, () => []))
+  for (const { id, former } of notes.toSorted((a, b) => a.at - b.at).flatMap(({ topics }) => topics)) {
+    const settings = left.get(former?.id ?? '')
+    if (id !== null && settings !== undefined) left.getOrInsert(id, settings)
+  }
+  return Object.fromEntries(left)
 }
 
 /** Saves the record of a restore in the store `where`, for other machines. A failure only prints a note. */

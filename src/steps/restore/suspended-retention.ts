@@ -95,6 +95,13 @@ const resolveSuspendedTopics = async (
   const stillLeft = selectSuspended(now, left)
   const resolution = refuseUnreadable(left) ?? (stillLeft.length > 0 ? { target: { topics: stillLeft } } : null)
   if (resolution !== null) return resolution
+  // Once runs have noted what they leave off, any other unlimited retention is the operator's own.
+  if (Object.keys(options.leftRetention ?? {}).length > 0)
+    return {
+      blocked: 'no topic is without a retention that a run has left off',
+      hint: 'to give topics the retention that they have in a backup, name that backup instead of latest',
+      nothingToRecover: true,
+    }
 
   const signal = world.clock.deadline(hours(1))
   const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)

@@ -40,8 +40,14 @@ it('is a left change, and one command turns it on after several runs, a later ba
   const turnOn = 'backup restore latest retention --allow lose-data --confirm prod'
   expect((await kdr(turnOn, 'other')).text).toContain('--accept-loss')
   expect(await readRetention()).toEqual(['-1', '-1', '-1'])
+  await cluster.write.restore.deleteTopics(['taps'], NO_ABORT)
+  await run(0, 'recover topic taps --allow change')
   await run(0, `${turnOn} --accept-loss all`, 'other')
   expect(await readRetention()).toEqual(Object.values(RETENTION))
   expect(await findIssue()).toBeUndefined()
   expect((await kdr('diagnose')).text).not.toContain('retention of')
+
+  const hold = new Map([['orders', { 'retention.ms': '-1', 'retention.bytes': '-1' }]])
+  await cluster.write.restore.alterTopics(hold, NO_ABORT)
+  expect((await kdr(`${turnOn} --accept-loss all`)).text).toContain('a run has left off')
 })

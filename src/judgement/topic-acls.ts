@@ -16,6 +16,8 @@ interface AclFacts {
   readonly mayAllowEveryone: boolean
   /** Whether a missing ALLOW ACL may have been removed on purpose. */
   readonly mayBeRevoked: boolean
+  /** For a topic with records of a deleted one, the last ACLs of that one. */
+  readonly former?: ReadonlyMap<string, readonly AclBinding[]>
   /** kdr's own principal, or null if it is not known. */
   readonly login: string | null
 }
@@ -32,7 +34,7 @@ interface TopicAcls {
 const isDeny = ({ permission }: AclBinding): boolean => permission === 'DENY'
 
 /** Returns the ACL for this topic alone. A prefix or a wildcard would also change the access to other topics. */
-const narrowAcl = (acl: AclBinding, topic: string): AclBinding => ({
+export const narrowAcl = (acl: AclBinding, topic: string): AclBinding => ({
   ...acl,
   resourceName: topic,
   patternType: 'LITERAL',
@@ -53,9 +55,10 @@ const buildClosingAcl = (topic: string, login: string | null): AclBinding => ({
 const chooseAclsOfTopic = (
   { topic, target }: Pick<TopicRestorePlan, 'topic' | 'target'>,
   lookUp: Readonly<Record<'backedUp' | 'live', AclLookup>>,
-  { living, mayAllowEveryone, mayBeRevoked, login }: AclFacts,
+  { living, mayAllowEveryone, mayBeRevoked, former, login }: AclFacts,
 ): TopicAcls => {
-  const backedUp = target !== topic && living.has(topic) ? [] : lookUp.backedUp('TOPIC', topic)
+  const old = former?.get(topic) ?? []
+  const backedUp = [...old, ...(target !== topic && living.has(topic) ? [] : lookUp.backedUp('TOPIC', topic))]
   const [original, present] = [lookUp.live('TOPIC', topic), lookUp.live('TOPIC', target)]
   const isOpen = mayAllowEveryone && present.length === 0
   const toKey = (acl: AclBinding) => toAclKey(narrowAcl(acl, target))
@@ -64,7 +67,7 @@ const chooseAclsOfTopic = (
   const [covered, kept] = [new Set(present.map(toKey)), new Set(original.map(toAclKey))]
   const lost = backedUp.filter((acl) => !kept.has(toAclKey(acl)))
   const denied = [...original, ...backedUp].filter((acl) => isDeny(acl) && !covered.has(toKey(acl)))
-  const mayAllow = target === topic && !mayBeRevoked
+  const mayAllow = target === topic && !mayBeRevoked && old.length === 0
   const comesBack = (acl: AclBinding) => (isDeny(acl) ? namesTarget(acl) : mayAllow && (isOpen || namesTarget(acl)))
 
   // A topic that is still in use, and open, stays open.

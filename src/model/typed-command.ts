@@ -86,7 +86,8 @@ const listSubjects = ({ args, find }: SplitCommand) => [
 /** Lists the flags that the advised command takes over from the given one, if the operator has typed them. */
 const listSharedChoices = (advised: SplitCommand, given: SplitCommand): readonly string[] => {
   const [request, givenRequest] = [nameRequest(advised), nameRequest(given)]
-  if (request === undefined || OWN_REQUEST_FLAGS.some(advised.find)) return []
+  const namesNoTopic = advised.find('--exclude-topic')?.value === '*'
+  if (request === undefined || namesNoTopic || OWN_REQUEST_FLAGS.some(advised.find)) return []
   if (request === 'restore' && givenRequest === 'recover complete-loss') return LOAD_CHOICES
   const subjects = listSubjects(given)
   const hasSameSubject = listSubjects(advised).every(

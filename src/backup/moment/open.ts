@@ -9,6 +9,7 @@ import type { BackupMetadata, TopicBackup } from '../format/manifest.ts'
 import { decodeMetadataLack, EXCLUDED_REASON, type MetadataPart } from '../format/stored-reasons.ts'
 import { listStoredPartitions, type StoredPartition } from '../read/stored-partitions.ts'
 import { listTopicsLeftOutOfBackup } from '../read/topic-selection.ts'
+import { readFormerAcls } from '../restore/former-acls.ts'
 import type { BorrowedPart, RestoreArchive, RestoreChain, RestoreOptions, RestoreSources } from '../restore/options.ts'
 import { createTopicMatcher, selectTopicsToRestore } from '../restore/select-topics.ts'
 import { type CompletedMetadata, omitMetadataLacks, postponeCompaction, readCompletedMetadata } from './borrow.ts'
@@ -229,10 +230,17 @@ export const openStateAtMoment = async (
     newest,
     options,
   )
+  const newestIds = new Map(newest.metadata.topics.map(({ name, id }) => [name, id]))
+  const deleted = chosen.flatMap(({ name: topic, id }) => {
+    if (newestIds.get(topic) === id) return []
+    const archive = archives.findLast((_, at) => index.getRows(topic, at)[0]?.topicId === id)
+    return archive === undefined ? [] : { topic, archive }
+  })
   const isUnchanged = records.length === candidates.length && records.every((one, at) => one === candidates[at])
   return {
     ...rewind.report,
     ...borrowing,
+    formerAcls: await readFormerAcls(deleted, signal),
     moment: { ...moment, differences: [...moment.differences, ...accessChanges] },
     archives: withMetadata(isUnchanged ? views : await viewArchives(index, records, signal), metadata, {
       topics_count: topics.length,

@@ -5,6 +5,7 @@
 // The source is the cluster that was backed up, and the target is the one that the restore writes to.
 
 import { advise, kdr, type Message } from '../../model/advice.ts'
+import type { AclBinding } from '../../model/contents.ts'
 import { formatRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue } from '../../model/restore-flags.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
@@ -284,6 +285,11 @@ export interface RestoreChain {
     /** What may differ from that moment without costing a record. */
     readonly differences: readonly NotRestoredItem[]
   }
+  /**
+   * For a topic with records of a deleted topic, the ACLs that applied to that one in its last backup. They often go
+   * with the topic, so the newest ACLs do not say who might read these records.
+   */
+  readonly formerAcls?: ReadonlyMap<string, readonly AclBinding[]>
   readonly borrowed?: readonly BorrowedPart[]
   /** The topics whose settings are from another time than their records, so that they must delete none unasked. */
   readonly unprovenSettings?: ReadonlySet<string>

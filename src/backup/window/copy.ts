@@ -1,18 +1,17 @@
 // Presents a window of time as one full backup that exists only in memory, which a restore loads like any other. It
 // reads each segment that may have a record of the window, and again when the load asks for it.
 import { sumBy, unique } from '../../collections.ts'
-import { indexAcls } from '../../model/acls.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
-import { toAclKey } from '../../model/contents.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { openWindowChains } from '../choose/window-sources.ts'
 import { keepBatchRecords } from '../format/fetched-batches.ts'
 import type { BackupMetadata, TopicBackup } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../format/offsets.ts'
-import { readStoredSegment } from '../read/stored-partitions.ts'
+import { indexArchivePartitions, readStoredSegment } from '../read/stored-partitions.ts'
 import { buildCombinedArchive, type CombinedPartition } from '../recover/combined-manifest.ts'
 import { type CombinedSegment, describeSegment } from '../recover/route-records.ts'
+import { readFormerAcls } from '../restore/former-acls.ts'
 import type { PrecheckRequest, RestoreArchive, RestoreChain, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, selectTopicsToRestore } from '../restore/select-topics.ts'
 import { describeWindowLacks } from './lacks.ts'
@@ -88,23 +87,36 @@ const joinWindowLogs = async (logs: readonly WindowLog[], window: TimeWindow, si
   return { segments, end, isLastLog, gaps: [], largestBatch: 0 }
 }
 
-/** Describes the topics that the named backup lacks as their last backup does, with the ACLs that name them. */
+/** Describes the topics that the named backup lacks as their last backup does. */
 const readFormerTopics = async (rows: Iterable<readonly WindowRow[]>, named: BackupMetadata, signal: AbortSignal) => {
   const present = new Set(named.topics.map(({ name }) => name))
   const lastRows = [...rows]
     .map((own) => own.at(-1) as WindowRow)
     .filter(({ partition }) => !present.has(partition.topic))
-  const former = []
+  const former: TopicBackup[] = []
   for (const [archive, own] of Map.groupBy(lastRows, (row) => row.archive)) {
-    const [{ topics, acls }, names] = [await archive.metadata(signal), new Set(own.map((row) => row.partition.topic))]
-    const findAcls = indexAcls(acls)
-    for (const topic of topics.filter(({ name }) => names.has(name)))
-      former.push({
-        topic,
-        acls: findAcls('TOPIC', topic.name).filter(({ resourceName }) => resourceName === topic.name),
-      })
+    const names = new Set(own.map((row) => row.partition.topic))
+    former.push(...(await archive.metadata(signal)).topics.filter(({ name }) => names.has(name)))
   }
   return former
+}
+
+/** Leaves out deleted topics, and the logs that a topic had before it began again: Kafka no longer has their records. */
+const selectPresentLogs = (rows: ReadonlyMap<string, readonly WindowRow[]>, archives: readonly RestoreArchive[]) =>
+  new Map(
+    Array.from(indexArchivePartitions(archives, new Set(rows.keys())), ([topic, partitions]) => {
+      const current = new Set(Array.from(partitions.get(0) ?? [], ({ archive }) => archive))
+      return [topic, (rows.get(topic) ?? []).filter(({ archive }) => current.has(archive))]
+    }),
+  )
+
+/** Lists the topics of these rows that the named backup no longer has, each with its last archive. */
+const listDeletedLives = (topics: readonly (readonly WindowRow[])[], named: BackupMetadata) => {
+  const ids = new Map(named.topics.map(({ name, id }) => [name, id]))
+  return topics
+    .flatMap((rows) => [...new Map(rows.map((row) => [row.partition.topicId, row])).values()])
+    .filter(({ partition }) => ids.get(partition.topic) !== partition.topicId)
+    .map(({ partition, archive }) => ({ topic: partition.topic, archive }))
 }
 
 type WindowPartition = Awaited<ReturnType<typeof joinWindowLogs>>
@@ -148,9 +160,10 @@ export const buildWindowCopy = async (
 ): Promise<RestoreChain> => {
   const last = named.archives.at(-1) as RestoreArchive
   const stored = await last.metadata(signal)
-  const rows = indexWindowRows(archives, createTopicMatcher(options))
+  const allRows = indexWindowRows(archives, createTopicMatcher(options))
+  const rows = options.retainedOnly ? selectPresentLogs(allRows, archives) : allRows
   const former = await readFormerTopics(rows.values(), stored, signal)
-  const known = [...stored.topics, ...former.map(({ topic }) => topic)]
+  const known = [...stored.topics, ...former]
   const chosen = selectTopicsToRestore(known, options).topics.map(({ source }) => rows.get(source.name) ?? [])
 
   const partitions = new PartitionMap<WindowPartition>()
@@ -173,30 +186,27 @@ export const buildWindowCopy = async (
     )
   }
   const revived = former.filter(
-    ({ topic }) =>
-      options.topics.includes(topic.name) || sumBy(toPartitions(topic), ({ segments }) => segments.length) > 0,
+    (topic) => options.topics.includes(topic.name) || sumBy(toPartitions(topic), ({ segments }) => segments.length) > 0,
   )
-  const topics = [...stored.topics, ...revived.map(({ topic }) => topic)]
+  const topics = [...stored.topics, ...revived]
   const [combined, names] = [topics.map(toPartitions), new Set(topics.map(({ name }) => name))]
   const metadata: BackupMetadata = {
     ...stored,
     ...placeWindowGroups(stored, partitions),
     ...(stored.excludedTopics && { excludedTopics: stored.excludedTopics.filter(({ name }) => !names.has(name)) }),
     topics: topics.map((topic, at) => ({ ...topic, partitions: combined[at]?.length ?? 0 })),
-    acls: [
-      ...new Map([...stored.acls, ...revived.flatMap(({ acls }) => acls)].map((acl) => [toAclKey(acl), acl])).values(),
-    ],
   }
 
   // A window is no state of an application, so it cannot be an inconsistent one.
   const { inconsistent: _, ...manifest } = last.manifest
   const archive = buildCombinedArchive({ toTime: null, base: options.name, saved: null }, manifest, metadata, combined)
   const leftOut = manifest.left_out.filter(({ topic }) => !names.has(topic))
-  const { missing, notes } = describeWindowLacks(chosen, archives, window)
+  const { missing, notes } = describeWindowLacks(chosen, archives, window, options.retainedOnly === true)
   const { asStored: _stored, ...state } = named
   return {
     ...state,
     ...createWindowPrecheck(named, archives),
+    formerAcls: await readFormerAcls(listDeletedLives(chosen, stored), signal),
     archives: [{ ...archive, manifest: { ...archive.manifest, left_out: leftOut } }],
     gaps: gaps.map((gap) => ({ ...gap, topics: gap.topics.filter((topic) => rows.has(topic)) })),
     moment: { missing: [...unopened, ...missing], afterLastBackup: null, differences: notes },

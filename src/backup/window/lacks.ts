@@ -19,7 +19,12 @@ interface WindowLack {
 const getRowDate = ({ archive }: Pick<WindowRow, 'archive'>) => parseInstant(archive.manifest.backup_date)
 
 /** `rows` has one partition of one topic id. A restored topic begins after offset 0 without having lost anything. */
-const listPartitionLacks = (rows: readonly WindowRow[], isFirstTopic: boolean, { from, to }: TimeWindow) => {
+const listPartitionLacks = (
+  rows: readonly WindowRow[],
+  isFirstTopic: boolean,
+  { from, to }: TimeWindow,
+  isRetainedOnly: boolean,
+) => {
   const last = rows.at(-1) as WindowRow
   const name = formatPartition(last.partition)
   const end = rows.reduce((most, { nextStart }) => maxOffset(most, nextStart), 0n)
@@ -46,7 +51,7 @@ const listPartitionLacks = (rows: readonly WindowRow[], isFirstTopic: boolean, {
     !rows.some(({ partition }) => partition.maxTimestamp > to)
   const isHanging = last.archive.manifest.open_transactions.some((one) => one.hanging && formatPartition(one) === name)
   return compact<WindowLack>([
-    isPurged && { name, why: 'Kafka deleted offsets before a backup in the store read them' },
+    isPurged && !isRetainedOnly && { name, why: 'Kafka deleted offsets before a backup in the store read them' },
     isBlocked && { name, why: `a transaction was open when ${last.archive.manifest.name} read it`, isFault: isHanging },
   ])
 }
@@ -67,17 +72,18 @@ const findUnsavedEnd = (last: WindowRow, archives: readonly RestoreArchive[], { 
 
 /**
  * `missing` makes the window incomplete. A window without an end asks for the records that the store has, so those
- * which no backup could have are only `notes` there.
+ * which no backup could have are only `notes` there. With `isRetainedOnly`, what Kafka has deleted is not wanted.
  */
 export const describeWindowLacks = (
   topics: Iterable<readonly WindowRow[]>,
   archives: readonly RestoreArchive[],
   window: TimeWindow,
+  isRetainedOnly = false,
 ): Record<'missing' | 'notes', readonly NotRestoredItem[]> => {
   const lacks = [...topics].flatMap((all) =>
     [...Map.groupBy(all, ({ partition }) => partition.topicId).values()].flatMap((rows, at): readonly WindowLack[] => [
       ...[...Map.groupBy(rows, ({ partition }) => partition.partition).values()].flatMap((own) =>
-        listPartitionLacks(own, at === 0, window),
+        listPartitionLacks(own, at === 0, window, isRetainedOnly),
       ),
       ...compact([findUnsavedEnd(rows.at(-1) as WindowRow, archives, window)]),
     ]),

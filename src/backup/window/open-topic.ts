@@ -54,6 +54,9 @@ export const openTopicWindow = async (
     )
 
   const { missing, notes } = describeWindowLacks([rows], archives, window)
+  const hasEarlierLog = named.archives
+    .slice(0, -archives.length)
+    .some(({ manifest }) => manifest.topics.includes(topic))
   const isUnlisted = listing === null && !isChainOnly
   return {
     partitions: [...Map.groupBy(rows, (row) => row.partition.partition)]
@@ -72,7 +75,6 @@ export const openTopicWindow = async (
       named.lossy !== null && { what: 'records that the old script did not keep', why: named.lossy },
     ]),
     notes: isChainOnly ? [] : notes,
-    mayHaveOlder:
-      isChainOnly && (archives.length < named.archives.length || (sources.chains.length > 0 && notes.length > 0)),
+    mayHaveOlder: isChainOnly && (hasEarlierLog || (sources.chains.length > 0 && notes.length > 0)),
   }
 }

@@ -4,7 +4,7 @@
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { compact, joinTruncatedBy, unique } from '../../collections.ts'
 import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
-import { chooseTopicAcls, isAboutReading } from '../../judgement/topic-acls.ts'
+import { chooseTopicAcls, isAboutReading, narrowAcl } from '../../judgement/topic-acls.ts'
 import { ANY_USER, indexAcls } from '../../model/acls.ts'
 import { type AclBinding, describeAcl, parseAclKey, toAclKey } from '../../model/contents.ts'
 import { listVisibleTopics } from '../../model/facts.ts'
@@ -32,7 +32,7 @@ const listLiveIds = (now: Survey): ReadonlySet<string> => new Set(compact(listVi
 
 /**
  * Whether the cluster has had the ACLs of the backup, and no reset since. One topic proves that, if it still has its id
- * from the backup or from a whole restore. So does a client's ACL that no restore of some topics creates. Where
+ * from the backup or from a whole restore. So does a client's ACL that no restore of other topics creates. Where
  * topic ids can show no reset, the id of the cluster decides.
  */
 const hasHadAcls = async (restore: RestoreContext, world: ReadWorld, now: Survey, { topics, acls }: BackupMetadata) => {
@@ -45,8 +45,10 @@ const hasHadAcls = async (restore: RestoreContext, world: ReadWorld, now: Survey
   if (topics.flatMap(listIds).some((id) => liveIds.has(id))) return true
 
   const [live, login] = [getAccessPart(now, 'acls'), await world.backup.principal()]
-  const isOfClient = ({ principal, resourceType, patternType }: AclBinding) =>
-    principal !== login && (resourceType === 'GROUP' || patternType === 'PREFIXED')
+  const planned = new Set(restore.plan.value().topics.map(({ topic }) => topic))
+  const others = new Set(topics.flatMap(({ name }) => (planned.has(name) ? [] : name)))
+  const isOfClient = ({ principal, resourceType, patternType, resourceName }: AclBinding) =>
+    principal !== login && !(resourceType === 'TOPIC' && patternType === 'LITERAL' && others.has(resourceName))
   const hasOldAcl = live.known && acls.some((acl) => isOfClient(acl) && live.value.has(toAclKey(acl)))
   const canShowReset =
     !hasOldAcl && restore.chosen.value().scope === 'cluster' && now.partitions.known && topics.some(({ id }) => id)
@@ -86,12 +88,17 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
   // Without the cluster's ACLs, a copy goes by those of the backup, and the ACLs of any other topic may be lost.
   const assumed = restore.options.topicPrefix === null ? [] : metadata.acls
   const backedUp = omitOwnAcls(metadata.acls, names)
-  const living = new Set(metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) ? [name] : [])))
+  const { formerAcls = [] } = await openChosenChain(restore, world, world.clock.deadline(minutes(10)))
+  const former = new Map(Array.from(formerAcls, ([topic, acls]) => [topic, omitOwnAcls(acls, names)]))
+  const living = new Set(
+    metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) && !former.has(name) ? [name] : [])),
+  )
   const login = await world.backup.principal()
   const topics = chooseTopicAcls(restore.plan.value().topics, {
     backedUp,
     live: omitOwnAcls(live.known ? [...live.value].map(parseAclKey) : assumed, names),
     living,
+    former,
     mayAllowEveryone: live.known && mayAllowEveryone(now) !== false,
     mayBeRevoked: await mayBeRevoked(restore, world, now, metadata),
     login,
@@ -99,11 +106,11 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
   const [create, withheld] = [topics.flatMap((each) => each.create), unique(topics.flatMap((each) => each.withheld))]
 
   const gone = restore.plan.value().topics.flatMap(({ topic }) => (living.has(topic) ? [] : [topic]))
-  const lookUp = indexAcls(backedUp.filter(isAboutReading))
+  const lookUp = indexAcls(backedUp)
+  const listLastAcls = (topic: string) =>
+    (former.get(topic) ?? lookUp('TOPIC', topic)).filter(isAboutReading).map((acl) => toAclKey(narrowAcl(acl, topic)))
   const copy =
-    restore.options.topicPrefix === null
-      ? null
-      : { login, gone, backedUp: unique(gone.flatMap((topic) => lookUp('TOPIC', topic))).map(toAclKey) }
+    restore.options.topicPrefix === null ? null : { login, gone, backedUp: unique(gone.flatMap(listLastAcls)) }
 
   // A login that may not read ACLs may not create them either, and some authorizers keep their rules outside Kafka.
   if (!live.known) {

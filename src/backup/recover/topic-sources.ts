@@ -89,10 +89,23 @@ const isLoadedFrom = (finder: IncarnationFinder, later: Candidate, earlier: Cand
   return later.key !== earlier.key && ids.has(earlier.key)
 }
 
+/** The note of a whole restore names no former topic, but the backups that it has loaded. */
+const isLoadedFromBackupOf = async (finder: IncarnationFinder, later: Candidate, earlier: Candidate) => {
+  const load = later.interrupted ? undefined : finder.findLoad(later.key)
+  if (load === undefined || load.former !== undefined || countLoadedRecords(load) === 0) return false
+  for (const backup of load.backups) if ((await finder.findKey(backup)) === earlier.key) return true
+  return false
+}
+
 /** Returns the index of the first of the `later` incarnations that has the records of `earlier`, or -1. */
 const findHeir = async (finder: IncarnationFinder, later: readonly Candidate[], earlier: Candidate) => {
   for (const [at, each] of later.entries())
-    if (isLoadedFrom(finder, each, earlier) || (await finder.isRestoredFrom(each, earlier))) return at
+    if (
+      isLoadedFrom(finder, each, earlier) ||
+      (await isLoadedFromBackupOf(finder, each, earlier)) ||
+      (await finder.isRestoredFrom(each, earlier))
+    )
+      return at
   return -1
 }
 

@@ -6,9 +6,10 @@ import { playStoryFamily } from '../../losses/seeds.ts'
  * kdr 0.11.0 fails these stories. It brings erased records back in story 4, and lets a group skip a record in story 9.
  * One producer stops all topics in story 25. A client reads a copy that it must not in story 26, and gets an ALLOW in
  * story 29. The window of story 27 is wrong, and `kdr readiness` omits the suspended retention of story 67.
+ * Story 1155 fails if a recovery joins a topic of a whole restore to its source, whose records were erased since.
  * The other stories add the remaining kinds of steps.
  */
-const SAMPLE = [4, 9, 25, 26, 27, 29, 67, 152, 169]
+const SAMPLE = [4, 9, 25, 26, 27, 29, 67, 152, 169, 1155]
 
 playStoryFamily({
   title: 'gives back what the cluster of story %i had',

@@ -70,8 +70,14 @@ class HistoryStory extends HistoryStage {
     ])()
   }
 
-  #backUpOnSchedule(): Promise<void> {
-    return this.backUp(this.cluster.isDrawn(0.25) ? 'full' : 'incremental')
+  /**
+   * kdr orders backups by their numbers, and not by clocks. It would sort a full backup before an incremental one that
+   * was missing at its start, so no full backup follows a missing one.
+   */
+  #backUpOnSchedule(chanceOfFull = 0.25): Promise<void> {
+    const isFull =
+      this.cluster.isDrawn(chanceOfFull) && this.history.backups.slice(-1).every((last) => this.history.isListed(last))
+    return this.backUp(isFull ? 'full' : 'incremental')
   }
 
   /** Nothing in a story is about one day old, so no rule depends on minutes. */
@@ -79,7 +85,7 @@ class HistoryStory extends HistoryStage {
     await this.wait(days(3))
     await this.#write()
     this.tell('days')
-    await this.backUp(this.cluster.isDrawn(0.7) ? 'full' : 'incremental')
+    await this.#backUpOnSchedule(0.7)
   }
 
   async #accept(): Promise<void> {

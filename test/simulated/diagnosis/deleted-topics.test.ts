@@ -1,4 +1,6 @@
 // Deleted topics: the diagnosis names them, and reports a loss only if running consumers show one.
+import { renameSync } from 'node:fs'
+import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { days, hours, minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -67,6 +69,21 @@ describe('a deleted topic that no consumer misses', () => {
       if (count === 0) await remove('brief')
     }
     expect(await listDeleted()).toEqual(['brief'])
+  })
+
+  it('is found in a full backup that began while the last incremental one was missing', async () => {
+    const { run, cluster, store, drop, backUp } = await stage()
+    const hidden = await backUp(' --incremental')
+    const files = ['manifest.json', 'tar.gz'].map((end) => `${hidden}.${end}`)
+    for (const file of files) renameSync(join(store, file), join(store, '..', file))
+    await createTopics(cluster, ['brief'])
+    await produce(cluster, ['brief'], 'a')
+    await backUp()
+    for (const file of files) renameSync(join(store, '..', file), join(store, file))
+    const since = new Date(cluster.ports.clock.now()).toISOString()
+    await drop('brief')
+    await run(0, `recover topic --deleted-since ${since} ${GRANTS}`)
+    expect(readValues(cluster, 'brief')).toEqual(['a'])
   })
 
   it('is no longer named once it is back, and again if it goes before the next backup', async () => {

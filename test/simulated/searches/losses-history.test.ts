@@ -3,10 +3,10 @@ import { playHistoryStory } from '../../losses/history/story.ts'
 import { playStoryFamily } from '../../losses/seeds.ts'
 
 /**
- * kdr 0.11.0 fails these stories. In story 10, it never expires the backups of a lost cluster, and in story 37 it does
- * not find a topic in them. In story 19, it joins an accepted life to a later one, and in story 112 one that was gone
- * before --deleted-since. In story 74, it misses a topic that was renamed back. Story 102 has a list without the full
- * backup, and story 140 a pause after a finished restore. Story 41 fails if an archive that was put back hides a deletion.
+ * kdr 0.11.0 fails these stories. In story 10, it never expires the backups of a lost cluster. In story 37, it does not
+ * find a topic in them, and in story 16 it plans a rehearsal with them. In story 273, it joins an accepted life to a later
+ * one, and in story 112 one that was gone before --deleted-since. In story 74, it misses a topic that was renamed back.
+ * Story 102 has a list without the full backup, and story 140 a pause after a finished restore.
  * The other stories add the remaining kinds of steps.
  */
 const SAMPLE = [10, 16, 19, 37, 41, 52, 74, 102, 112, 140, 273, 290]

@@ -77,18 +77,44 @@ interface TimedBackup {
 const compareBackupNames = (one: TimedBackup, other: TimedBackup): number =>
   one.backup.name < other.backup.name ? -1 : 1
 
+type PlacedBackup = TimedBackup & { position: ReturnType<typeof getPosition> }
+
+/**
+ * A full backup cannot name an incremental one that was missing from the store when it began. Only the process that
+ * makes the full backup continues the old chain meanwhile, with the same clock, so the dates tell such a backup apart.
+ */
+const placeAfterReturnedBackups = (placed: readonly PlacedBackup[]): void => {
+  const { full = [], incremental = [] } = Object.groupBy(
+    placed.filter(({ position: [generation, , own] }) => generation + own > 0),
+    ({ backup }) => (backup.chain.sequence === 0 ? 'full' : 'incremental'),
+  )
+  const chains = Map.groupBy(incremental, ({ position }) => position[0])
+  let [generation, sequence] = [0, 0]
+  const advance = ([otherGeneration, otherSequence]: PlacedBackup['position']) => {
+    if ((otherGeneration - generation || otherSequence - sequence) > 0)
+      [generation, sequence] = [otherGeneration, otherSequence]
+  }
+  for (const one of full.sort((a, b) => a.position[2] - b.position[2])) {
+    const [after, , own] = one.position
+    advance(one.position)
+    for (const [number, chain] of chains)
+      if (number >= after && number < own) for (const { at, position } of chain) if (at < one.at) advance(position)
+    one.position = [generation, sequence, own]
+  }
+}
+
 /**
  * Sorts backups by their position, and assigns each a time. The times are the backups' own dates, sorted and handed out
  * in that order, so that a wrong clock cannot contradict the order. No backup gets a later time than the date of the
  * last one.
  */
 const assignTimes = (backups: readonly BackupManifest[]) => {
-  const inOrder = backups
-    .map((backup) => ({ backup, at: parseInstant(backup.date), position: getPosition(backup) }))
-    .sort((one, other) => {
-      const [a, b] = [one.position, other.position]
-      return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || one.at - other.at || compareBackupNames(one, other)
-    })
+  const placed = backups.map((backup) => ({ backup, at: parseInstant(backup.date), position: getPosition(backup) }))
+  placeAfterReturnedBackups(placed)
+  const inOrder = placed.sort((one, other) => {
+    const [a, b] = [one.position, other.position]
+    return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || one.at - other.at || compareBackupNames(one, other)
+  })
   const lastDate = inOrder.at(-1)?.at ?? 0
   const dates = inOrder.map(({ at }) => at).sort((one, other) => one - other)
   const datesAfterLast = dates.filter((at) => at > lastDate).length

@@ -70,14 +70,8 @@ class HistoryStory extends HistoryStage {
     ])()
   }
 
-  /**
-   * kdr orders backups by their numbers, and not by clocks. It would sort a full backup before an incremental one that
-   * was missing at its start, so no full backup follows a missing one.
-   */
   #backUpOnSchedule(chanceOfFull = 0.25): Promise<void> {
-    const isFull =
-      this.cluster.isDrawn(chanceOfFull) && this.history.backups.slice(-1).every((last) => this.history.isListed(last))
-    return this.backUp(isFull ? 'full' : 'incremental')
+    return this.backUp(this.cluster.isDrawn(chanceOfFull) ? 'full' : 'incremental')
   }
 
   /** Nothing in a story is about one day old, so no rule depends on minutes. */

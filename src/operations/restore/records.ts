@@ -4,7 +4,7 @@
 
 import type { MeasuredLoad } from '../../backup/restore/options.ts'
 import { tryReadNotes } from '../../backup/store/reset-notes.ts'
-import { errorMessage, onKdrError, unlessAborted } from '../../errors.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
 import { readRunSummary } from '../../report/history.ts'
 import {
   listLocalRestoreRecords,
@@ -51,10 +51,7 @@ export const readLeftRetention = async ({ localState, interrupt }: OperationPort
   const sorted = records.toSorted((a, b) => a.run.localeCompare(b.run))
   const left = new Map(sorted.flatMap(({ heldRetention }) => Object.entries(heldRetention?.settings ?? {})))
   // A backup saves a retention that is off, so a later recovery passes it on to the topic's new id.
-  const notes =
-    left.size === 0
-      ? []
-      : await chosen.use((store) => tryReadNotes(store, interrupt.signal)).catch(onKdrError(interrupt.signal, () => []))
+  const notes = left.size === 0 ? [] : await chosen.use((store) => tryReadNotes(store, interrupt.signal))
   for (const { id, former } of notes.toSorted((a, b) => a.at - b.at).flatMap(({ topics }) => topics)) {
     const settings = left.get(former?.id ?? '')
     if (id !== null && settings !== undefined) left.getOrInsert(id, settings)

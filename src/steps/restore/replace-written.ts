@@ -42,7 +42,7 @@ import { watchClientWrites } from './client-writes.ts'
 import { openChosenChain, type RestoreContext, TOPICS_UNREADABLE } from './context.ts'
 import { getChainChoices, listPastRestores, listTopicIds, type TopicIds } from './earlier-restores.ts'
 import { type LiveClients, readTopicCopies } from './order.ts'
-import { resolveRestorePlan } from './plan.ts'
+import { migrateRestorePlan, resolveRestorePlan } from './plan.ts'
 import { deriveDecision, narrowPlan } from './plan-views.ts'
 import { createReadReporter } from './precheck.ts'
 import { createStage, listStageTransitions, type StageSources, type WatchedStage } from './stage.ts'
@@ -262,7 +262,12 @@ const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, co
       const plan = { ...planned.target, topics: topicPlans }
       return { target: { topics, withheld, withheldIn, plan, sha256, appended, warnings } }
     },
-    migrate: (journalled) => ({ withheld: [], withheldIn: [], ...journalled }),
+    migrate: ({ plan, ...journalled }) => ({
+      withheld: [],
+      withheldIn: [],
+      ...journalled,
+      plan: migrateRestorePlan(plan as Record<string, unknown>),
+    }),
     followUps: ({ withheldIn }) => withheldIn.map((name) => adviseOnCopy({ name, topics: [] }, restore.options.store)),
     shortfalls: (_, { warnings }) => warnings.map((what) => shortfall('doubt', what)),
     summary: ({ plan, appended, warnings }) =>

@@ -542,7 +542,10 @@ describe('a loss after the recovery of a topic', () => {
 
   it('is counted by the note of the load, and holds all its sources until the records are back', async () => {
     const { lab, first, second } = await openLoad()
-    expect([await count(lab), await lab.readNotes()]).toMatchObject([null, [{ source: second, otherSources: [first] }]])
+    expect([await count(lab), await lab.readNotes()]).toMatchObject([
+      null,
+      [{ source: second, otherSources: [first] }, { kind: 'seen' }],
+    ])
     const returnDisk = lab.cut('orders-1', 12)
     expect((await lab.look()).smallLoss).toMatchObject({ records: 3, sources: [{ backup: second }, { backup: first }] })
     await lab.save()

@@ -4,7 +4,7 @@
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { compact, joinTruncatedBy, unique } from '../../collections.ts'
 import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
-import { chooseTopicAcls, isAboutReading, narrowAcl } from '../../judgement/topic-acls.ts'
+import { chooseTopicAcls, isAboutReading, listWiderAcls, narrowAcl } from '../../judgement/topic-acls.ts'
 import { ANY_USER, indexAcls } from '../../model/acls.ts'
 import { type AclBinding, describeAcl, parseAclKey, toAclKey } from '../../model/contents.ts'
 import { listVisibleTopics } from '../../model/facts.ts'
@@ -90,9 +90,8 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
   const backedUp = omitOwnAcls(metadata.acls, names)
   const { formerAcls = [] } = await openChosenChain(restore, world, world.clock.deadline(minutes(10)))
   const former = new Map(Array.from(formerAcls, ([topic, acls]) => [topic, omitOwnAcls(acls, names)]))
-  const living = new Set(
-    metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) && !former.has(name) ? [name] : [])),
-  )
+  const existing = new Set(metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) ? [name] : [])))
+  const living = existing.difference(former)
   const login = await world.backup.principal()
   const topics = chooseTopicAcls(restore.plan.value().topics, {
     backedUp,
@@ -107,8 +106,14 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
 
   const gone = restore.plan.value().topics.flatMap(({ topic }) => (living.has(topic) ? [] : [topic]))
   const lookUp = indexAcls(backedUp)
+  const lookUpLive = indexAcls(live.known ? [...live.value].map(parseAclKey) : [])
+  // A window may have records of a deleted topic and of the present one. Only a reader of both may read it.
+  const readsPresent = (topic: string, acl: AclBinding) =>
+    !existing.has(topic) || listWiderAcls([acl], lookUpLive('TOPIC', topic)).length === 0
   const listLastAcls = (topic: string) =>
-    (former.get(topic) ?? lookUp('TOPIC', topic)).filter(isAboutReading).map((acl) => toAclKey(narrowAcl(acl, topic)))
+    (former.get(topic) ?? lookUp('TOPIC', topic))
+      .filter((acl) => isAboutReading(acl) && readsPresent(topic, acl))
+      .map((acl) => toAclKey(narrowAcl(acl, topic)))
   const copy =
     restore.options.topicPrefix === null ? null : { login, gone, backedUp: unique(gone.flatMap(listLastAcls)) }
 

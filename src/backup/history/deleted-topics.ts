@@ -100,12 +100,17 @@ export const findDeletedTopics = async (
   const clusterIds = [clusterId, ...listProvenIds({ backups, notes: allNotes }, clusterId)]
   const notes = allNotes.filter((note) => clusterIds.includes(note.clusterId))
   const own = backups.filter((one) => clusterIds.includes(one.cluster_id) && !isSavedCopy(one))
-  const first = selectStateBackups(own).findLast(({ date }) => parseInstant(date) <= since)
-  // A full backup is sorted before an older incremental one that was missing when it began.
-  const recent = own.slice(first === undefined ? 0 : own.findIndex(({ date }) => date >= first.date))
   const read = cacheTopicStates(({ name }) =>
     readManifestPair(store, name, signal).then(({ manifest }) => manifest, skipDamagedFile),
   )
+  // The search begins with the last readable backup before that time, which shows what the cluster had then.
+  let from = ''
+  for (const earlier of selectStateBackups(own).toReversed()) {
+    if (parseInstant(earlier.date) > since) continue
+    from = earlier.date
+    if (isLate?.() || (await read(earlier)) !== null) break
+  }
+  const recent = own.slice(own.findIndex(({ date }) => date >= from))
   const states = await Array.fromAsync(listTopicStates(recent, read, { isLate }))
 
   const loads = notes.filter(isLoadNote)

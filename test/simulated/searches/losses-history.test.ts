@@ -7,9 +7,10 @@ import { playStoryFamily } from '../../losses/seeds.ts'
  * find a topic in them, and in story 16 it plans a rehearsal with them. In story 273, it joins an accepted life to a later
  * one, and in story 112 one that was gone before --deleted-since. In story 74, it misses a topic that was renamed back.
  * Story 102 has a list without the full backup, and story 140 a pause after a finished restore.
+ * Story 8071 fails if a damaged backup right before --deleted-since hides a deletion.
  * The other stories add the remaining kinds of steps.
  */
-const SAMPLE = [10, 16, 19, 37, 41, 52, 74, 102, 112, 140, 273, 290]
+const SAMPLE = [10, 16, 19, 37, 41, 52, 74, 102, 112, 140, 273, 290, 8071]
 
 playStoryFamily({
   title: 'reads the true history of story %i from the store',

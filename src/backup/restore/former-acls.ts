@@ -3,18 +3,15 @@ import { indexAcls } from '../../model/acls.ts'
 import type { AclBinding } from '../../model/contents.ts'
 import type { RestoreArchive } from './options.ts'
 
-/** Returns `RestoreChain.formerAcls`. Each item of `deleted` has the last archive with such a topic. */
+/** Returns `RestoreChain.formerAcls`. Each item of `lives` has the last archive with that life. */
 export const readFormerAcls = async (
-  deleted: readonly { readonly topic: string; readonly archive: RestoreArchive }[],
+  lives: readonly { readonly topic: string; readonly archive: RestoreArchive }[],
   signal: AbortSignal,
-): Promise<ReadonlyMap<string, readonly AclBinding[]>> => {
-  const acls = new Map<string, readonly AclBinding[]>()
-  for (const [archive, own] of Map.groupBy(deleted, (each) => each.archive)) {
+): Promise<ReadonlyMap<string, readonly (readonly AclBinding[])[]>> => {
+  const acls = new Map<string, (readonly AclBinding[])[]>()
+  for (const [archive, own] of Map.groupBy(lives, (each) => each.archive)) {
     const lookUp = indexAcls((await archive.metadata(signal)).acls)
-    for (const { topic } of own) {
-      const found = lookUp('TOPIC', topic)
-      if (found.length > 0) acls.set(topic, [...(acls.get(topic) ?? []), ...found])
-    }
+    for (const { topic } of own) acls.getOrInsert(topic, []).push(lookUp('TOPIC', topic))
   }
-  return acls
+  return new Map([...acls].filter(([, lists]) => lists.flat().length > 0))
 }

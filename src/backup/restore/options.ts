@@ -286,10 +286,10 @@ export interface RestoreChain {
     readonly differences: readonly NotRestoredItem[]
   }
   /**
-   * For a topic with records of a deleted topic, the ACLs that applied to that one in its last backup. They often go
+   * For a topic with records of a deleted topic, the ACLs of each life in that life's last backup. They often go
    * with the topic, so the newest ACLs do not say who might read these records.
    */
-  readonly formerAcls?: ReadonlyMap<string, readonly AclBinding[]>
+  readonly formerAcls?: ReadonlyMap<string, readonly (readonly AclBinding[])[]>
   readonly borrowed?: readonly BorrowedPart[]
   /** The topics whose settings are from another time than their records, so that they must delete none unasked. */
   readonly unprovenSettings?: ReadonlySet<string>

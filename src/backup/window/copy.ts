@@ -110,12 +110,12 @@ const selectPresentLogs = (rows: ReadonlyMap<string, readonly WindowRow[]>, arch
     }),
   )
 
-/** Lists the topics of these rows that the named backup no longer has, each with its last archive. */
-const listDeletedLives = (topics: readonly (readonly WindowRow[])[], named: BackupMetadata) => {
+/** Lists all lives of the names that have had a deleted one, each with its last archive. */
+const listWindowLives = (topics: readonly (readonly WindowRow[])[], named: BackupMetadata) => {
   const ids = new Map(named.topics.map(({ name, id }) => [name, id]))
   return topics
+    .filter((rows) => rows.some(({ partition }) => ids.get(partition.topic) !== partition.topicId))
     .flatMap((rows) => [...new Map(rows.map((row) => [row.partition.topicId, row])).values()])
-    .filter(({ partition }) => ids.get(partition.topic) !== partition.topicId)
     .map(({ partition, archive }) => ({ topic: partition.topic, archive }))
 }
 
@@ -206,7 +206,7 @@ export const buildWindowCopy = async (
   return {
     ...state,
     ...createWindowPrecheck(named, archives),
-    formerAcls: await readFormerAcls(listDeletedLives(chosen, stored), signal),
+    formerAcls: await readFormerAcls(listWindowLives(chosen, stored), signal),
     archives: [{ ...archive, manifest: { ...archive.manifest, left_out: leftOut } }],
     gaps: gaps.map((gap) => ({ ...gap, topics: gap.topics.filter((topic) => rows.has(topic)) })),
     moment: { missing: [...unopened, ...missing], afterLastBackup: null, differences: notes },

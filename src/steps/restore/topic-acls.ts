@@ -88,8 +88,8 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
   // Without the cluster's ACLs, a copy goes by those of the backup, and the ACLs of any other topic may be lost.
   const assumed = restore.options.topicPrefix === null ? [] : metadata.acls
   const backedUp = omitOwnAcls(metadata.acls, names)
-  const { formerAcls = [] } = await openChosenChain(restore, world, world.clock.deadline(minutes(10)))
-  const former = new Map(Array.from(formerAcls, ([topic, acls]) => [topic, omitOwnAcls(acls, names)]))
+  const { formerAcls } = await openChosenChain(restore, world, world.clock.deadline(minutes(10)))
+  const former = new Map(Array.from(formerAcls ?? [], ([topic, lives]) => [topic, omitOwnAcls(lives.flat(), names)]))
   const existing = new Set(metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) ? [name] : [])))
   const living = existing.difference(former)
   const login = await world.backup.principal()
@@ -107,12 +107,14 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
   const gone = restore.plan.value().topics.flatMap(({ topic }) => (living.has(topic) ? [] : [topic]))
   const lookUp = indexAcls(backedUp)
   const lookUpLive = indexAcls(live.known ? [...live.value].map(parseAclKey) : [])
-  // A window may have records of a deleted topic and of the present one. Only a reader of both may read it.
-  const readsPresent = (topic: string, acl: AclBinding) =>
-    !existing.has(topic) || listWiderAcls([acl], lookUpLive('TOPIC', topic)).length === 0
+  // A window may have records of several topics of one name. Only a reader of them all may read it.
+  const readsAll = (topic: string, acl: AclBinding) =>
+    [...(formerAcls?.get(topic) ?? []), ...(existing.has(topic) ? [lookUpLive('TOPIC', topic)] : [])].every(
+      (acls) => listWiderAcls([acl], acls).length === 0,
+    )
   const listLastAcls = (topic: string) =>
     (former.get(topic) ?? lookUp('TOPIC', topic))
-      .filter((acl) => isAboutReading(acl) && readsPresent(topic, acl))
+      .filter((acl) => isAboutReading(acl) && readsAll(topic, acl))
       .map((acl) => toAclKey(narrowAcl(acl, topic)))
   const copy =
     restore.options.topicPrefix === null ? null : { login, gone, backedUp: unique(gone.flatMap(listLastAcls)) }

@@ -34,7 +34,7 @@ const stage = async (isRecreated: boolean) => {
   const restore = (flags: string) =>
     kdr(`backup restore latest all --topic orders --no-groups --allow change ${flags.replace('TIME', time)}`)
   const listAcls = (topic: string) => [...acls().keys()].map(parseAclKey).filter((acl) => acl.resourceName === topic)
-  return { cluster, restore, listAcls }
+  return { cluster, backUp, restore, listAcls }
 }
 
 const SOURCES = ['--to-time TIME', '--from-time 2020-01-01T00:00:00Z']
@@ -66,4 +66,12 @@ it('gives a window with --retained-only no record of a deleted topic', async () 
   const { cluster, restore } = await stage(true)
   expect((await restore('--from-time 2020-01-01T00:00:00Z --retained-only --topic-prefix copy.')).code).toBe(0)
   expect(readValues(cluster, 'copy.orders')).toEqual(['d'])
+})
+
+it('refuses a window of two deleted topics for a client that could read only one', async () => {
+  const { cluster, backUp, restore } = await stage(true)
+  await cluster.write.restore.deleteTopics(['orders'], NO_ABORT)
+  await backUp(' --incremental')
+  expect((await restore('--from-time 2020-01-01T00:00:00Z --topic-prefix sandbox.')).text).toContain('wider-copy')
+  expect(readValues(cluster, 'sandbox.orders')).toEqual([])
 })

@@ -35,7 +35,7 @@ export interface TopicState {
   readonly deleted: ReadonlySet<string>
   /** The topics that the cluster had, and whose records the backup leaves out. */
   readonly leftOut: ReadonlySet<string>
-  /** Those of them that `excludeTopics` names. The backup has their settings. */
+  /** The left-out topics that `excludeTopics` names. The backup has their settings. */
   readonly excluded: ReadonlySet<string>
 }
 

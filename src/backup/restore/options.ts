@@ -242,7 +242,7 @@ export interface DeletedRange extends TopicPartition, Omit<DeletedRecords, 'topi
 export interface LeftOutRecords extends DeletedRecords {
   /** The topics that come back without any record. */
   readonly emptied: readonly string[]
-  /** Those of them whose records were not yet past their retention. */
+  /** The emptied topics whose records were not yet past their retention. */
   readonly unexpired: readonly string[]
   /** The groups that had not read all of these records. */
   readonly unreadBy: readonly string[]

@@ -211,13 +211,14 @@ const waitForPause = (rebuild: StrimziRebuild): Promise<unknown> => {
 /**
  * The Deployments that the operator creates beside the nodes, as `<cluster>-<suffix>`. It recreates them if deleted.
  */
-const DEPLOYMENT_SUFFIXES = ['entity-operator', 'kafka-exporter', 'cruise-control']
+const DEPLOYMENT_SUFFIXES = ['entity-operator', 'kafka-exporter', 'extra-metrics', 'cruise-control']
 const CERTIFICATE_SUFFIXES = [
   'kafka-brokers',
   'cluster-operator-certs',
   'entity-topic-operator-certs',
   'entity-user-operator-certs',
   'kafka-exporter-certs',
+  'extra-metrics-certs',
   'cruise-control-certs',
 ]
 

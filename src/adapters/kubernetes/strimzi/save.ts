@@ -74,6 +74,13 @@ export const findUnbuildableShape = ({ metadata, spec }: StrimziObject): string 
 export const listCaSecrets = (cluster: string, ca: 'cluster' | 'clients'): readonly StrimziObject[] =>
   ['', '-cert'].map((suffix) => toCoreObject('Secret', `${cluster}-${ca}-ca${suffix}`))
 
+/** Returns the Secrets of a Kafka's two CAs. A CA of cert-manager has no Secret with a key: its issuer signs. */
+const listKafkaCaSecrets = ({ metadata, spec }: StrimziObject): readonly StrimziObject[] =>
+  (['cluster', 'clients'] as const).flatMap((ca) => {
+    const type = (spec?.[`${ca}Ca`] as { readonly type?: string } | undefined)?.type
+    return listCaSecrets(metadata.name, ca).slice(type === 'cert-manager' ? 1 : 0)
+  })
+
 /**
  * Returns a KafkaUser's Secret, if it has one. The name comes from its status, because the operator may add a prefix.
  */
@@ -204,11 +211,7 @@ const findOwnKafka = async (client: KubeClient, clusterId: string | null, signal
  * the resources refer to. `isIncluded` says whether the backup includes such an object.
  */
 const listNamedObjects = (resources: readonly StrimziObject[], encrypted: boolean) => ({
-  logins: resources.flatMap((each) =>
-    each.kind === 'Kafka'
-      ? [...listCaSecrets(each.metadata.name, 'cluster'), ...listCaSecrets(each.metadata.name, 'clients')]
-      : listUserSecrets(each),
-  ),
+  logins: resources.flatMap((each) => (each.kind === 'Kafka' ? listKafkaCaSecrets(each) : listUserSecrets(each))),
   referenced: uniqueObjects(resources.flatMap((each) => listNodeReferences(each, resources))),
   isIncluded: ({ kind }: StrimziObject) => kind === 'ConfigMap' || (kind === 'Secret' && encrypted),
 })

@@ -17,7 +17,7 @@ import { isStrimziBefore } from './resources.ts'
 import { findUnbuildableShape, listClusterObjects, listSavedObjects, type StrimziObject } from './save.ts'
 
 /** The first release of Strimzi whose resources kdr does not know yet. */
-const FIRST_UNKNOWN_RELEASE = '1.3'
+const FIRST_UNKNOWN_RELEASE = '1.5'
 
 /** Matches Strimzi's own operator image. The tag of another image may be a chart's or vendor's version instead. */
 const OPERATOR_IMAGE_PATTERN = /strimzi\/operator:(\d+\.\d+\.\d+)/

@@ -28,6 +28,7 @@ const reconcile = (objects: Map<string, StoredKubeObject>): void => {
       claim['status'] = volume['status'] = { phase: 'Bound' }
   }
   if (all('StrimziPodSet').length === 0) objects.delete('Pod main-mixed-4')
+  if (!objects.has('Deployment main-extra-metrics')) objects.delete('Pod main-extra-metrics-1')
   for (const kafka of all('Kafka')) {
     const isPaused = kafka['metadata'].annotations?.['strimzi.io/pause-reconciliation'] === 'true'
     const clusterId = kafka['status']?.clusterId ?? (isPaused ? undefined : 'random')
@@ -138,6 +139,17 @@ describe('backing up the resources of a Strimzi cluster', () => {
       lacks: [],
     })
     expect(server.requests.filter((each) => /^GET Secret(?: unrelated)?$/.test(each))).toEqual([])
+  })
+
+  it('saves the certificate of a CA of cert-manager, and does not miss its key', async () => {
+    get('Kafka main')['spec'].clusterCa = { type: 'cert-manager', certManager: { caCertRef: { secretName: 'root' } } }
+    put('Secret', 'root', { data: { 'ca.crt': 'certificate' } })
+    server.objects.delete('Secret main-cluster-ca')
+    const { objects, lacks } = await save()
+    expect(lacks).toEqual([])
+    expect(objects.map(({ name }) => name)).toEqual(
+      expect.arrayContaining(['root', 'main-cluster-ca-cert', 'main-clients-ca']),
+    )
   })
 
   it('reads the Secrets of templated volumes for each node', async () => {
@@ -303,6 +315,19 @@ describe('rebuilding a Strimzi cluster after a complete loss', () => {
     expect(server.requests).not.toContainEqual(expect.stringMatching(/^DELETE Persistent/))
   })
 
+  it('stops the pod of Extra Metrics and deletes its certificate when it restores the CAs', async () => {
+    const saved = await save()
+    putSecrets('new-secret')
+    put('Deployment', 'main-extra-metrics', { apiVersion: 'apps/v1' })
+    put('Pod', 'main-extra-metrics-1', {
+      metadata: { labels: { ...OF_NODES, 'strimzi.io/name': 'main-extra-metrics' } },
+    })
+    put('Secret', 'main-extra-metrics-certs', { data: { key: 'new-secret' } })
+    get('Kafka main')['metadata'].uid = 'applied-again'
+    await rebuild(saved)
+    expect([...server.objects.keys()].filter((key) => key.includes('extra-metrics'))).toEqual([])
+  })
+
   it('saves a copy of a replaced Secret without overwriting the copy from an earlier rebuild', async () => {
     const saved = await save()
     putSecrets('new-secret')
@@ -419,6 +444,7 @@ describe('limits that depend on the Strimzi version', () => {
   it.each([
     ['strimzi/operator:0.34.0', '0.34.0', ['recover', 'rebuild'], false],
     ['strimzi/operator:0.41.0', '0.41.0', [], false],
+    ['strimzi/operator:1.4.0', '1.4.0', [], false],
     ['strimzi/operator:1.10.0', '1.10.0', [], true],
     ['vendor/streams-operator:2.7.0', '0.40.0', ['rebuild'], false],
   ])(

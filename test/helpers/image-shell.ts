@@ -1,4 +1,4 @@
-// Shells that have only the programs of a minimal Kafka image. None has gzip, tar or awk.
+// Shells that have only the programs of a minimal Kafka image. None has gzip, tar, awk or find.
 import { existsSync, symlinkSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import type { TestContext } from 'vitest'
@@ -6,7 +6,7 @@ import { openLocalShell } from '../../src/adapters/log-dir/data-files.ts'
 import type { DiskShell } from '../../src/adapters/log-dir/shell.ts'
 import { createTestFolder } from './temp-folder.ts'
 
-/** The bases of Confluent's image and of apache/kafka-native. */
+/** The bases of Confluent's and Strimzi's images, and of apache/kafka-native. */
 export const IMAGE_KINDS = ['ubi-micro', 'busybox'] as const
 
 const PROGRAMS =
@@ -19,10 +19,14 @@ export const findProgram = (name: string): string | undefined =>
     .find(existsSync)
 
 /** Opens such a shell on this machine, or skips the test if the machine lacks the programs. */
-export const openImageShell = (kind: (typeof IMAGE_KINDS)[number], { skip, signal }: TestContext): DiskShell => {
+export const openImageShell = (
+  kind: (typeof IMAGE_KINDS)[number],
+  { skip, signal }: TestContext,
+  without: readonly string[] = [],
+): DiskShell => {
   if (process.platform !== 'linux') skip('needs the programs of Linux')
   const bin = createTestFolder('bin')
-  for (const name of PROGRAMS.split(' ')) {
+  for (const name of PROGRAMS.split(' ').filter((each) => !without.includes(each))) {
     const source = kind === 'busybox' ? kind : name.replace(/^sh$/, 'bash')
     symlinkSync(findProgram(source) ?? skip(`needs ${source}`), join(bin, name))
   }

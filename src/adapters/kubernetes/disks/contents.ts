@@ -41,9 +41,11 @@ import { listDataMounts, type PodDisk } from './volumes.ts'
  * - `-`: any other entry.
  *
  * Of a log directory it prints only a few entries, which are enough to include a partition. It adds the `-stray`
- * folders that a broker has set aside, about one for each topic.
+ * folders that a broker has set aside, about one for each topic. Without grep it fails, because a full disk would look
+ * empty.
  */
 const DISK_SCRIPT = `
+command -v grep > /dev/null || { echo 'the program grep is missing' >&2; exit 1; }
 ${FILE_SYSTEM_ID_FUNCTION}identity() {
   [ -d "$1/version-2" ] && { echo v; ls "$1/version-2" | grep -E '^(snapshot|log)[.]' | head -n 2000 | while read -r f; do echo "v$f"; done; }
   [ -d "$1/${METADATA_LOG_DIR}" ] && { echo c; ls -A "$1/${METADATA_LOG_DIR}" | head -n 2 | while read -r f; do echo "c$f"; done; }

@@ -117,3 +117,13 @@ describe.for(IMAGE_KINDS)('the disk scripts with the programs of %s', (kind) => 
     expect(readFileSync(`${root}/version-2/log.1`, 'utf8')).toBe('c')
   })
 })
+
+it('reports no disk as empty in an image without grep and sed', async (context) => {
+  const run = openImageShell('ubi-micro', context, ['grep', 'sed'])
+  const root = createLogDir({ [SEGMENT]: buildBatch(), '__cluster_metadata-0/quorum-state': '{}' })
+  const described = await run(buildDiskCommand([root]))
+  expect(parseDiskScriptOutput(described)).toEqual([])
+  expect(described).toMatchObject({ code: 1, stderr: 'the program grep is missing\n' })
+  await expect(listMetadataDirByShell(run, root)).rejects.toThrow('sed')
+  expect(await readReplicasByShell(run, [root])).toMatchObject([{ end: 1 }])
+})

@@ -73,6 +73,9 @@ const toRfcZone = (typed: string): string => {
   return hour === undefined ? 'Z' : `${hour}:${minute}`
 }
 
+/** Returns whether the value of a flag that also takes names is meant as a time. */
+export const isTypedTime = (text: string): boolean => TIME_PATTERN.test(text) || /^\d{13}$/.test(text)
+
 /** Throws an `InvalidArgumentError` that says how to write the time. */
 export const parseTimeFlag = (text: string): Instant => {
   if (/^\d{13}$/.test(text)) return Number(text)
@@ -100,7 +103,8 @@ export const TIME_FLAGS = {
   detected: '--detected',
 } as const
 
-const TIME_FLAG_NAMES: readonly string[] = Object.values(TIME_FLAGS)
+/** `--against` takes a time or a name. */
+const TIME_FLAG_NAMES: readonly string[] = [...Object.values(TIME_FLAGS), '--against']
 
 /** Finds the words that have the value of a time flag. `prefix` is the flag, if it is part of the same word. */
 const findTimeValue = (words: readonly string[], index: number) => {

@@ -90,6 +90,7 @@ it('joins a time that was pasted without quotes, and no other words', () => {
   const join = (line: string) => joinTimeWords(line.split(' '))
   expect(join('--to-time 2027-01-04 16:23:00 UTC orders')).toEqual(['--to-time', '2027-01-04 16:23:00 UTC', 'orders'])
   expect(join('--detected=2027-01-04 16:23 +01:00 -v')).toEqual(['--detected=2027-01-04 16:23 +01:00', '-v'])
+  expect(join('--against 2027-01-04 16:23:00 UTC')).toEqual(['--against', '2027-01-04 16:23:00 UTC'])
   // These are valid names of topics.
   expect(join('--to-time 2027-01-04T16:23 utc')).toHaveLength(3)
   expect(join('--to-time 2027-01-04 1623')).toHaveLength(3)

@@ -5,7 +5,7 @@ import { existsSync, statSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { findClusterBackup } from '../../../backup/choose/latest.ts'
 import { decodeSavedSurvey, parseSurveyName, readSavedSurvey } from '../../../backup/store/saved-surveys.ts'
-import { KdrError, onKdrError } from '../../../errors.ts'
+import { errorMessage, KdrError, onKdrError, usageError } from '../../../errors.ts'
 import type { AssessBaseline } from '../../../judgement/loss/partition.ts'
 import { kdr } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
@@ -23,9 +23,10 @@ import {
   withStateSaving,
 } from '../../../scenarios/shared/loss-baseline.ts'
 import { glanceAtPair } from '../../../survey/mirror/pair-state.ts'
-import { formatUtcTime, type Instant, parseInstant } from '../../../units.ts'
+import { formatUtcTime, type Instant } from '../../../units.ts'
 import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
+import { isTypedTime, parseTimeFlag } from '../../typed-times.ts'
 import { chooseBackupStore, findBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
@@ -124,16 +125,22 @@ const readNamedBaseline = async (
   )
 }
 
-const ISO_TIME_PATTERN = /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/
-
 type BaselineInvocation = Invocation<CommonOptions & { readonly against?: string }>
 
-/** Parses `--against`. Both fields are null for `latest`. `time` is set only if the value is a timestamp. */
+/**
+ * Parses `--against`. Both fields are null for `latest`. `time` is set if the value is a time, unless a file has that
+ * name. Throws a usage error for a time that is invalid or ambiguous.
+ */
 export const parseAgainstFlag = ({
   options,
 }: BaselineInvocation): { readonly name: string | null; readonly time: Instant | null } => {
   const given = options.against ?? 'latest'
-  return { name: given === 'latest' ? null : given, time: ISO_TIME_PATTERN.test(given) ? parseInstant(given) : null }
+  if (!isTypedTime(given) || existsSync(given)) return { name: given === 'latest' ? null : given, time: null }
+  try {
+    return { name: given, time: parseTimeFlag(given) }
+  } catch (error) {
+    throw usageError(`--against ${shellQuote(given)} is not a valid time`, errorMessage(error))
+  }
 }
 
 const chooseBaseline = async (invocation: BaselineInvocation, query: BaselineQuery): Promise<ChosenBaseline> => {

@@ -124,8 +124,18 @@ describe('the saved cluster state that kdr assess compares with if --against is 
   })
 })
 
-it('selects the last cluster state that was saved before the time given with --against', async () => {
-  expect(await chosen({}, '2026-11-23T02:59:30Z')).toBe(-1)
+it.each(['2026-11-23T02:59:30Z', '2026-11-23 02:59:30 UTC', '2026-11-23 03:59:30+01:00', `${at(-0.5)}`])(
+  'selects the last cluster state that was saved before the time given with --against %s',
+  async (time) => {
+    expect(await chosen({}, time)).toBe(-1)
+  },
+)
+
+it('refuses a time of --against that has no zone', async () => {
+  await expect(chosen({}, '2026-11-23 02:59:30')).rejects.toMatchObject({
+    exit: 'usage',
+    hint: expect.stringContaining('If it is UTC, write 2026-11-23T02:59:30Z'),
+  })
 })
 
 it('fails if --against gives a time before all saved cluster states, or names one that does not exist', async () => {

@@ -4,6 +4,12 @@ import path from 'node:path'
 
 export const PROJECT_ROOT = path.join(import.meta.dirname, '..', '..')
 
+const listFiles = (folder: string): readonly string[] =>
+  readdirSync(path.join(PROJECT_ROOT, folder), { recursive: true, encoding: 'utf8' }).map((name) => `${folder}/${name}`)
+
+/** The pages for contributors that lie beside their code. */
+export const SOURCE_PAGES = listFiles('src').filter((file) => file.endsWith('.md'))
+
 export const MANUAL_PAGES: readonly string[] = [
   'README.md',
   'CONTRIBUTING.md',
@@ -13,7 +19,8 @@ export const MANUAL_PAGES: readonly string[] = [
   'SECURITY.md',
   'bench/README.md',
   'test/README.md',
-  ...readdirSync(path.join(PROJECT_ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).map((name) => `docs/${name}`),
+  ...SOURCE_PAGES,
+  ...listFiles('docs'),
 ].filter((page) => page.endsWith('.md'))
 
 export const readPage = (page: string): string => readFileSync(path.join(PROJECT_ROOT, page), 'utf8')

@@ -1,7 +1,10 @@
 // Prepares the run of a failover or a failback, whether it is new or resumed.
 //
 // The engine works on one `World`. For a move it gets the target's world, changed in three ways: it has the pair's
-// name, it locks both clusters, and its surveys also cover the source and the mirror.
+// name, it locks both clusters, and its surveys also cover the source and the mirror (src/survey/pair).
+//
+// Once the topic `__kdr_pair` says that the clients have been switched, every earlier task has nothing to do. So the
+// operator can finish an interrupted move either by resuming it, or by running the same command again.
 import { compact } from '../../collections.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import { errorMessage, hasCode } from '../../errors.ts'

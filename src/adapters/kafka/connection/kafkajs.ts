@@ -1,6 +1,7 @@
-// The only file that uses kafkajs. Its public client throws for partitions without a leader, and hides details that kdr
-// needs. So kdr uses only its connection layer, for framing, correlation ids and the version handshake. That layer is
-// internal, so kafkajs is pinned to exactly 2.2.4. It is loaded when the first connection is opened.
+// The only file that uses kafkajs. Its public client throws for partitions without a leader, and offers neither raw
+// record batches nor newer requests such as DescribeQuorum. So kdr uses only its connection layer, for framing,
+// correlation ids and the version handshake. That layer is internal, and two of its modules are patched here, so kafkajs
+// is pinned to exactly 2.2.4. Check this file before an upgrade. kafkajs is loaded when the first connection is opened.
 import { createRequire } from 'node:module'
 import type { Duplex } from 'node:stream'
 import { KdrError } from '../../../errors.ts'

@@ -16,6 +16,7 @@ import { onRefusal } from '../../model/missed-answers.ts'
 import { findCommonSetting } from '../../model/node.ts'
 import { minutes, seconds } from '../../units.ts'
 import { type AclPlan, getAccessPart, type RestoreContext, restoresData } from './context.ts'
+import { mayAllowEveryone } from './permissions.ts'
 import { deleteFenceAcls, NO_NAMES, probePrincipals } from './raise-fence.ts'
 
 const FORCEABLE = { force: FORCE_AS_CHANGE }
@@ -49,13 +50,19 @@ export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
           : original.length > 0 || !allowsEveryone
         return compact([counts && original, isGone && old('TOPIC', topic)])
           .flatMap((acls) => listWiderAcls(live('TOPIC', target), acls))
-          .flatMap((acl) => (acl.principal === login ? [] : [{ target, acl }]))
+          .flatMap((acl) => (acl.principal === login ? [] : [{ topic, target, acl }]))
       })
       if (wider.length === 0) return null
       const acls = joinTruncatedBy(unique(wider.map(({ acl }) => acl)), describeAcl, 10)
+      const doubts = wider.map(({ topic }) => {
+        if (goneTopics.has(topic)) return 'for records of a deleted topic, its last ACLs in the backups count'
+        const mayBeOpen = live('TOPIC', topic).length === 0 && mayAllowEveryone(now) !== false
+        return mayBeOpen && `kdr cannot see whether ${ALLOW_EVERYONE_KEY} opens the original to all`
+      })
+      const because = `clients that no ACL lets read the original could read the copy, through ${acls}`
       return buildRefusal(
         'wider-copy',
-        `clients that no ACL lets read the original could read the copy, through ${acls}`,
+        [because, ...unique(compact(doubts))].join('; '),
         unique(wider.map(({ target }) => target)),
         'choose another --topic-prefix, or delete such an ACL if nothing needs it',
         FORCEABLE,

@@ -167,15 +167,12 @@ const warnOfBorrowedAcls = ({ chosen }: RestoreContext): readonly string[] =>
 
 /** A closed topic under its own name has clients, and kdr gives them none of their ALLOW ACLs. */
 const warnOfClosedTopics = ({ acls }: RestoreContext): readonly string[] => {
-  const lookUp = indexAcls(acls?.value().withheld.map(parseAclKey) ?? [])
-  const closed = acls?.value().copy
-    ? []
-    : (acls?.value().closed ?? []).filter((topic) => lookUp('TOPIC', topic).length > 0)
-  if (closed.length === 0) return []
-  return [
-    `kdr closes ${joinTruncated(closed)}, which could be open to all: ` +
-      'clients stay locked out until you have run the kafka-acls commands that kdr names at the end',
-  ]
+  const { withheld = [], closed = [], copy } = acls?.value() ?? {}
+  const lookUp = indexAcls(withheld.map(parseAclKey))
+  const named = closed.filter((topic) => copy || lookUp('TOPIC', topic).length > 0)
+  const until = copy ? 'you give them an ALLOW ACL' : 'you have run the kafka-acls commands that kdr names at the end'
+  if (named.length === 0) return []
+  return [`kdr closes ${joinTruncated(named)}, which could be open to all: clients stay locked out until ${until}`]
 }
 
 export const restoreAcls = (restore: RestoreContext): Step =>

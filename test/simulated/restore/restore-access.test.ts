@@ -184,6 +184,11 @@ describe('a copy under another name', () => {
     expect(changes).not.toContain('create-topics')
   })
 
+  it('says in its question that it is closed', async () => {
+    const { restore } = await stage({ backedUp: ['ALLOW shop READ orders'], allowsEveryone: true })
+    expect((await restore(COPY)).events).toContain('kdr closes trial.orders, which could be open to all')
+  })
+
   const WIDER = 'ALLOW vendor READ trial.*'
   it.each<[string, Story]>([
     ['the original has other readers', { backedUp: ['ALLOW shop READ orders', WIDER] }],

@@ -72,6 +72,8 @@ it('refuses a window of two deleted topics for a client that could read only one
   const { cluster, backUp, restore } = await stage(true)
   await cluster.write.restore.deleteTopics(['orders'], NO_ABORT)
   await backUp(' --incremental')
-  expect((await restore('--from-time 2020-01-01T00:00:00Z --topic-prefix sandbox.')).text).toContain('wider-copy')
+  expect((await restore('--from-time 2020-01-01T00:00:00Z --topic-prefix sandbox.')).text).toMatch(
+    /wider-copy.*of a deleted topic, its last ACLs/,
+  )
   expect(readValues(cluster, 'sandbox.orders')).toEqual([])
 })

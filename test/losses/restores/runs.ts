@@ -63,6 +63,7 @@ const restoreNewest = async (
 const copyTopic = async (
   stage: RestoreStage,
   copy: (topic: string, flags: string, refusals: readonly number[]) => Promise<CommandResult | null>,
+  isWindow = false,
 ): Promise<void> => {
   const { access, cluster } = stage
   const topic = cluster.pick(TOPICS)
@@ -73,6 +74,11 @@ const copyTopic = async (
   const backedUp = isGone ? access.listReaders(topic, stage.newest.acls) : last
   // kdr cannot count on allow.everyone.if.no.acl.found, so it may refuse the copy of an open topic too.
   const admitted = [last, backedUp, access.listAdmitted(topic, isGone ? stage.newest.acls : access.acls)]
+  // A window may have records of each deleted topic of this name, whose last backed-up ACLs count too.
+  const lives = new Map(stage.backups.map((backup) => [backup.topicIds.get(topic), backup.acls]))
+  lives.delete(undefined)
+  const hasFormer = [...lives.keys()].some((id) => id !== stage.state.topics.get(topic)?.id)
+  if (isWindow && hasFormer) admitted.push(...Array.from(lives.values(), (acls) => access.listAdmitted(topic, acls)))
   const mayRefuse = access.listAdmitted(target).some((one) => admitted.some((clients) => !clients.includes(one)))
 
   const flags = ` --topic ${topic} --topic-prefix ${COPY_PREFIX} --no-groups`
@@ -89,34 +95,40 @@ export const copyNewest = (stage: RestoreStage): Promise<void> =>
 
 /** A window has every stored record of its time, also the late and the erased ones. */
 export const copyWindow = (stage: RestoreStage): Promise<void> =>
-  copyTopic(stage, async (topic, flags, refusals) => {
-    const stored = new Map(stage.backups.flatMap(({ retained }) => retained).map((record) => [record.value, record]))
-    const records = [...stored.values()].filter((record) => record.topic === topic)
-    if (records.length === 0) return null
-    // No record has the time of a border.
-    const isFree = (at: number) => records.every(({ timestamp }) => timestamp !== at)
-    const times = [stage.cluster.pick(records).timestamp, stage.cluster.pick(records).timestamp]
-    let [from, to] = [Math.min(...times), Math.max(...times)]
-    while (!isFree(from)) from -= 1
-    while (!isFree(to)) to += 1
+  copyTopic(
+    stage,
+    async (topic, flags, refusals) => {
+      const stored = new Map(
+        [...stage.backups.flatMap(({ retained }) => retained), ...stage.saved].map((record) => [record.value, record]),
+      )
+      const records = [...stored.values()].filter((record) => record.topic === topic)
+      if (records.length === 0) return null
+      // No record has the time of a border.
+      const isFree = (at: number) => records.every(({ timestamp }) => timestamp !== at)
+      const times = [stage.cluster.pick(records).timestamp, stage.cluster.pick(records).timestamp]
+      let [from, to] = [Math.min(...times), Math.max(...times)]
+      while (!isFree(from)) from -= 1
+      while (!isFree(to)) to += 1
 
-    const window = `${toTimeFlag('--from-time', from)} ${toTimeFlag('--to-time', to)}`
-    // `latest` warns of the topics that were recreated or truncated before it.
-    const result = await stage.run(`backup restore latest all${flags} ${window} ${GRANTS}`, [
-      ...RECOVERED,
-      INCOMPLETE,
-      ...refusals,
-    ])
-    if (refusals.includes(result.code)) return null
-    const inside = records.filter(({ timestamp }) => timestamp > from && timestamp < to)
-    stage.judgeRecords(
-      COPY_PREFIX + topic,
-      listValues(inside, topic),
-      'a window has exactly the stored records of its time',
-    )
-    stage.tell('window')
-    return result
-  })
+      const window = `${toTimeFlag('--from-time', from)} ${toTimeFlag('--to-time', to)}`
+      // `latest` warns of the topics that were recreated or truncated before it.
+      const result = await stage.run(`backup restore latest all${flags} ${window} ${GRANTS}`, [
+        ...RECOVERED,
+        INCOMPLETE,
+        ...refusals,
+      ])
+      if (refusals.includes(result.code)) return null
+      const inside = records.filter(({ timestamp }) => timestamp > from && timestamp < to)
+      stage.judgeRecords(
+        COPY_PREFIX + topic,
+        listValues(inside, topic),
+        'a window has exactly the stored records of its time',
+      )
+      stage.tell('window')
+      return result
+    },
+    true,
+  )
 
 /** kdr knows of the erasures that the last backup before the time shows. */
 export const copyAtTime = (stage: RestoreStage): Promise<void> =>
@@ -189,6 +201,7 @@ const recoverBesideProducer = async (
   await stage.wait(minutes(1))
   const [, next] = /Next:.*?kdr ((?:recover topic|runs resume) .*?--cluster prod)/.exec(first.text) ?? []
   stage.demand(next !== undefined, 'the ending says how to go on')
+  stage.saved.push(...stage.cluster.readAll().filter(({ topic }) => topic === written))
   return [first, await stage.run(`${next} ${GRANTS}`, RECOVERED)]
 }
 
@@ -210,6 +223,7 @@ export const recoverTopics = async (stage: RestoreStage): Promise<void> => {
   await maybeWaitLong(stage)
 
   const wanted = new Map(topics.map((topic) => [topic, [...listValues(retained, topic), ...stage.readValues(topic)]]))
+  stage.saved.push(...stage.cluster.readAll().filter(({ topic }) => recreated.includes(topic)))
   const line = `recover topic ${topics.join(' ')} ${GRANTS}`
   const runs = written ? await recoverBesideProducer(stage, line, written, wanted) : [await stage.run(line, RECOVERED)]
   stage.tell('recovery', cluster.describeLogs())

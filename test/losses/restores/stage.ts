@@ -32,6 +32,8 @@ export abstract class RestoreStage extends TypedStory {
   readonly access = new StoryAccess(this, TOPICS)
   readonly consumers = new StoryConsumers(this)
   readonly backups: StoredBackup[] = []
+  /** The records of recreated topics, which a recovery has saved in the store before it replaced them. */
+  readonly saved: LedgerRecord[] = []
   /** When Kafka deleted each erased record. */
   readonly erasedAt = new Map<string, number>()
   /** The settings of all topics. The simulation expires no record, so a story can outlast the retention. */

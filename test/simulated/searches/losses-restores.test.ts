@@ -9,8 +9,9 @@ import { playStoryFamily } from '../../losses/seeds.ts'
  * Story 1155 fails if a recovery joins a topic of a whole restore to its source, whose records were erased since.
  * The other stories add the remaining kinds of steps.
  * Story 7076 fails if a window lets a reader of a deleted topic read the records of a later one.
+ * The window of story 7143 has records that only a saved copy has.
  */
-const SAMPLE = [4, 9, 25, 26, 27, 29, 67, 152, 169, 1155, 7076]
+const SAMPLE = [4, 9, 25, 26, 27, 29, 67, 152, 169, 1155, 7076, 7143]
 
 playStoryFamily({
   title: 'gives back what the cluster of story %i had',

@@ -86,7 +86,7 @@ export interface RestoreOptions {
   readonly isTopicRecovery?: boolean
   /** Set while the restore of retention opens its backup, so that advice repeats that command. */
   readonly isRetentionOnly?: true
-  /** For the restore of retention: the settings that runs have left off, by topic id, or by name without an id. */
+  /** The retention settings that earlier runs have left off, by topic id, or by name without an id. */
   readonly leftRetention?: Readonly<Record<string, Readonly<Record<string, string | null>>>>
   /** The rates of earlier loads from this store, newest first. Without this field, the plan has no forecast. */
   readonly measuredLoads?: readonly MeasuredLoad[]
@@ -160,8 +160,9 @@ export interface RestorePodOptions {
 }
 
 /** The options that no flag sets: kdr reads them from the store, or they depend on who runs the restore. */
-type StoreOption = 'store' | 'sources' | 'earlier' | 'earlierTopics' | 'otherBackups' | 'measuredLoads'
-type CallerOption = 'what' | 'ignoresSchemas' | 'isTopicRecovery' | 'isRetentionOnly' | 'leftRetention'
+type StoreOption =
+  'store' | 'sources' | 'earlier' | 'earlierTopics' | 'otherBackups' | 'measuredLoads' | 'leftRetention'
+type CallerOption = 'what' | 'ignoresSchemas' | 'isTopicRecovery' | 'isRetentionOnly'
 
 // Every other option needs a row in the table of flags.
 RESTORE_OPTIONS satisfies Record<

@@ -35,6 +35,7 @@ import {
   buildLoadModeConfigs,
   type ExpiringRecords,
   hasPolicy,
+  hasUnlimitedRetention,
   pickUnknownConfigs,
   UNLIMITED_RETENTION,
 } from './topic-configs.ts'
@@ -64,6 +65,8 @@ export interface TopicRestorePlan {
   readonly final: Readonly<Record<string, string>>
   /** The settings that kdr does not know, and tries after the final ones. */
   readonly unknownConfigs: Readonly<Record<string, string>>
+  /** If the backup saw the topic while a run had left its retention off, the settings that turn it on. */
+  readonly leftRetention: Readonly<Record<string, string | null>> | null
 }
 
 /** Returns `unknownConfigs`, which a plan in the journal of an older kdr lacks. */
@@ -438,6 +441,9 @@ const planTopic = (
         'with LogAppendTime, the broker would replace the timestamps',
     })
 
+  const leftRetention =
+    hasUnlimitedRetention(new Map(Object.entries(overrides))) &&
+    new Map(Object.entries(input.options.leftRetention ?? {})).get(source.id ?? source.name)
   return {
     topic: source.name,
     target: name,
@@ -449,6 +455,7 @@ const planTopic = (
     load: fitted?.load ?? buildLoadModeConfigs(final.configs, largestBatch, defaults),
     final: fitted?.final ?? final.configs,
     unknownConfigs: pickUnknownConfigs(overrides),
+    leftRetention: leftRetention || null,
   }
 }
 

@@ -119,7 +119,12 @@ const moveLeadersRule: Rule<{ readonly moves: readonly Reordering[] }> = (ledger
 // Restores
 
 interface JournalledPlan {
-  readonly topics?: readonly { readonly target: string; readonly load: Settings; readonly final: Settings }[]
+  readonly topics?: readonly {
+    readonly target: string
+    readonly load: Settings
+    readonly final: Settings
+    readonly leftRetention?: Readonly<Record<string, string | null>> | null
+  }[]
   readonly beyond?: readonly { readonly topic: string }[]
 }
 
@@ -145,12 +150,12 @@ const enterLoadModeRule: Rule<Topics> = (ledger, { topics }) => {
 
 const suspendRetention: Rule<Topics> = (ledger, { topics }) => {
   const plan = readRestorePlan(ledger)
-  const toItem = (name: string) => {
-    const final = plan.topics.get(name)?.final ?? {}
-    const settings = Object.fromEntries(['retention.ms', 'retention.bytes'].map((key) => [key, final[key] ?? null]))
-    return { name, settings }
-  }
-  ledger.add('suspended-retention', topics.filter((name) => plan.beyond.has(name)).map(toItem))
+  const items = topics.flatMap((name) => {
+    const { final = {}, leftRetention } = plan.topics.get(name) ?? {}
+    const own = Object.fromEntries(['retention.ms', 'retention.bytes'].map((key) => [key, final[key] ?? null]))
+    return leftRetention || plan.beyond.has(name) ? { name, settings: leftRetention ?? own } : []
+  })
+  ledger.add('suspended-retention', items)
 }
 
 const addTopics =

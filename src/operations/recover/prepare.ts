@@ -23,7 +23,7 @@ import { openRecoveryStore, openRestoreSources, releaseLeasesOfEndedRun } from '
 import { compareWithStore } from '../diagnose/evidence.ts'
 import type { OperationPorts } from '../ports.ts'
 import type { RecoveryPlan } from '../requests.ts'
-import { shareRestoreRecord } from '../restore/records.ts'
+import { readPastRestoreOptions, shareRestoreRecord } from '../restore/records.ts'
 import type { PreparedRun, RunScope } from '../run.ts'
 import type { World } from '../world.ts'
 import { nameDeletedTopics } from './deleted-since.ts'
@@ -76,10 +76,14 @@ const buildOptions = async (
     if (options.rebuild) await (await loadRebuild()).resumeRebuild(ports, world, options.rebuild)
     return options
   }
-  const { backup } = choices
+  const { backup, data } = choices
+  const { leftRetention } =
+    data && scenario.id === 'topic' ? await readPastRestoreOptions(ports, ports.stores.at(data.store)) : {}
   return buildScenarioOptions(world.settings, choices, {
     ...pick(choices, ['schemas', 'snapshot']),
-    ...(choices.data && { data: await nameDeletedTopics(ports, world, choices.data) }),
+    ...(data && {
+      data: { ...(await nameDeletedTopics(ports, world, data)), ...(leftRetention && { leftRetention }) },
+    }),
     // For the recovery of the Schema Registry, a backup supplies the file of the schemas.
     ...(backup !== undefined &&
       'schemas' in scenario.flags && { schemas: await ports.saveBackupSchemas(world, backup) }),

@@ -37,7 +37,7 @@ import { findStore } from '../backups.ts'
 import type { OperationPorts } from '../ports.ts'
 import type { RecoveryChoices } from '../requests.ts'
 import { withRestoreStore } from '../restore/choices.ts'
-import { readMeasuredLoads } from '../restore/records.ts'
+import { readPastRestoreOptions } from '../restore/records.ts'
 import type { World } from '../world.ts'
 import { buildBackupCriteria } from './choose-backup.ts'
 
@@ -93,7 +93,7 @@ const pinBackup = async (
         // An archive of the old script lacks parts of the records. It is chosen only if the operator names it, which
         // accepts that.
         acceptLossy: selected.defect?.kind === 'old-script',
-        measuredLoads: await readMeasuredLoads(ports, chosen),
+        ...(await readPastRestoreOptions(ports, chosen)),
       }
 
       const options = await withSources({ store, keyring }, named, criteria.now, signal)

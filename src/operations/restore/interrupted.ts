@@ -22,7 +22,14 @@ type InterruptedRestore = { readonly resume: RunSummary } | { readonly takeOver:
  * store, because they change over time.
  */
 const isSameRestore = (journalled: unknown, options: RestoreOptions): boolean => {
-  const ignoredFields = { sources: null, earlier: null, earlierTopics: null, otherBackups: null, measuredLoads: null }
+  const ignoredFields = {
+    sources: null,
+    earlier: null,
+    earlierTopics: null,
+    otherBackups: null,
+    measuredLoads: null,
+    leftRetention: null,
+  }
   return isDeepStrictEqual({ ...(journalled as object), ...ignoredFields }, { ...options, ...ignoredFields })
 }
 

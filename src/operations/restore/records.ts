@@ -2,8 +2,7 @@
 // speed. kdr uses them to forecast how long the next restore will take. A summary that cannot be read or saved never
 // stops a restore.
 
-import type { MeasuredLoad } from '../../backup/restore/options.ts'
-import { tryReadNotes } from '../../backup/store/reset-notes.ts'
+import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { readRunSummary } from '../../report/history.ts'
 import {
@@ -39,24 +38,19 @@ export const readRestoreRecords = async (
   ).flat()
 }
 
-/** Returns the speeds at which past restores have loaded records. */
-export const readMeasuredLoads = async (
+/** Returns what past restores tell the next one. Of two runs that have left off one retention, the later one counts. */
+export const readPastRestoreOptions = async (
   { localState, interrupt }: OperationPorts,
   chosen: StoreAccess,
-): Promise<readonly MeasuredLoad[]> => listMeasuredLoads(await readRestoreRecords(localState, chosen, interrupt.signal))
-
-/** Returns the retention that past runs have left off. Of two runs on one topic, the later one counts. */
-export const readLeftRetention = async ({ localState, interrupt }: OperationPorts, chosen: StoreAccess) => {
+): Promise<Pick<RestoreOptions, 'measuredLoads' | 'leftRetention'>> => {
   const records = await readRestoreRecords(localState, chosen, interrupt.signal)
-  const sorted = records.toSorted((a, b) => a.run.localeCompare(b.run))
-  const left = new Map(sorted.flatMap(({ heldRetention }) => Object.entries(heldRetention?.settings ?? {})))
-  // A backup saves a retention that is off, so a later recovery passes it on to the topic's new id.
-  const notes = left.size === 0 ? [] : await chosen.use((store) => tryReadNotes(store, interrupt.signal))
-  for (const { id, former } of notes.toSorted((a, b) => a.at - b.at).flatMap(({ topics }) => topics)) {
-    const settings = left.get(former?.id ?? '')
-    if (id !== null && settings !== undefined) left.getOrInsert(id, settings)
+  const left = records
+    .toSorted((a, b) => a.run.localeCompare(b.run))
+    .flatMap(({ heldRetention }) => Object.entries(heldRetention?.settings ?? {}))
+  return {
+    measuredLoads: listMeasuredLoads(records),
+    ...(left.length > 0 && { leftRetention: Object.fromEntries(left) }),
   }
-  return Object.fromEntries(left)
 }
 
 /** Saves the record of a restore in the store `where`, for other machines. A failure only prints a note. */

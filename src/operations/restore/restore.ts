@@ -17,7 +17,7 @@ import { runPlan } from '../plans.ts'
 import type { OperationPorts } from '../ports.ts'
 import type { RestoreChoices, RunRequest } from '../requests.ts'
 import { withRestoreStore } from './choices.ts'
-import { readLeftRetention, readMeasuredLoads } from './records.ts'
+import { readPastRestoreOptions } from './records.ts'
 
 interface RestoreRequest extends RunRequest {
   /** The name or the path of a backup, or `latest`. */
@@ -109,7 +109,7 @@ export const chooseRestoreOptions = async (
 const chooseRetentionOptions = async (request: RestoreRequest, ports: OperationPorts): Promise<RestoreOptions> => {
   const [{ backup, choices }, chosen] = [request, ports.stores.choose(request.backup)]
   const takesAll = toBackupName(backup) === 'latest' && choices.topicPrefix === null
-  const leftRetention = takesAll ? await readLeftRetention(ports, chosen) : {}
+  const { leftRetention = {} } = takesAll ? await readPastRestoreOptions(ports, chosen) : {}
   const withoutBackup = (error: KdrError): RestoreOptions => {
     if (Object.keys(leftRetention).length === 0) throw error
     return { ...choices, store: chosen.where, name: 'latest' }
@@ -125,6 +125,6 @@ export const restore = async (request: RestoreRequest, ports: OperationPorts): P
   if (request.retentionOnly)
     return runPlan(ports, { kind: 'retention', options: await chooseRetentionOptions(request, ports) }, request)
   const options = await chooseRestoreOptions(request, ports, true)
-  const measuredLoads = await readMeasuredLoads(ports, ports.stores.choose(request.backup))
-  return runPlan(ports, { kind: 'restore', options: { ...options, measuredLoads } }, request)
+  const past = await readPastRestoreOptions(ports, ports.stores.choose(request.backup))
+  return runPlan(ports, { kind: 'restore', options: { ...options, ...past } }, request)
 }

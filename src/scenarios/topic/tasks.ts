@@ -80,6 +80,7 @@ const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['ope
     name: data.backup ?? 'latest',
     isTopicRecovery: true,
     ...(data.restoreRetention && { restoreRetention: true }),
+    ...(data.leftRetention && { leftRetention: data.leftRetention }),
     ...(data.fence === false && { fence: false }),
     get topics() {
       const all = combined.valueOrNull()

@@ -3,6 +3,7 @@ import type { CreateBackupOptions } from '../../backup/create/options.ts'
 import type { BackupStatus } from '../../backup/format/manifest.ts'
 import type { OpenedStore } from '../../backup/read/opened-store.ts'
 import type { PurgeSummary } from '../../backup/recover/purged-records.ts'
+import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
 
@@ -31,6 +32,7 @@ export interface DataRecoveryOptions {
   readonly restorePurged?: true
   /** If set, the topics get their retention back although it deletes restored records. */
   readonly restoreRetention?: true
+  readonly leftRetention?: NonNullable<RestoreOptions['leftRetention']>
   /** If false, kdr creates no ACLs that keep clients away from the topics. */
   readonly fence?: false
   /** The run that has left the offsets of the group to the operator. */

@@ -530,7 +530,9 @@ export const migrateRestorePlan = ({ topics, ...journalled }: Readonly<Record<st
   producer: 'unassigned',
   ...journalled,
   forecast: migrateForecast(journalled['forecast']),
-  topics: Array.isArray(topics) ? topics.map((topic: object) => ({ replaces: null, unsaved: null, ...topic })) : topics,
+  topics: Array.isArray(topics)
+    ? topics.map((topic: object) => ({ replaces: null, unsaved: null, leftRetention: null, ...topic }))
+    : topics,
 })
 
 export const checkRestoreTarget = (

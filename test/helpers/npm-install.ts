@@ -6,8 +6,7 @@ import path from 'node:path'
 
 const PROJECT_ROOT = path.join(import.meta.dirname, '..', '..')
 
-export const INSTALL_MODES = ['globally', 'in a project'] as const
-type InstallMode = (typeof INSTALL_MODES)[number]
+export type InstallMode = 'globally' | 'in a project'
 
 /** Without the variables by which `npm test` tells its children about the current project. */
 const getCleanEnvironment = (): NodeJS.ProcessEnv =>

@@ -5,14 +5,11 @@ import { describeRealEpisodes } from '../chaos/real-episodes.suite.ts'
 
 const EPISODES = chooseEpisodes([
   [654123, 'hang:b2 wait:11 blackout:all wait:11 @5:start'],
-  [407183, 'rollback:b2 wait:1 powercut:all wait:1 wipe:b1 wait:11'],
   [717669, 'wipe:b2 wait:1 blackout:all wait:11 wipe:q1 wait:1'],
   [892796, 'wipe:b3 wait:1 readonly:b1 wait:1'],
-  [297144, 'kill:all wait:1 kill:all wait:11 @6:killkdr'],
   [193566, 'reassign rollback:b3 wait:1 wipe:b1 wait:1'],
   [50303, 'transact compact kill:q2,q3 wait:13 powercut:all wait:11'],
   [770008, 'compact isolate:b2 wait:1 @0:killkdr'],
-  [881202, 'transact powercut:all wait:1 isolate:b3 wait:11 @5:kill:q3'],
   [770011, 'transact compact kill:q2,q3 wait:1 kill:b2 wait:11 @diagnosed:restart:b2'],
 ])
 

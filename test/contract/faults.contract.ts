@@ -146,7 +146,7 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
     })
 
     it('wipes the disks of a ZooKeeper majority, and reports each disk as intact or blank', async ({ skip }) => {
-      skip(subject.mode === 'kraft', 'a wiped majority of KRaft controllers cannot be recovered')
+      skip(subject.mode === 'kraft', 'does not apply to KRaft')
       const all = (await listQuorumNodes()).map((node) => node.name)
       expect(await inject('wipe-zookeeper-majority')).toHaveLength(all.length)
       const nodes = await listQuorumNodes()

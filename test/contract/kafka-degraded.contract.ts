@@ -176,13 +176,13 @@ const testAllBrokersDown = (get: () => ClusterSubject): void => {
   const loose = { topic: '__kdr_loose', partition: 0 }
 
   it('fails to read metadata from KRaft controllers in a ZooKeeper-based cluster', async ({ skip }) => {
-    skip(get().mode !== 'zookeeper', 'needs ZooKeeper')
+    skip(get().mode !== 'zookeeper', 'does not apply to KRaft')
     const reading = get().ports.kafka.controllerMetadata(await listControllerAddresses(get()), newDeadline(get()))
     expect(await captureErrorCode(reading)).toBe('no-quorum-leader')
   })
 
   it('reads the same metadata from the controllers as from the brokers', async ({ skip }) => {
-    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
+    skip(get().mode === 'zookeeper', 'does not apply to ZooKeeper')
     const { kafka } = get().ports
     const configs = { 'min.insync.replicas': '2', 'unclean.leader.election.enable': 'true' }
     await get().write.probe.createTopic(loose.topic, [[1, 2, 3]], configs, newDeadline(get()))
@@ -194,7 +194,7 @@ const testAllBrokersDown = (get: () => ClusterSubject): void => {
   })
 
   it('still reads metadata from the controllers when every broker is down', async ({ skip }) => {
-    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
+    skip(get().mode === 'zookeeper', 'does not apply to ZooKeeper')
     const { kafka } = get().ports
     const addresses = await listControllerAddresses(get())
     await get().faults.inject('kill-broker', { broker: 3 }, newDeadline(get()))
@@ -220,7 +220,7 @@ const testAllBrokersDown = (get: () => ClusterSubject): void => {
   })
 
   it('changes a topic config through the controllers while every broker is down', async ({ skip }) => {
-    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
+    skip(get().mode === 'zookeeper', 'does not apply to ZooKeeper')
     await get().write.kafka.alterConfigs(
       { type: 'topic', name: loose.topic },
       { 'unclean.leader.election.enable': 'false' },
@@ -234,7 +234,7 @@ const testAllBrokersDown = (get: () => ClusterSubject): void => {
   })
 
   it('keeps the metadata of the controllers up to date after the brokers are back', async ({ skip }) => {
-    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
+    skip(get().mode === 'zookeeper', 'does not apply to ZooKeeper')
     await healCluster(get())
     await get().write.probe.deleteTopic(loose.topic, newDeadline(get()))
     await eventually(get(), 'the controllers and the brokers have forgotten the topic', async () => {

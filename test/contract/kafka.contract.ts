@@ -96,12 +96,12 @@ const testClusterReads = (get: () => ClusterSubject): void => {
   })
 
   it('reports no KRaft quorum for a ZooKeeper-based cluster', async ({ skip }) => {
-    skip(get().mode !== 'zookeeper', 'needs ZooKeeper')
+    skip(get().mode !== 'zookeeper', 'does not apply to KRaft')
     expect(await get().ports.kafka.quorum(null, newDeadline(get()))).toBeNull()
   })
 
   it('reports a KRaft quorum with three voters and a leader', async ({ skip }) => {
-    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
+    skip(get().mode === 'zookeeper', 'does not apply to ZooKeeper')
     const quorum = await get().ports.kafka.quorum(null, newDeadline(get()))
     expect(quorum?.voters).toHaveLength(3)
     expect(quorum?.voters.map((voter) => voter.id)).toContain(quorum?.leaderId)
@@ -110,10 +110,10 @@ const testClusterReads = (get: () => ClusterSubject): void => {
 
   it('reads the same quorum from the controllers as from the brokers', async ({ skip }) => {
     const { kafka, platform } = get().ports
-    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
+    skip(get().mode === 'zookeeper', 'does not apply to ZooKeeper')
     skip(
       platform.kind !== 'process' && platform.kind !== 'simulated',
-      'the controller listener is not reachable from outside a container network',
+      'does not apply to containers, whose controller listener is not reachable from outside',
     )
     const quorum = await kafka.quorum(null, newDeadline(get()))
     const nodes = await platform.members(newDeadline(get()))

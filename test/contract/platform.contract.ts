@@ -284,7 +284,7 @@ const testLifeCycle = (get: () => ClusterSubject, restartPolicy: 'never' | 'cras
   }
 
   it('lets a KRaft broker that restarts immediately rejoin once its old session expires', async ({ skip }) => {
-    skip(get().mode !== 'kraft', 'needs KRaft')
+    skip(get().mode !== 'kraft', 'does not apply to ZooKeeper')
     await restartAtOnce()
     await waitForHealthy(get())
   })
@@ -292,7 +292,7 @@ const testLifeCycle = (get: () => ClusterSubject, restartPolicy: 'never' | 'cras
   it('shows that a broker exits with NodeExists if it starts before its old ZooKeeper session expires', async ({
     skip,
   }) => {
-    skip(get().mode !== 'zookeeper', 'needs ZooKeeper')
+    skip(get().mode !== 'zookeeper', 'does not apply to KRaft')
     const { name } = await restartAtOnce()
     if (restartPolicy === 'crashes') {
       // On a busy machine the session may expire before the container gets as far as registering.

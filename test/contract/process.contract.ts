@@ -89,33 +89,30 @@ const describeWithLab = (
   })
 }
 
+const REQUEST_CONTRACTS = [describeKafkaContract, describeKafkaBackupContract, describeKafkaRawContract]
+
 /** The contracts of Kafka's requests. They stop no node. */
 export const describeRequestContracts = (kafka: LabVersion): void =>
   describeWithLab(kafka, [], (subject) => {
-    describeKafkaContract(kafka, subject)
-    describeKafkaBackupContract(kafka, subject)
-    describeKafkaRawContract(kafka, subject)
+    for (const describeContract of REQUEST_CONTRACTS) describeContract(kafka, subject)
   })
 
-/** All cluster contracts, on a lab of this version. */
-export const describeProcessContracts = (kafka: LabVersion): void =>
+/** The cluster contracts that stop nodes, on a lab of this version. `withRequests` adds those that stop none. */
+export const describeProcessContracts = (kafka: LabVersion, { withRequests = false } = {}): void =>
   describeWithLab(kafka, [], (subject, getStateFile) => {
     describePlatformContract(kafka, subject)
     describeFaultsContract(kafka, subject)
-    describeKafkaContract(kafka, subject)
-    describeKafkaBackupContract(kafka, subject)
-    describeKafkaRawContract(kafka, subject)
+    if (withRequests) for (const describeContract of REQUEST_CONTRACTS) describeContract(kafka, subject)
     describeDegradedKafkaContract(kafka, subject)
     describeRemovedSegmentsContract(kafka, subject)
-    describe.skipIf(KAFKA_RELEASES[kafka].mode !== 'zookeeper')('with ZooKeeper', () =>
-      describeCoordinationContract(kafka, subject),
-    )
-    describe.skipIf(kafka !== '4')('with eligible leader replicas', () =>
-      describeElectionsContract(kafka, subject, (name, key, value) => {
-        const node = readProcessState(getStateFile()).nodes.find((each) => each.name === name)
-        appendFileSync(node?.file ?? '', `${key}=${value}\n`)
-      }),
-    )
+    if (KAFKA_RELEASES[kafka].mode === 'zookeeper')
+      describe('with ZooKeeper', () => describeCoordinationContract(kafka, subject))
+    if (kafka === '4')
+      describe('with eligible leader replicas', () =>
+        describeElectionsContract(kafka, subject, (name, key, value) => {
+          const node = readProcessState(getStateFile()).nodes.find((each) => each.name === name)
+          appendFileSync(node?.file ?? '', `${key}=${value}\n`)
+        }))
   })
 
 /** The registry contract, then the rebuild contract, which replaces the cluster below the services. */

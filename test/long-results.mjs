@@ -29,66 +29,70 @@ const writeTable = (root, { file, columns }, rows) => {
 export const readLongDurations = (root) =>
   new Map([...readTable(root, DURATIONS)].map(([file, { seconds }]) => [file, Number(seconds)]))
 
-/** Lists a commit and those after it. */
-const listCommitsSince = (root, since) => {
-  const { status, stdout } = spawnSync('git', ['rev-list', 'HEAD', '--not', `${since}^@`, '--'], {
-    cwd: root,
-    encoding: 'utf8',
-  })
-  if (status !== 0) throw new Error(`--since ${since}: there is no such commit`)
-  return stdout
-    .trim()
-    .split('\n')
-    .map((commit) => commit.slice(0, 8))
+/** When each file has last run, in milliseconds. 0: never on this machine. */
+export const readLastRuns = (root) => {
+  const rows = readTable(root, RESULTS)
+  return (file) => Date.parse(rows.get(file)?.at) || 0
 }
 
-/** The last commit that changed more than documents and durations; with `+` if there are uncommitted changes. */
-const readCommit = (root) => {
-  const git = (...args) =>
-    spawnSync('git', [...args, '--', '.', `:!${DURATIONS.file}`, ':!*.md'], {
-      cwd: root,
-      encoding: 'utf8',
-    }).stdout?.trim()
-  const commit = git('log', '-1', '--format=%H')?.slice(0, 8)
-  return commit && !git('status', '--porcelain') ? commit : `${commit ?? ''}+`
+/** These variables change what a long test plays, so its result says nothing about its fixed cases. */
+const CASE_VARIABLES = ['KDR_SEED', 'KDR_SEEDS', 'KDR_PLAN', 'KDR_GIGABYTES', 'KDR_OUTAGE_MINUTES', 'KDR_REGISTRY_URL']
+
+/** The commit, and the `doubt` why a result would not be one of this commit, or null. */
+const readSource = (root, env) => {
+  const git = (...args) => spawnSync('git', args, { cwd: root, encoding: 'utf8' })
+  const [head, status] = [git('rev-parse', 'HEAD'), git('status', '--porcelain', '--untracked-files=normal')]
+  if (head.status !== 0 || status.status !== 0) return { commit: '', doubt: 'git names no commit' }
+  const commit = head.stdout.slice(0, 8)
+  if (status.stdout !== '') return { commit, doubt: 'the tree has uncommitted changes' }
+  const variable = CASE_VARIABLES.find((name) => env[name] !== undefined)
+  return { commit, doubt: variable === undefined ? null : `${variable} is set` }
 }
 
 /** `files`: all long test files. Rows of other files are dropped. */
-export const openLongResults = (root, files) => {
-  const commit = readCommit(root)
+export const openLongResults = (root, files, env = process.env) => {
+  const { commit, doubt } = readSource(root, env)
+  let hasChanged = false
+  /** The tests read the tree while they run, so a change spoils every later result of this run. */
+  const isSameSource = () => {
+    const now = readSource(root, env)
+    hasChanged ||= now.commit !== commit || now.doubt !== null
+    return doubt === null && !hasChanged
+  }
+  /** Lists those of the files that have not passed on this very commit, or have skipped a test that applies. */
+  const listUnproven = (chosen) => {
+    const rows = isSameSource() ? readTable(root, RESULTS) : new Map()
+    const isProof = (row) => row?.result === 'passed' && row.commit === commit && row.skipped === '0'
+    return chosen.filter((file) => !isProof(rows.get(file)))
+  }
   return {
+    commit,
+    doubt,
+    listUnproven,
     /**
      * The tiers that have files to run, each with the longest wait first. Among files that have never run here, the
      * slowest come first, so that no slow file runs alone at the end.
-     * `skipPassed` leaves out the files that have passed at this very commit, or from the commit `since` on.
+     * `skipPassed` keeps only the unproven files.
      */
-    order: (tiers, { skipPassed, since }) => {
-      const rows = readTable(root, RESULTS)
+    order: (tiers, { skipPassed }) => {
+      const lastRunOf = readLastRuns(root)
       const durations = readLongDurations(root)
-      const commits = [commit, ...(since === undefined ? [] : listCommitsSince(root, since))]
-      const secondsOf = ({ file }) => durations.get(file) ?? 0
-      const hasPassed = ({ row }) => row?.result === 'passed' && commits.includes(row.commit) && !commit.endsWith('+')
-      const ranAt = ({ row }) => Date.parse(row?.at) || 0
-      const queue = tiers
-        .flatMap((tier) => tier.files.map((file) => ({ tier, file, row: rows.get(file) })))
-        .filter((entry) => !(skipPassed && hasPassed(entry)))
-        .sort((a, b) => ranAt(a) - ranAt(b) || secondsOf(b) - secondsOf(a))
+      const secondsOf = (file) => durations.get(file) ?? 0
+      const compare = (a, b) => lastRunOf(a) - lastRunOf(b) || secondsOf(b) - secondsOf(a)
       return tiers
-        .filter((tier) => queue.some((entry) => entry.tier === tier))
-        .map((tier) => ({
-          ...tier,
-          files: queue.filter((entry) => entry.tier === tier).map(({ file }) => file),
-        }))
+        .map((tier) => ({ ...tier, files: (skipPassed ? listUnproven(tier.files) : tier.files).toSorted(compare) }))
+        .filter((tier) => tier.files.length > 0)
     },
-    record: (file, { hasPassed, seconds, skipped }, at = new Date()) => {
+    /** A `+` after the commit marks a result that proves nothing about it. */
+    record: (file, { hasPassed, seconds, unplayed }, at = new Date()) => {
       const result = hasPassed ? 'passed' : 'failed'
       const rows = readTable(root, RESULTS).set(file, {
         file,
-        commit,
+        commit: isSameSource() ? commit : `${commit}+`,
         result,
         seconds: Math.round(seconds),
         at: at.toISOString(),
-        skipped,
+        skipped: unplayed.length,
       })
       const toRow = (name) => rows.get(name) ?? { file: name, result: 'not run' }
       writeTable(root, RESULTS, files.toSorted().map(toRow))

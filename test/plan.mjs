@@ -2,8 +2,7 @@
 // needs of the machine, and its minutes on two fast cores.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { parseArgs } from 'node:util'
-import { readLongDurations } from './long-results.mjs'
+import { readLastRuns, readLongDurations } from './long-results.mjs'
 import { SCHEDULE } from './schedule.mjs'
 import { DOCKER, HOSTS, KUBERNETES, NEEDS_CHROMIUM, NEEDS_KAFKA } from './tiers.mjs'
 
@@ -22,15 +21,11 @@ export const matchTestFiles = (pattern, files = TEST_FILES) => {
   return matches
 }
 
-/** Returns each file with its row, and with its `fileTurn` in a row whose files take turns. */
+/** Returns each file with its row. */
 export const scheduleFiles = (files, schedule = SCHEDULE) => {
   const left = new Set(files)
   const take = (pattern) => matchTestFiles(pattern, [...left]).filter((file) => left.delete(file))
-  const scheduled = schedule.flatMap((row) =>
-    (row.fileTurns ?? [row.files]).flatMap((patterns, fileTurn) =>
-      patterns.flatMap(take).map((file) => ({ ...row, file, fileTurn })),
-    ),
-  )
+  const scheduled = schedule.flatMap((row) => row.files.flatMap(take).map((file) => ({ ...row, file })))
   if (left.size > 0) throw new Error(`test/schedule.mjs has no row for ${[...left].join(', ')}`)
   return scheduled
 }
@@ -107,84 +102,94 @@ const LONG_SECONDS = readLongDurations(ROOT)
 /** The median of the measured files counts for a file until it has been measured. */
 const UNMEASURED_SECONDS = [...LONG_SECONDS.values()].sort((a, b) => a - b)[LONG_SECONDS.size >> 1]
 
-/** A part of a file has a name of its own in the results, so that it never counts as the whole file. */
-const namePart = (file) => `${file} (part)`
-
-export const LONG_NAMES = LONG_ROWS.flatMap(({ file, titleTurns, share }) =>
-  (titleTurns ?? share) ? [file, namePart(file)] : file,
-)
-
 /** A job is one call of vitest for a long test file. */
-const toWholeJob = ({ file }) => ({ name: file, file, seconds: LONG_SECONDS.get(file) ?? UNMEASURED_SECONDS })
+const LONG_JOBS = LONG_ROWS.map(({ file, when }) => ({
+  file,
+  isInGate: when === 'release',
+  seconds: LONG_SECONDS.get(file) ?? UNMEASURED_SECONDS,
+}))
 
-/** Matches the titles of this turn, and those that belong to no turn. */
-const selectTitles = (titleTurns, turn) =>
-  `^(?:.*(?:${titleTurns[turn % titleTurns.length]})|(?!.*(?:${titleTurns.join('|')})))`
+export const LONG_FILES = LONG_JOBS.map(({ file }) => file)
 
-const toReleaseJob = (row, turn) => {
-  const { file, titleTurns, share = titleTurns && 1 / titleTurns.length } = row
-  if (share === undefined) return toWholeJob(row)
-  return {
-    name: namePart(file),
-    file,
-    seconds: LONG_SECONDS.get(namePart(file)) ?? toWholeJob(row).seconds * share,
-    ...(titleTurns ? { titles: selectTitles(titleTurns, turn) } : {}),
-    env: { KDR_TURN: String(turn) },
-  }
-}
+const findLongTier = (file) => LONG_TIERS.find(({ paths }) => paths.test(file))
+const LAB_LANES = ['long-kubernetes', 'long-docker', 'long-hosts']
 
 /** Each lane runs the files of its lab, then those of processes that no other lane has begun. */
 const toLongLanes = (tiers) =>
-  ['long-kubernetes', 'long-docker', 'long-hosts']
-    .map((own) => tiers.filter(({ name, lab }) => name === own || lab === undefined))
-    .filter((lane) => lane.length > 0)
+  LAB_LANES.map((own) => tiers.filter(({ name, lab }) => name === own || lab === undefined)).filter(
+    (lane) => lane.length > 0,
+  )
 
-/** The `files` of a long tier are the names of its jobs. */
 const planLongJobs = (jobs) => {
   const tiers = LONG_TIERS.map((tier) => {
-    const own = jobs.filter(({ file }) => LONG_TIERS.find(({ paths }) => paths.test(file)) === tier)
+    const own = jobs.filter(({ file }) => findLongTier(file) === tier)
     const minutes = Math.ceil(own.reduce((sum, { seconds }) => sum + seconds, 0) / 60)
-    return { ...tier, minutes, jobs: own, files: own.map(({ name }) => name) }
+    return { ...tier, isLong: true, minutes, files: own.map(({ file }) => file) }
   })
   return { isLong: true, stages: [toLongLanes(tiers.filter(({ files }) => files.length > 0))] }
 }
-
-const WHOLE_JOBS = LONG_ROWS.map(toWholeJob)
 
 const TIERS = [
   ...Object.values(USUAL),
   ...CI_STAGES.flat(2),
   BACKGROUND,
   SWEEPS,
-  ...new Set(planLongJobs(WHOLE_JOBS).stages.flat(2)),
+  ...new Set(planLongJobs(LONG_JOBS).stages.flat(2)),
 ]
 
-/** The long tests whose path contains one of the subjects, or all. */
-const planLongTests = (subjects) => {
-  if (subjects.length === 0) return { ...planLongJobs(WHOLE_JOBS), skipsPassed: true }
-  const files = WHOLE_JOBS.map(({ file }) => file)
-  const unknown = subjects.filter((subject) => !files.some((file) => file.includes(subject)))
-  if (unknown.length > 0) throw new Error(`no long test has ${unknown.join(', ')} in its path:\n${files.join('\n')}`)
-  return planLongJobs(WHOLE_JOBS.filter(({ file }) => subjects.some((subject) => file.includes(subject))))
+/**
+ * Takes the jobs that have waited longest, as far as they fit into the lanes. Among those that have never run, chance
+ * decides, so that new machines do not all play the same.
+ */
+export const chooseWaitingJobs = (jobs, minutes, lastRunOf) => {
+  const lanes = LAB_LANES.map(() => 0)
+  return jobs
+    .map((job) => ({ job, lastRun: lastRunOf(job.file), lot: Math.random() }))
+    .sort((a, b) => a.lastRun - b.lastRun || a.lot - b.lot)
+    .flatMap(({ job }) => {
+      const own = LAB_LANES.indexOf(findLongTier(job.file).name)
+      const lane = own >= 0 ? own : lanes.indexOf(Math.min(...lanes))
+      if (lanes[lane] + job.seconds > minutes * 60) return []
+      lanes[lane] += job.seconds
+      return job
+    })
 }
 
-/** The turn of a release is its minor version, so neither a commit nor the clock changes it. */
-const readTurn = () => Number(JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')).version.split('.')[1])
-
-/** With `--since COMMIT`, a file also counts as passed if it has passed at that commit or a later one. */
-export const planRelease = (args, turn = readTurn()) => {
-  const { since } = parseArgs({ args, options: { since: { type: 'string' } } }).values
-  const rows = LONG_ROWS.filter(({ when }) => when === 'release')
-  const waiting = rows.filter(({ fileTurns, fileTurn }) => fileTurns && fileTurn !== turn % fileTurns.length)
-  const jobs = rows.filter((row) => !waiting.includes(row)).map((row) => toReleaseJob(row, turn))
-  const parts = jobs.filter(({ name, file }) => name !== file)
+/** The gate plays its own files for every release, so they get none of this time. */
+const planWaitingTests = (jobs, minutes) => {
+  const others = jobs.filter(({ isInGate }) => !isInGate)
+  const chosen = chooseWaitingJobs(others, minutes, readLastRuns(ROOT))
+  if (chosen.length === 0) throw new Error(`none of these long tests outside the gate fits into ${minutes} min`)
+  const tooLong = others.filter(({ seconds }) => seconds > minutes * 60).map(({ file }) => file)
   const leftOut = [
-    `${waiting.map(({ file }) => file).join(', ')}: it is not their turn (npm run test:long)`,
-    `a part of ${parts.map(({ file }) => file).join(', ')} (npm run test:long)`,
-    `${LONG_ROWS.length - rows.length} files that run only on request (npm run test:long)`,
-    'sweeps (npm run test:exhaustive)',
+    `the gate (npm run test:release), and ${others.length - chosen.length} of the ${others.length} other files`,
+    ...(tooLong.length > 0 ? [`always, because each takes more than ${minutes} min: ${tooLong.join(', ')}`] : []),
   ]
-  return { ...planLongJobs(jobs), skipsPassed: true, since, startsLabs: true, leftOut }
+  return { ...planLongJobs(chosen), minutes, startsLabs: true, leftOut }
+}
+
+/** `args`: optionally minutes, then subjects. Only the files whose path contains one of the subjects count, or all. */
+const planLongTests = (args) => {
+  if (args.length === 0) return { ...planLongJobs(LONG_JOBS), skipsPassed: true }
+  const minutes = /^\d+$/.test(args[0]) ? Number(args[0]) : null
+  const subjects = args.slice(minutes === null ? 0 : 1)
+  const unknown = subjects.filter((subject) => !LONG_FILES.some((file) => file.includes(subject)))
+  if (unknown.length > 0)
+    throw new Error(`no long test has ${unknown.join(', ')} in its path:\n${LONG_FILES.join('\n')}`)
+  const jobs = LONG_JOBS.filter(
+    ({ file }) => subjects.length === 0 || subjects.some((subject) => file.includes(subject)),
+  )
+  return minutes === null ? planLongJobs(jobs) : planWaitingTests(jobs, minutes)
+}
+
+const planGate = (args) => {
+  if (args.length > 0) throw new Error(`the gate is the same for every release, and takes no ${args.join(' ')}`)
+  const jobs = LONG_JOBS.filter(({ isInGate }) => isInGate)
+  const leftOut = [
+    'the tests of CI, which must have passed on this commit (.ci/run)',
+    `${LONG_JOBS.length - jobs.length} other long files (npm run test:long), and the sweeps (npm run test:exhaustive)`,
+  ]
+  return { ...planLongJobs(jobs), gate: jobs.map(({ file }) => file), skipsPassed: true, startsLabs: true, leftOut }
 }
 
 /** The files of `npm test` that take 2 s or more. A file that the list does not know yet counts as quick. */
@@ -217,26 +222,26 @@ const QUICK = {
   ],
 }
 
-const LEFT_TO_RELEASE =
+const LEFT_OUT_OF_CI =
   'sweeps and the cases outside the samples (npm run test:exhaustive), and what takes hours (npm run test:long)'
 const CI_TIER_NAMES = [...Object.keys(CI), BACKGROUND.name].join(', ')
 
 const RUNS = {
   quick: { stages: [[[QUICK]]], leftOut: ['the files in test/not-quick.txt, and real brokers (npm test)'] },
-  usual: { stages: [USUAL_STAGE], leftOut: [`${CI_TIER_NAMES} (npm run test:all), ${LEFT_TO_RELEASE}`] },
-  rest: { stages: CI_STAGES, background: BACKGROUND, leftOut: [LEFT_TO_RELEASE] },
-  all: { stages: [USUAL_STAGE, ...CI_STAGES], background: BACKGROUND, leftOut: [LEFT_TO_RELEASE] },
+  usual: { stages: [USUAL_STAGE], leftOut: [`${CI_TIER_NAMES} (npm run test:all), ${LEFT_OUT_OF_CI}`] },
+  rest: { stages: CI_STAGES, background: BACKGROUND, leftOut: [LEFT_OUT_OF_CI] },
+  all: { stages: [USUAL_STAGE, ...CI_STAGES], background: BACKGROUND, leftOut: [LEFT_OUT_OF_CI] },
   exhaustive: { stages: [[[CI.slow, BACKGROUND, SWEEPS]]], env: EXHAUSTIVE_ENV },
 }
 
 /**
- * `args`: nothing (`npm test`), `quick`, `all`, `rest` (what CI adds to `npm test`), `exhaustive`, `long` and subjects,
- * `release`, or names of tiers.
+ * `args`: nothing (`npm test`), `quick`, `all`, `rest` (what CI adds to `npm test`), `exhaustive`, `long` with minutes
+ * or subjects, `release`, or names of tiers.
  */
 export const planTests = (args) => {
   const [first = 'usual', ...more] = args
   if (first === 'long') return planLongTests(more)
-  if (first === 'release') return planRelease(more)
+  if (first === 'release') return planGate(more)
   if (more.length === 0 && first in RUNS) return RUNS[first]
   const unknown = args.filter((name) => !TIERS.some((tier) => tier.name === name))
   if (unknown.length > 0)

@@ -13,23 +13,33 @@ const listDiffLines = ({ diff }) =>
 const describeErrors = (errors) =>
   errors.map((error) => [String(error.message ?? error), ...listDiffLines(error)].join(' ')).join('; ')
 
-/** Whether `--testNamePattern` has left the test out. vitest reports it as skipped, like one that lacks a program. */
-const isLeftOut = ({ fullName, project }) => project.globalConfig.testNamePattern?.test(fullName) === false
+/** A skipped test counts as lacking a program, a lab or root, unless its note says otherwise. */
+const isInapplicable = (note) => note?.startsWith('does not apply') ?? false
 
 const summarizeFile = (module) => {
   const failures = []
-  const counts = { passed: 0, skipped: 0, leftOut: 0 }
+  const unplayed = []
+  const counts = { passed: 0, skipped: 0 }
   const failed = (name, errors) => failures.push({ name, message: describeErrors(errors) })
   if (module.errors().length > 0) failed('the file', module.errors())
   for (const suite of module.children.allSuites())
     if (suite.errors().length > 0) failed(`what prepares or ends "${suite.fullName}"`, suite.errors())
   for (const test of module.children.allTests()) {
-    const { state, errors } = test.result()
+    const { state, errors, note } = test.result()
     if (state === 'failed') failed(test.fullName, errors)
     else if (state === 'passed') counts.passed += 1
-    else counts[isLeftOut(test) ? 'leftOut' : 'skipped'] += 1
+    else {
+      counts.skipped += 1
+      if (!isInapplicable(note)) unplayed.push(test.fullName)
+    }
   }
-  return { name: module.moduleId, seconds: Math.round(module.diagnostic().duration / 1000), ...counts, failures }
+  return {
+    name: module.moduleId,
+    seconds: Math.round(module.diagnostic().duration / 1000),
+    ...counts,
+    unplayed,
+    failures,
+  }
 }
 
 export default class Report {
@@ -41,7 +51,7 @@ export default class Report {
         seconds: 0,
         passed: 0,
         skipped: 0,
-        leftOut: 0,
+        unplayed: [],
         failures: [{ name: 'errors', message: describeErrors(unhandled) }],
       })
     writeFileSync(process.env.KDR_TEST_REPORT, JSON.stringify(files))

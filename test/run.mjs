@@ -1,12 +1,12 @@
-// Runs the tiers of test/plan.mjs that this machine can run. With KDR_TIERS=all, as in CI, and for a release, it starts
-// and stops the labs itself, and a tier that cannot run is a failure.
+// Runs the tiers of test/plan.mjs that this machine can run. With KDR_TIERS=all, as in CI, for the gate of a release
+// and for a given time, it starts and stops the labs itself, and a tier that cannot run is a failure.
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { constants, setPriority, tmpdir } from 'node:os'
 import path from 'node:path'
 import { openLongResults } from './long-results.mjs'
-import { announcePlan, LONG_NAMES, planTests, saveNotQuickFiles } from './plan.mjs'
+import { announcePlan, LONG_FILES, planTests, saveNotQuickFiles } from './plan.mjs'
 import { addProblem, addTierReport, listFileTimes, printSummary } from './summary.mjs'
 
 const args = process.argv.slice(2)
@@ -99,27 +99,44 @@ const runFiles = async ({ name, files, workers, flags = [] }, { env = {}, buffer
   return { ...addTierReport(name, report, status, seconds), seconds }
 }
 
-const longResults = openLongResults(root, LONG_NAMES)
+const longResults = openLongResults(root, LONG_FILES)
+
+if (plan.gate && longResults.doubt !== null) {
+  console.error(`FAILED: the gate cannot pass, because ${longResults.doubt}`)
+  rmSync(folder, { recursive: true, force: true })
+  process.exit(1)
+}
 
 const startedFiles = new Set()
+const countMinutes = () => performance.now() / 60_000
 
 /** One process for each file, so that its result is kept when the run is stopped. */
-const runLongFiles = async ({ files, jobs, cleanUp }, options) => {
-  for (const name of files) {
-    if (startedFiles.has(name)) continue
-    startedFiles.add(name)
-    const { file, titles, env } = jobs.find((job) => job.name === name)
+const runLongFiles = async ({ files, cleanUp }, options) => {
+  for (const file of files) {
+    if (startedFiles.has(file)) continue
+    startedFiles.add(file)
+    if (countMinutes() >= (plan.minutes ?? Infinity)) {
+      console.log(`\n${file}: not run, the time is up`)
+      continue
+    }
     // After a failure the lab is broken, and every later test would wait for its timeout.
-    const flags = ['--bail=1', ...(titles === undefined ? [] : [`--testNamePattern=${titles}`])]
-    const outcome = await runFiles(
-      { name, files: [file], workers: 1, flags },
-      { ...options, env: { ...options.env, ...env } },
-    )
-    if (titles !== undefined && outcome.hasPassed && outcome.leftOut === 0)
-      addProblem(`${file} has no test of another turn: see its titleTurns in test/schedule.mjs`)
-    longResults.record(name, outcome)
-    if (name !== files.at(-1)) await cleanUp?.()
+    const outcome = await runFiles({ name: file, files: [file], workers: 1, flags: ['--bail=1'] }, options)
+    if (plan.gate && outcome.hasPassed && outcome.unplayed.length > 0)
+      addProblem(`${file} has skipped tests that need a program, a lab or root: ${outcome.unplayed.join('; ')}`)
+    longResults.record(file, outcome)
+    if (file !== files.at(-1)) await cleanUp?.()
   }
+}
+
+/** Judges by the stored results, so the files that an earlier run has passed on this commit count too. */
+const judgeGate = (files) => {
+  const { commit, listUnproven } = longResults
+  const unproven = listUnproven(files)
+  if (unproven.length > 0)
+    return addProblem(`the gate lacks a pass on a clean tree of ${commit} for ${unproven.join(', ')}`)
+  console.log(
+    `\ngate: all ${files.length} files have passed on ${commit}; this run took ${Math.round(countMinutes())} min`,
+  )
 }
 
 const reportNotRun = (name, why) => {
@@ -137,7 +154,7 @@ const runTier = async (tier, options) => {
   try {
     const obstacle = (await tier.findObstacle?.(env)) ?? null
     if (obstacle !== null) return reportNotRun(tier.name, obstacle)
-    await (tier.jobs ? runLongFiles : runFiles)(tier, { env, ...options })
+    await (tier.isLong ? runLongFiles : runFiles)(tier, { env, ...options })
   } finally {
     restorePriority?.()
     await lab?.down()
@@ -167,8 +184,7 @@ if (plan.isLong) {
   // The lane of Kubernetes is the longest, and no other lane can take its files.
   process.env.KDR_LAB_CPU_SHARES ??= '14000'
 }
-const orderLane = (lane) =>
-  plan.isLong ? longResults.order(lane, { skipPassed: plan.skipsPassed, since: plan.since }) : lane
+const orderLane = (lane) => (plan.isLong ? longResults.order(lane, { skipPassed: plan.skipsPassed }) : lane)
 let background
 for (const lanes of plan.stages) {
   if (lanes.flat().some(({ name }) => name === plan.background?.startsBeside))
@@ -184,6 +200,7 @@ if (plan.background && !background)
   addProblem(`${plan.background.name} did not start: see startsBeside in test/plan.mjs`)
 await background
 if (!isStopped) {
+  if (plan.gate) judgeGate(plan.gate)
   if (process.env.KDR_SAVE_TIMES && args.length === 0) saveNotQuickFiles(listFileTimes())
   rmSync(folder, { recursive: true, force: true })
   process.exit(printSummary())

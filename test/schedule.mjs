@@ -5,27 +5,16 @@
 //
 // - `test`: in `npm test`, and so in CI.
 // - `ci`: in `.ci/run`.
-// - `release`: before a release. `npm run test:exhaustive` runs the tier `sweeps`, and `npm run test:release` the rest.
-// - `request`: only in `npm run test:long`, which also runs everything that a release takes in turns.
+// - `release`: in `npm run test:release`, the gate of every release.
+// - `request`: between releases. `npm run test:exhaustive` runs the tier `sweeps`, and `npm run test:long` the rest.
 //
 // `files` are patterns below test/, without `.test.ts`. A row without `tier` has long tests, whose names say which lab
 // they need.
-//
-// Releases take turns by their minor version, in two ways:
-//
-// - `fileTurns` has the files of each turn, in place of `files`.
-// - `titleTurns` has a pattern of test titles for each turn. A test that matches none of them runs in every release.
-//
-// `share` is the part of a file's time that a release is expected to take, until one has measured it. It defaults to
-// an equal part for each turn. A row with `share` and no turns has simulations that a release samples.
-
-const ZOOKEEPER_FIRST = ['Kafka 3\\.5', 'Kafka 4']
-const KRAFT_FIRST = ZOOKEEPER_FIRST.toReversed()
 
 export const SCHEDULE = [
   // Sweeps repeat, over many cases, what tests in CI show for some.
   {
-    when: 'release',
+    when: 'request',
     tier: 'sweeps',
     files: [
       // CI kills kdr in the recoveries of one broker, a full disk, the registry and a complete loss.
@@ -127,129 +116,28 @@ export const SCHEDULE = [
   },
   { when: 'ci', tier: 'pages', files: ['pages/*'] },
 
-  // Simulations that a release samples by their rare calls, stops and kills.
-  { when: 'release', files: ['long/(disturbed-calls|abandon-simulated)'], share: 0.2 },
-  { when: 'release', files: ['long/complete-loss-change-of-mind-simulated'], share: 0.4 },
-
-  // The same tests with ZooKeeper and with KRaft. Each release has half of these files in each mode.
-  {
-    when: 'release',
-    files: ['long/(single-broker-running|stuck-partitions-versions|copied-replica-versions|complete-loss-old-disks)'],
-    titleTurns: ZOOKEEPER_FIRST,
-  },
-  {
-    when: 'release',
-    files: ['long/(removed-segments|damaged-files-versions|single-broker-healed|multi-broker-versions)'],
-    titleTurns: KRAFT_FIRST,
-  },
-  { when: 'release', files: ['long/lost-partitions-versions'], titleTurns: ['with KRaft', 'with ZooKeeper'] },
-  { when: 'release', files: ['long/expired-certificates'], titleTurns: ['with ZooKeeper', 'three combined nodes'] },
-  {
-    when: 'release',
-    fileTurns: [
-      ['real/(backup-4|backup-restore-acls-4)'],
-      ['long/backup-restore-(versions|acls-versions)', 'real/multi-broker-emptied-replica'],
-    ],
-  },
-
-  // Each turn has both modes.
-  {
-    when: 'release',
-    files: ['long/quorum-power-cut'],
-    titleTurns: ['with ZooKeeper|six brokers and KRaft', 'with KRaft controllers|six brokers and ZooKeeper'],
-    share: 0.6,
-  },
-  {
-    when: 'release',
-    files: ['long/random-faults'],
-    titleTurns: ['654123|892796', '407183|297144', '717669|193566', '770011|770008', '50303|881202'],
-    share: 0.22,
-  },
-
-  // Further versions of Kafka.
-  { when: 'release', files: ['real/printed-commands'], titleTurns: ZOOKEEPER_FIRST },
-  { when: 'release', files: ['long/quorum-rebuild'], titleTurns: ['static KRaft', 'dynamic KRaft'], share: 0.7 },
-  { when: 'release', files: ['long/contract-versions'], titleTurns: ['Kafka 3\\.5', 'Kafka 3\\.9'] },
-  { when: 'release', files: ['long/backup-transactions-versions'], titleTurns: ['Kafka 3\\.9', 'Kafka 4'] },
-  { when: 'release', files: ['long/promised-versions'], titleTurns: ['version 4\\.', 'version 2\\.', 'version 3\\.'] },
-
-  // Variants of one feature. Every release also fails over in Docker and on Kubernetes.
-  {
-    when: 'release',
-    files: ['long/failover-drills'],
-    titleTurns: ['kill-mirror|default replication policy', '--kafka 3\\.9|planned failover', '--mirror connect'],
-  },
-  {
-    when: 'release',
-    files: ['long/failover-setups'],
-    titleTurns: [
-      'documented MirrorMaker|empty cluster alias',
-      'MirrorMaker 3\\.9|interrupted failover',
-      'Kafka Streams',
-    ],
-  },
-  {
-    when: 'release',
-    files: ['long/complete-loss-clients'],
-    titleTurns: ['creation: true|no automatic topic creation', 'creation: false|create its topics'],
-  },
-  { when: 'release', files: ['long/complete-loss-first'], titleTurns: ['five kills', 'a fifth'] },
-  { when: 'release', files: ['long/complete-loss-abandon'], titleTurns: ['DENY ACLs', 'without an authorizer'] },
-  {
-    when: 'release',
-    files: ['long/install-and-drill'],
-    titleTurns: ['tarball, globally', 'git, globally', 'tarball, in a project', 'git, in a project'],
-    share: 0.3,
-  },
-  {
-    when: 'release',
-    files: ['long/backup-restore-memory'],
-    titleTurns: ['compression lz4', 'compression none'],
-    share: 0.6,
-  },
-  { when: 'release', files: ['long/protect'], titleTurns: ['kind folder', 'kind s3'], share: 0.7 },
-  { when: 'release', files: ['long/life'], share: 0.45 },
-  { when: 'release', fileTurns: [['real/complete-loss-clients', 'deployments/runbook'], ['real/failover-drill']] },
-  // Each of the two clouds gets either its contract or a backup.
-  { when: 'release', files: ['long/backup-buckets'], titleTurns: ['to Azure', 'to Google'], share: 0.75 },
-  { when: 'release', fileTurns: [['contract/real-gcs'], ['contract/real-(azure|minio)']] },
-
-  // Long loops of real kills and failovers. The simulations kill kdr around every change of these runs.
-  {
-    when: 'release',
-    files: ['long/backup-restore-kill'],
-    titleTurns: [0, 1, 2, 3, 4].map((round) => `\\(round ${round}\\)`),
-    share: 0.45,
-  },
-  { when: 'release', files: ['long/complete-loss-kill'], titleTurns: KRAFT_FIRST },
-  {
-    when: 'release',
-    fileTurns: [['long/failover-kill'], ['long/failover-ledger'], ['long/single-broker-kill', 'real/random-faults']],
-  },
-
-  // Only real brokers show whether writes are fast again beside a slow one. It is skipped without root.
-  { when: 'release', files: ['long/starved-broker'] },
-
-  // Labs and recipes, which other tests use all the time.
-  {
-    when: 'release',
-    fileTurns: [
-      ['long/(store-copy|lab-registry|lab-class-archive)', 'real/alert-fires'],
-      ['long/(drills-reused-lab|manual-ci-job)', 'real/lab'],
-    ],
-  },
-
-  // In Docker and on Kubernetes, a release drills every scenario in one mode, and runs the tests of the adapters and
-  // one file for each feature that no drill reaches. The other suites there also run on processes.
+  // The gate must end within 75 min on two slow cores. It plays whole files, so split a file that is too long.
   {
     when: 'release',
     files: [
-      'long/(every-scenario|failover|complete-loss-from-nothing)-(docker|kubernetes)',
-      'long/(manual-getting-started|kept-volumes|strimzi-combined|lock-lease|complete-loss-workers)-*',
+      // Every scenario: on processes in both modes, in Docker with KRaft, and on Kubernetes with ZooKeeper.
+      'real/(every-scenario-4|complete-loss|failover-drill)',
+      'long/(drills-messy-cluster|every-scenario-(docker|kubernetes))',
+      // Outages that no drill has.
+      'long/(quorum-power-cut|monitored-outages-remote|outages-kubernetes)',
+      'real/random-faults',
+      // Backups and restores.
+      'long/(life|backup-restore-(kill-once|memory))',
+      // What the manual promises to install and to support.
+      'long/(install-and-drill|promised-versions)',
+      // The adapters. Only one lane has Kubernetes, so it gets only the short files.
+      'contract/real-(kafka-4|registry|minio)',
+      'docker/(adapter|anonymous-volumes|engine|file-systems|identity|lab|profiles|read-logs|rebuild|relay|removed-containers)',
+      'kubernetes/(backup-job-failures|disk-(pod|readers)|namespace-applications|port-forward|single-pod-claims)',
+      'kubernetes/(rebuild|rebuild-(abandoned|namespace)|strimzi|tls|writes)',
     ],
   },
-  { when: 'request', files: ['kubernetes/drills', 'deployments/*', 'long/*(docker|kubernetes)*'] },
-  { when: 'release', files: ['(docker|kubernetes|long|real|contract)/*'] },
+  { when: 'request', files: ['(docker|kubernetes|long|real|contract|deployments)/*'] },
 ]
 
 /**

@@ -8,7 +8,7 @@ const root = path.join(import.meta.dirname, '..')
 const shared = process.env.KDR_TEST_TOTALS
 const earlier = shared && existsSync(shared) ? JSON.parse(readFileSync(shared, 'utf8')) : {}
 
-const total = earlier.total ?? { passed: 0, failed: 0, skipped: 0, leftOut: 0 }
+const total = earlier.total ?? { passed: 0, failed: 0, skipped: 0 }
 /** Printed again at the end: a log's tail is what people get to see. */
 const failures = earlier.failures ?? []
 const problems = earlier.problems ?? []
@@ -32,8 +32,8 @@ const shorten = (message) => {
 
 /**
  * Adds one tier by its report. What prepares tests counts as a failure like a test does; a tier that ran nothing, or
- * ended badly without a failure, is one of its own. Returns whether it has passed, and how many tests it has skipped
- * or left to another turn.
+ * ended badly without a failure, is one of its own. Returns whether it has passed, and the tests that it has
+ * skipped although they apply.
  */
 export const addTierReport = (label, report, status, seconds) => {
   const tier = read(report)
@@ -48,12 +48,11 @@ export const addTierReport = (label, report, status, seconds) => {
   total.passed += sum('passed')
   total.failed += failed.length
   total.skipped += sum('skipped')
-  total.leftOut += sum('leftOut')
   times.push(`${label} ${Math.round(seconds)} s`)
   if (sum('passed') + failed.length === 0) addProblem(`${label} ran no test`)
   else if (status !== 0 && failed.length === 0) addProblem(`${label} ended with ${status}`)
   const hasPassed = status === 0 && failed.length === 0 && sum('passed') > 0
-  return { hasPassed, skipped: sum('skipped'), leftOut: sum('leftOut') }
+  return { hasPassed, unplayed: tier.flatMap((file) => file.unplayed) }
 }
 
 /** Prints the end and returns the exit code. */
@@ -64,7 +63,6 @@ export const printSummary = () => {
   console.log(`took: ${times.join(', ')}`)
   for (const failure of failures) console.log(`failed: ${failure}`)
   for (const message of problems) console.error(`FAILED: ${message}`)
-  if (total.leftOut > 0) console.log(`left out: ${total.leftOut} tests, because it is not their turn`)
   const failed = total.failed + problems.length
   console.log(`tests: ${total.passed} passed, ${failed} failed, ${total.skipped} skipped`)
   return failed > 0 ? 1 : 0

@@ -1,4 +1,4 @@
-// The part of the corpus that releases run.
+// A short part of the corpus.
 import { KILLED_BROKER, testDeployment } from './corpus.suite.ts'
 import { RUNBOOK } from './docker/rows.ts'
 

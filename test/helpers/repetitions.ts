@@ -19,25 +19,6 @@ export const sampleOrAll = <T>(sample: T, all: T): T => (DISASTERS_ALL ? all : s
 export const chooseSeeds = (count: number): readonly number[] =>
   process.env['KDR_SEED']?.split(',').map(Number) ?? Array.from({ length: count }, (_, at) => at + 1)
 
-/** The minor version, if this is a release that plays only a part of the file. */
-const TURN = process.env['KDR_TURN']
-
-/**
- * Returns a function that tells for each case of a long test whether to play it. A release plays the first case of each
- * kind, so that it misses no rare one, and one in `every` repetitions. That many releases in a row play all cases. Any
- * other run plays all of them at once.
- */
-export const createSampler = (every: number, turn = TURN): ((kind: string) => boolean) => {
-  const places = new Map<string, number>()
-  return (kind) => {
-    const previous = places.get(kind)
-    // Each kind begins at another place, so that the kinds do not all choose the same repetition.
-    const place = previous === undefined ? places.size : previous + 1
-    places.set(kind, place)
-    return turn === undefined || previous === undefined || (place + Number(turn)) % every === 0
-  }
-}
-
 /**
  * Makes each fact unknown in turn. A fact that several nodes have is hidden on the first and the last of them, and with
  * KDR_DISASTERS=all on each.

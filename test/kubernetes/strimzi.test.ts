@@ -1,4 +1,4 @@
-// What CI runs under Strimzi, on one combined node to be quick. `test/long/strimzi-*` have the other disasters.
+// What the gate of a release runs under Strimzi, on one combined node to be quick. `test/long/strimzi-*` have the other disasters.
 import { expect, it } from 'vitest'
 import { type DisasterLab, useDisasterLab } from '../lab/strimzi/disaster-lab.ts'
 import { defineStrimziLab, KAFKA_NAME } from '../lab/strimzi/test-cluster.ts'

@@ -1,8 +1,6 @@
 // Stops a rebuild before and after each change, abandons it, and rebuilds with each other choice of backup and records.
-// Simulated. A release plays each kind of stop and kill, and a sample of their repetitions.
+// Simulated.
 import { describe, it } from 'vitest'
-import { createSampler } from '../helpers/repetitions.ts'
-import { toStopKind } from '../simulated/abandon-and-recover.ts'
 import { CHOICES, checkChangeOfMind, listRebuildStops } from '../simulated/change-of-mind.ts'
 
 const OTHERS = CHOICES.filter((choice) => choice !== 'newest')
@@ -11,12 +9,9 @@ describe.each([
   { name: 'with ACLs and --first', hasAcls: true, first: ['people'] },
   { name: 'without an authorizer', hasAcls: false },
 ])('a rebuild $name that is abandoned', (variant) => {
-  const isSampled = createSampler(4)
-
   it.each(OTHERS)('at any change, and repeated with the choice "%s", ends like a first run', async (choice) => {
     for (const point of await listRebuildStops('newest', variant))
-      if (point.when !== 'during' && isSampled(toStopKind(point)))
-        await checkChangeOfMind(['newest', choice], variant, point)
+      if (point.when !== 'during') await checkChangeOfMind(['newest', choice], variant, point)
   })
 
   it.each(OTHERS)(
@@ -33,8 +28,7 @@ describe.each([
       if (point.when !== 'after' || !['create-topics', 'load-data', 'commit-groups'].includes(point.key)) continue
       const lines = await checkChangeOfMind(['newest', 'older'], variant, point)
       for (let line = 1; line <= lines.length; line += 1)
-        if (isSampled(lines[line - 1]!))
-          await checkChangeOfMind(['newest', OTHERS[line % OTHERS.length] ?? 'older'], variant, point, line)
+        await checkChangeOfMind(['newest', OTHERS[line % OTHERS.length] ?? 'older'], variant, point, line)
     }
   })
 })

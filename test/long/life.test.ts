@@ -4,7 +4,6 @@ import { isDeepStrictEqual, promisify } from 'node:util'
 // biome-ignore lint/correctness/noUnresolvedImports: Node gives a CommonJS package a default export, its types do not
 import kafkajs from 'kafkajs'
 import { expect, it, onTestFinished } from 'vitest'
-import { createSampler } from '../helpers/repetitions.ts'
 import type { RestoredTopic } from '../life/ledger.ts'
 import { chooseLifeSeeds, LIFE_GROUP, type LifeCluster, playLife } from '../life/life.ts'
 import { startLosableNode } from '../real/live-clients/losable-node.ts'
@@ -93,8 +92,7 @@ const openCluster = async (): Promise<LifeCluster> => {
 
 it('restores each life as it was at random moments', { timeout: 3_600_000 }, async () => {
   const cluster = await openCluster()
-  const isSampled = createSampler(3)
-  for (const seed of chooseLifeSeeds(20).filter(() => isSampled('life'))) {
+  for (const seed of chooseLifeSeeds(20)) {
     const { problems, diary } = await playLife(cluster, seed)
     process.stderr.write(`life ${seed}: ${problems.join('; ') || 'right'}\n`)
     expect.soft(problems, `seed ${seed}\n${diary}`).toEqual([])

@@ -21,7 +21,7 @@ interface KillCounts {
 
 /** Slow enough that a kill can hit every phase. */
 const RATE_FLAGS = ['--rate', '12MB']
-const SEED = Number(process.env['KDR_SEED'] ?? process.env['KDR_TURN'] ?? 1)
+const SEED = Number(process.env['KDR_SEED'] ?? 1)
 
 /** mulberry32. */
 const createSeededRandom = (seed: number) => {

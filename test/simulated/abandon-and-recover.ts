@@ -100,14 +100,6 @@ export const composeAbandon = async (
   }
 }
 
-const toLineKind = (line: string): string => {
-  const { type, step = '' } = JSON.parse(line) as { readonly type: string; readonly step?: string }
-  return `${type} ${step}`
-}
-
-/** Points of one kind stop the same task at the same moment, though maybe for another node. */
-export const toStopKind = ({ key, when }: StopPoint): string => `${when} ${key.split('[')[0]}`
-
 /** Kills an abandon once its journal has this many lines. Returns its id. */
 const killAbandon = async (incident: AbandonIncident, run: string, line: number): Promise<string> => {
   const { deps, kill } = incident.boot()
@@ -122,7 +114,7 @@ const killAbandon = async (incident: AbandonIncident, run: string, line: number)
 
 /**
  * Stops the run, abandons it and recovers again. With `killLine`, the abandon is first killed there, and then resumed or
- * begun again in turns. Returns the type and the task of each line in the journal of the last abandon.
+ * begun again in turns. Returns the lines in the journal of the last abandon.
  */
 export const abandonAndRecover = async (incident: AbandonIncident, point: StopPoint, killLine?: number) => {
   const label = `${point.when} ${point.key}, line ${killLine}`
@@ -135,18 +127,18 @@ export const abandonAndRecover = async (incident: AbandonIncident, point: StopPo
   const result = await executeRun(await composeAbandon(deps, run, incident), isResumed ? killed : undefined)
   expect(result, `${label}: ${result.why}`).toMatchObject({ outcome: 'abandoned', exit: 'ok' })
   await expect(executeRun(deps, run), label).rejects.toMatchObject({ code: 'run-abandoned' })
-  const lineKinds = deps.store.find(result.run).read().lines.map(toLineKind)
+  const { lines } = deps.store.find(result.run).read()
   checkAbandon?.()
 
   await incident.recoverAgain()
-  return lineKinds
+  return lines
 }
 
 interface Coverage {
   /** Selects the points at which the run is stopped. */
   readonly stops: (point: StopPoint) => boolean
   /** Selects the lines at which the abandon is then killed. */
-  readonly kills: (kind: string, line: number) => boolean
+  readonly kills: (line: number) => boolean
 }
 
 export const checkAbandonCase = async ({ open }: AbandonCase, { stops, kills }: Coverage): Promise<void> => {
@@ -167,6 +159,6 @@ export const checkAbandonCase = async ({ open }: AbandonCase, { stops, kills }: 
     const lines = await check(point)
     if (killed.has(lines.length)) continue
     killed.add(lines.length)
-    for (const [at, kind] of lines.entries()) if (kills(kind, at + 1)) await check(point, at + 1)
+    for (const at of lines.keys()) if (kills(at + 1)) await check(point, at + 1)
   }
 }

@@ -181,7 +181,7 @@ export const listRebuildStops = async (choice: Choice, variant: Variant): Promis
 
 /**
  * Stops a rebuild, abandons it, and rebuilds with another choice. A topic that was open must stay as it was, and all
- * else must be as after a first run. Returns the kind of each line in the journal of the abandon.
+ * else must be as after a first run. Returns the lines in the journal of the abandon.
  */
 export const checkChangeOfMind = async (
   [from, to]: readonly [Choice, Choice],

@@ -1,22 +1,16 @@
 // The table that says when each test file runs, and what no cut of the tests may take away.
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { createSampler } from '../helpers/repetitions.ts'
 
 const TEST_FOLDER = join(import.meta.dirname, '..')
-const { matchTestFiles, planRelease, planTests, scheduleFiles } = await import(join(TEST_FOLDER, 'plan.mjs'))
+const { chooseWaitingJobs, estimateMinutes, matchTestFiles, planTests, scheduleFiles } = await import(
+  join(TEST_FOLDER, 'plan.mjs')
+)
 const { SCHEDULE, SEARCHES } = await import(join(TEST_FOLDER, 'schedule.mjs'))
 
-interface Job {
-  readonly name: string
-  readonly file: string
-  readonly titles?: string
-}
 interface Tier {
   readonly name: string
   readonly files: readonly string[]
-  readonly jobs: readonly Job[]
 }
 interface Plan {
   readonly stages: readonly Tier[][][]
@@ -26,10 +20,8 @@ interface Plan {
 const listTiers = ({ stages, background }: Plan) => [
   ...new Set([...stages.flat(2), ...(background ? [background] : [])]),
 ]
-const listFiles = (run: string) => listTiers(planTests([run])).flatMap(({ files }) => files)
-const listJobs = (turn: number) => listTiers(planRelease([], turn)).flatMap(({ jobs }) => jobs)
+const listFiles = (run: string) => listTiers(planTests(run.split(' '))).flatMap(({ files }) => files)
 const toFiles = (...patterns: string[]): string[] => patterns.flatMap((pattern) => matchTestFiles(pattern))
-const TURNS = [9, 10, 11, 12, 13, 14]
 
 describe('the schedule', () => {
   it('gives every test file to exactly one of CI, the sweeps and the long tests', () => {
@@ -48,8 +40,8 @@ describe('the schedule', () => {
     ['test/unit/new.test.ts', 'test'],
     ['test/simulated/backup/new.test.ts', 'test'],
     ['test/released/opens-9.0.0.test.ts', 'ci'],
-    ['test/long/new.test.ts', 'release'],
-    ['test/long/new-docker.test.ts', 'request'],
+    ['test/long/new.test.ts', 'request'],
+    ['test/kubernetes/new.test.ts', 'request'],
   ])('runs the new file %s by its folder: %s', (file, when) => {
     expect(scheduleFiles([...toFiles('*'), file])).toContainEqual(expect.objectContaining({ file, when }))
   })
@@ -79,58 +71,57 @@ it('CI has the released samples, the guards, a real backup and restore, and a re
   expect(listFiles('all')).toEqual(expect.arrayContaining(required))
 })
 
-describe.each(TURNS)('the release with the minor version %i', (turn) => {
-  const jobs = listJobs(turn)
+describe('the gate of a release', () => {
+  const files = listFiles('release')
 
-  it('runs every scenario on processes, in Docker and on Kubernetes, and the quorum in both modes', () => {
-    const whole = toFiles(
+  it('plays every scenario on each platform, power cuts, and the incidents on Kubernetes', () => {
+    const required = toFiles(
       'long/(drills-messy-cluster|every-scenario-(docker|kubernetes))',
-      'real/(every-scenario-4|complete-loss)',
-      'long/quorum-(processes|dead-ends|empty-zookeeper|empty-controllers)',
+      'real/(every-scenario-4|complete-loss|failover-drill)',
+      'long/(quorum-power-cut|outages-kubernetes)',
     )
-    expect(jobs.map(({ name }) => name)).toEqual(expect.arrayContaining(whole))
+    expect(files).toEqual(expect.arrayContaining(required))
   })
 
-  it('cuts the power with ZooKeeper and with KRaft', () => {
-    const { titles = '' } = jobs.find(({ file }) => file === 'test/long/quorum-power-cut.test.ts')!
-    const playsAny = (...clusters: string[]) =>
-      clusters.some((each) => new RegExp(titles).test(`a cluster with ${each}`))
-    expect(playsAny('ZooKeeper', 'six brokers and ZooKeeper')).toBe(true)
-    expect(playsAny('KRaft controllers of Kafka 4', 'six brokers and KRaft')).toBe(true)
+  it('demands a pass of each of its files, and repeats no file of CI', () => {
+    expect(planTests(['release']).gate.toSorted()).toEqual(files.toSorted())
+    expect(listFiles('all').filter((file) => files.includes(file))).toEqual([])
+  })
+
+  it('takes at most 75 min by the recorded durations', () => {
+    expect(estimateMinutes(planTests(['release']).stages)).toBeLessThanOrEqual(75)
+  })
+
+  it.each(['--since HEAD', 'quorum'])('refuses %s', (words) => {
+    expect(() => listFiles(`release ${words}`)).toThrow('the same for every release')
   })
 })
 
-describe('the turns of releases', () => {
-  it('reach every file of a release', () => {
-    const due = scheduleFiles(toFiles('*')).filter(
-      ({ when, tier }: { when: string; tier?: string }) => when === 'release' && tier === undefined,
-    )
-    const reached = new Set(TURNS.flatMap(listJobs).map(({ file }) => file))
-    expect(due.filter(({ file }: Job) => !reached.has(file))).toEqual([])
+describe('the long tests for a given time', () => {
+  /** Each job has a name, its minutes, and the time of its last run. */
+  const choose = (minutes: number, ...rows: readonly (readonly [string, number, number])[]): string[] => {
+    const jobs = rows.map(([file, length]) => ({ file, seconds: length * 60 }))
+    const lastRunOf = (file: string) => rows.find(([name]) => name === file)?.[2]
+    return chooseWaitingJobs(jobs, minutes, lastRunOf).map(({ file }: { file: string }) => file)
+  }
+
+  it('are those that have waited longest, three at once', () => {
+    expect(choose(10, ['a', 10, 4], ['b', 10, 3], ['c', 10, 0], ['d', 10, 2])).toEqual(['c', 'd', 'b'])
   })
 
-  it('follow the version of the package', () => {
-    const { version } = JSON.parse(readFileSync(join(TEST_FOLDER, '..', 'package.json'), 'utf8'))
-    expect(listTiers(planTests(['release'])).flatMap(({ jobs }) => jobs)).toEqual(
-      listJobs(Number(version.split('.')[1])),
-    )
+  it('use each lab one after the other, and leave out a file that does not fit', () => {
+    expect(choose(10, ['a-docker', 6, 1], ['b-docker', 6, 2], ['c', 11, 3], ['d-docker', 4, 4])).toEqual([
+      'a-docker',
+      'd-docker',
+    ])
   })
 
-  it('leave out only the titles of other turns, and never count a part as its whole file', () => {
-    const file = 'test/long/removed-segments.test.ts'
-    const titles = ['on Kafka 3.5', 'on Kafka 4', 'a new test', 'Kafka 4 after Kafka 3.5']
-    const [even, odd] = [10, 11].map((turn) => listJobs(turn).find((job) => job.file === file)!)
-    const select = (job?: Job) => titles.filter((title) => new RegExp(job?.titles ?? '').test(title))
-    expect([select(even), select(odd)]).toEqual([titles.slice(1), [titles[0], ...titles.slice(2)]])
-    expect(even?.name).not.toBe(file)
-    expect(listTiers(planTests(['long'])).flatMap(({ jobs }) => jobs.filter(({ titles }) => titles))).toEqual([])
+  it('have the given subject, and are not in the gate', () => {
+    expect(listFiles('long 600 power-cut').toSorted()).toEqual(toFiles('long/quorum-power-cut-*'))
   })
 
-  it('sample every rare case each time, and all repetitions in the end', () => {
-    const kinds = [...Array.from({ length: 20 }, () => 'common'), 'rare']
-    const samples = ['0', '1', '2', '3'].map((turn) => kinds.map(createSampler(4, turn)))
-    expect(samples.map((sample) => sample.at(-1))).toEqual([true, true, true, true])
-    expect(samples.map((sample) => sample.filter(Boolean).length)).toEqual([6, 7, 7, 7])
-    expect(kinds.filter((_, at) => !samples.some((sample) => sample[at]))).toEqual([])
+  it('name the files that never fit, and refuse a time that none fits into', () => {
+    expect(planTests(['long', '10']).leftOut.join()).toContain('test/deployments/kubernetes.test.ts')
+    expect(() => listFiles('long 0')).toThrow('fits into 0 min')
   })
 })

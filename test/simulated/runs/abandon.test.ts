@@ -15,7 +15,7 @@ it.each([
 ])('ends as after one undisturbed run: %s, abandoned after %s', (name, task, isKilled) =>
   checkAbandonCase(findAbandonCase(name), {
     stops: ({ key, when }) => key === task && when === 'after',
-    kills: (_, line) => isKilled && line % 7 === 0,
+    kills: (line) => isKilled && line % 7 === 0,
   }),
 )
 

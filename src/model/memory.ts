@@ -1,6 +1,7 @@
 // Keeps kdr's memory low while it handles large input, such as a backup. This file has functions that free buffers
 // early, pools of reusable buffers, and limits for the growth of V8's heap.
 import v8 from 'node:v8'
+import { countBytes } from '../collections.ts'
 import { KIB, MIB } from '../units.ts'
 
 /** A buffer that is borrowed from a `SlabPool`. */
@@ -45,15 +46,20 @@ export function* freeEachAfterUse(pieces: Iterable<Buffer>): Generator<Buffer> {
   }
 }
 
-/** Calls `transform` with the pieces as one buffer, and frees that copy unless it is the result. */
+/** Calls `transform` with the pieces as one buffer, which it must not change or return. */
 export const transformJoined = async (
   pieces: readonly Buffer[],
   transform: (joined: Buffer) => Promise<Buffer>,
 ): Promise<Buffer> => {
-  const joined = Buffer.concat(pieces)
-  const result = await transform(joined)
-  if (result.buffer !== joined.buffer) freeBuffer(joined)
-  return result
+  if (pieces.length === 1) return transform(pieces[0] as Buffer)
+  // Buffer.concat would copy shared memory byte by byte.
+  const joined = Buffer.allocUnsafe(countBytes(pieces))
+  let at = 0
+  for (const piece of pieces) {
+    copyIntoShared(joined, at, piece)
+    at += piece.length
+  }
+  return transform(joined).finally(() => freeBuffer(joined))
 }
 
 /** Copies bytes into shared memory. It uses `fill`, because `set` would copy byte by byte. */

@@ -7,7 +7,6 @@ import { formatPartition } from '../../model/partitions.ts'
 import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'
 import { MAX_BUFFERED_FETCH_BYTES } from '../../ports/kafka-backup.ts'
 import { MIB } from '../../units.ts'
-import { createCompressionPolicy } from '../format/compression.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
 import { createSegmentRows, type PackedRows, PartitionBackupRows } from '../format/packed-rows.ts'
 import { isRepartitionTopic } from '../read/topic-selection.ts'
@@ -111,11 +110,7 @@ export const readRecordsIntoArchive = async (
     memory: new FetchMemoryLimiter(MAX_BUFFERED_FETCH_BYTES),
     sizeEstimator: await createFetchSizeEstimator(ports, job.plans, signal),
     retryBudget: new FetchRetryBudget(clock, options.stallTimeout),
-    sink: {
-      compression: createCompressionPolicy(compression),
-      size: new SegmentSizePolicy(),
-      write: writer.addSegment,
-    },
+    sink: { compression, size: new SegmentSizePolicy(), write: writer.addSegment },
   }
 
   const partitions = await readPlannedPartitions(context, job, options, signal)

@@ -5,7 +5,7 @@ import { type BatchView, hasOffsetGaps } from '../../model/batches/batch.ts'
 import { getRecordTimeRange } from '../../model/batches/records.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import { MIB } from '../../units.ts'
-import type { CompressionPolicy } from '../format/compression.ts'
+import { chooseCompression, type RequestedCompression } from '../format/compression.ts'
 import { buildSegmentPath } from '../format/layout.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
 import { createSegmentRows, type PackedRows } from '../format/packed-rows.ts'
@@ -76,7 +76,7 @@ export interface FetchMemoryHold {
 }
 
 export interface SegmentSink {
-  readonly compression: CompressionPolicy
+  readonly compression: RequestedCompression
   readonly size: SegmentSizePolicy
   readonly write: ArchiveWriter['addSegment']
 }
@@ -167,18 +167,13 @@ export class SegmentWriter {
   }
 
   async #put({ base, last, totals, pieces, reserved, bytesByCodec }: PendingSegment): Promise<void> {
-    const { compression } = this.#sink
-    const chosen = compression.choose(bytesByCodec)
-    let written: number | null = null
-
+    const compression = chooseCompression(this.#sink.compression, bytesByCodec)
     try {
       const entry = await this.#sink.write(buildSegmentPath(this.#topic, this.#partition, base), pieces, {
-        compression: chosen,
+        compression,
       })
-      written = entry.length
       this.written.push({ path: entry.path, baseOffset: String(base), lastOffset: String(last), ...totals })
     } finally {
-      compression.settle(chosen, totals.bytes, written)
       for (const one of reserved) one.release()
     }
   }

@@ -20,17 +20,25 @@ type ZlibTransform = (data: Buffer, options: object, done: (error: Error | null,
  */
 type BytesByCodec = readonly (number | undefined)[]
 
-/**
- * Returns the compression that `--compression auto` chooses for a segment: `none` if the producers have already
- * compressed most of its bytes, and otherwise `zstd`.
- */
-export const chooseAutoCompression = ([plain = 0, ...compressed]: BytesByCodec): ArchiveCompression =>
-  plain > sumBy(compressed, (bytes = 0) => bytes) ? 'zstd' : 'none'
+/** The value of --compression. */
+export type RequestedCompression = ArchiveCompression | 'auto'
+
+/** `auto` does not compress a segment that is larger than this, because that would need three times its memory. */
+const MAX_COMPRESS_BYTES = 32 * MIB
+
+/** Returns the compression of a segment. `auto` is zstd, unless the producers have compressed most of its bytes. */
+export const chooseCompression = (requested: RequestedCompression, bytesByCodec: BytesByCodec): ArchiveCompression => {
+  if (requested !== 'auto') return requested
+  const [plain = 0] = bytesByCodec
+  const total = sumBy(bytesByCodec, (bytes = 0) => bytes)
+  return plain > total / 2 && total <= MAX_COMPRESS_BYTES ? 'zstd' : 'none'
+}
 
 export const runZlib = (transform: ZlibTransform, data: Buffer, options: object): Promise<Buffer> =>
   trackThreadWork(promisify<Buffer, object, Buffer>(transform)(data, options))
 
-export const compressZstd = (content: Buffer): Promise<Buffer> => trackThreadWork(loadZstd().encoder.encode(content))
+export const compressZstd = (content: Buffer): Promise<Buffer> =>
+  trackThreadWork(loadZstd().segmentEncoder.encode(content))
 
 export const compressGzip = (content: Buffer): Promise<Buffer> => runZlib(zlib.gzip, content, { level: 1, memLevel: 9 })
 
@@ -94,63 +102,4 @@ export const decompressJson = async (content: Buffer): Promise<Buffer> => {
   return decompressGzip(content, bytes).catch(() => {
     throw new ArchiveDamageError('it cannot be decompressed')
   })
-}
-
-// `--compression auto`: keeps batches that producers compressed as they are, and compresses others while a core is
-// free. Compressing is slower than reading, so a backup that compressed everything would take several times as long.
-// For the smallest backup, the operator can choose gzip or zstd.
-
-/** If the compressed size is above this share of the original, compressing is not worth the time. */
-const MAX_USEFUL_RATIO = 0.9
-/** If compression does not shrink a segment, kdr leaves the following ones uncompressed, at most this many. */
-const MAX_BACKOFF_SEGMENTS = 64
-
-/** kdr does not compress a segment that is larger than this, because that would need three times its memory. */
-const MAX_COMPRESS_BYTES = 32 * MIB
-
-export interface CompressionPolicy {
-  /** Returns the compression for a segment. `bytesByCodec` has its bytes by the codec of the producers. */
-  choose(bytesByCodec: readonly number[]): ArchiveCompression
-  /**
-   * Reports that the segment of a `choose` call was written, with its size in the archive, or null if writing failed.
-   */
-  settle(chosen: ArchiveCompression, bytes: number, written: number | null): void
-}
-
-/**
- * Returns the policy for --compression. `auto` compresses one segment at a time, and pauses after those that do not
- * shrink.
- */
-export const createCompressionPolicy = (requested: ArchiveCompression | 'auto'): CompressionPolicy => {
-  if (requested !== 'auto') return { choose: () => requested, settle: () => undefined }
-  let isCompressing = false
-  let segmentsToSkip = 0
-  let backoff = 0
-
-  return {
-    choose: (bytesByCodec) => {
-      // Unused codecs are holes in the array.
-      if (
-        chooseAutoCompression(bytesByCodec) === 'none' ||
-        isCompressing ||
-        sumBy(bytesByCodec, (bytes = 0) => bytes) > MAX_COMPRESS_BYTES
-      )
-        return 'none'
-      if (segmentsToSkip > 0) {
-        segmentsToSkip -= 1
-        return 'none'
-      }
-
-      isCompressing = true
-      return 'zstd'
-    },
-    settle: (chosen, bytes, written) => {
-      if (chosen === 'none') return
-      isCompressing = false
-      if (written === null) return
-
-      backoff = written < bytes * MAX_USEFUL_RATIO ? 0 : Math.min(MAX_BACKOFF_SEGMENTS, Math.max(1, backoff * 2))
-      segmentsToSkip = backoff
-    },
-  }
 }

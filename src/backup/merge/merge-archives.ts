@@ -15,7 +15,6 @@ import type { Clock } from '../../ports/clock.ts'
 import { formatInstant, hours, type Instant, minutes } from '../../units.ts'
 import type { BackupEventListener, CreateBackupOptions } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
-import { createCompressionPolicy } from '../format/compression.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../format/encryption.ts'
 import { CorruptArchiveError, formatArchiveProblem } from '../format/errors.ts'
 import {
@@ -291,7 +290,7 @@ const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promi
     const written = await mergePartitions({
       members,
       writer,
-      compression: copiesEntries ? null : createCompressionPolicy(options.compression),
+      compression: copiesEntries ? null : options.compression,
       signal,
     })
     return await writer.finish(buildFinalMergeManifest(provisional, plan, written, clock.now()), (text) =>

@@ -4,7 +4,7 @@ import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { MIB } from '../../units.ts'
-import type { CompressionPolicy } from '../format/compression.ts'
+import { chooseCompression, type RequestedCompression } from '../format/compression.ts'
 import { buildSegmentPath } from '../format/layout.ts'
 import {
   type ArchiveSegment,
@@ -30,7 +30,7 @@ export interface PartitionMerge {
   readonly members: readonly IndexedArchive[]
   readonly writer: ArchiveWriter
   /** How to compress joined segments. It is null if kdr cannot decrypt the segments, and must copy each as it is. */
-  readonly compression: CompressionPolicy | null
+  readonly compression: RequestedCompression | null
   readonly signal: AbortSignal
 }
 
@@ -73,7 +73,7 @@ function* groupSegments(segments: readonly MemberSegment[], nextStart: bigint): 
 /** Writes the segments of a group as one segment, and returns its row for the manifest. */
 const joinSegments = async (
   { writer, signal }: PartitionMerge,
-  policy: CompressionPolicy,
+  requested: RequestedCompression,
   group: readonly MemberSegment[],
 ): Promise<ArchiveSegment> => {
   const segments = group.map(({ segment }) => segment)
@@ -85,10 +85,9 @@ const joinSegments = async (
   const bytesByCodec: number[] = []
   for (const { codec, bytes } of walkBatches(content)) bytesByCodec[codec] = (bytesByCodec[codec] ?? 0) + bytes.length
   const { baseOffset } = first.segment
-  const compression = policy.choose(bytesByCodec)
+  const compression = chooseCompression(requested, bytesByCodec)
   const path = buildSegmentPath(first.partition.topic, first.partition.partition, BigInt(baseOffset))
   const entry = await writer.addSegment(path, [content], { compression })
-  policy.settle(compression, totals.bytes, entry.length)
 
   const { lastOffset } = segments.at(-1) as ArchiveSegment
   return { path: entry.path, baseOffset, lastOffset, batches: sumBy(segments, (one) => one.batches), ...totals }

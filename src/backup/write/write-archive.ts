@@ -138,9 +138,10 @@ const encodeContent = async (
   if (compression === 'gzip' && encrypter === null) return plainContent(path, pieces, true)
   const { ending, compress } = ENTRY_CODECS[compression]
   const content = await transformJoined(pieces, compress)
+  const release = () => freeBuffer(content)
   return encrypter === null
-    ? plainContent(`${path}${ending}`, [content], false)
-    : encryptContent(`${path}${ending}`, [content], encrypter).finally(() => freeBuffer(content))
+    ? { ...plainContent(`${path}${ending}`, [content], false), release }
+    : encryptContent(`${path}${ending}`, [content], encrypter).finally(release)
 }
 
 const buildEntryMember = async ({ path, pieces, deflate }: EntryContent, mtime: number): Promise<Iterable<Buffer>> => {
@@ -200,9 +201,9 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
     const digesting = suppressUnhandledRejection(pending.then(({ pieces }) => computeSha256InWorker(pieces)))
     const { part, offset, length } = await files.push(pending.then((ready) => buildEntryMember(ready, mtime)))
     const { path, pieces, encrypted, release } = await pending
-    const sha256 = await digesting
+    const entry = { path, part, offset, length, bytes: countBytes(pieces), sha256: await digesting, encrypted }
     release?.()
-    return { path, part, offset, length, bytes: countBytes(pieces), sha256, encrypted }
+    return entry
   }
 
   /** The manifest lacks the size of JSON that is compressed and then encrypted, so this checks the reader's limit. */

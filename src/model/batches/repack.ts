@@ -112,7 +112,7 @@ let groupMemory: Buffer | undefined
 
 /** Copies a group out of shared memory, from which Node would copy each record byte by byte. `fill` does not. */
 const copyGroup = (group: Buffer): Buffer => {
-  if (group.length > GROUP_BYTES) return group
+  if (group.length > GROUP_BYTES || !(group.buffer instanceof SharedArrayBuffer)) return group
   groupMemory ??= Buffer.allocUnsafeSlow(GROUP_BYTES)
   return groupMemory.subarray(0, group.length).fill(group)
 }

@@ -8,15 +8,17 @@ type ZstdPackage = typeof import('@toondepauw/node-zstd')
 
 /** The default of zstd, and of Kafka. */
 const ZSTD_LEVEL = 3
+/** A backup must keep up with the brokers. This level takes about half the time, for nearly the same size. */
+const SEGMENT_ZSTD_LEVEL = 1
 
 const openZstd = () => {
   const { Decoder, Encoder } = loadNativeLibrary('@toondepauw/node-zstd') as ZstdPackage
-  return { decoder: new Decoder(), encoder: new Encoder(ZSTD_LEVEL) }
+  return { decoder: new Decoder(), encoder: new Encoder(ZSTD_LEVEL), segmentEncoder: new Encoder(SEGMENT_ZSTD_LEVEL) }
 }
 
 let library: ReturnType<typeof openZstd> | undefined
 
-/** The decoder and the encoder keep no state, so calls may overlap. */
+/** The decoder and the encoders keep no state, so calls may overlap. */
 export const loadZstd = (): ReturnType<typeof openZstd> => {
   library ??= openZstd()
   return library

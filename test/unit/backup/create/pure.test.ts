@@ -7,7 +7,6 @@ import {
   VirtualTime,
 } from '../../../../src/adapters/simulated/clock.ts'
 import { createRateLimiter, FetchMemoryLimiter } from '../../../../src/backup/create/fetcher.ts'
-import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
 import { listTopicsLeftOutOfBackup, selectTopicsToBackUp } from '../../../../src/backup/read/topic-selection.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 
@@ -139,44 +138,5 @@ describe('the memory limiter for fetches', () => {
     leaving.abort(new Error('enough'))
     await expect(large).rejects.toThrow('enough')
     await small
-  })
-})
-
-describe('choosing the compression of a backup segment', () => {
-  const plain = [100]
-
-  it('does not recompress batches that the producer has already compressed', () => {
-    expect(createCompressionPolicy('auto').choose([10, 0, 0, 90])).toBe('none')
-    expect(createCompressionPolicy('gzip').choose([10, 0, 0, 90])).toBe('gzip')
-  })
-
-  it('does not compress segments that would need too much memory', () => {
-    const compression = createCompressionPolicy('auto')
-    expect(compression.choose([100 << 20])).toBe('none')
-    expect(compression.choose([15 << 20])).not.toBe('none')
-  })
-
-  it('compresses one segment at a time, and stores the others uncompressed meanwhile', () => {
-    const auto = createCompressionPolicy('auto')
-    const best = auto.choose(plain)
-    expect(best).not.toBe('none')
-    expect(auto.choose(plain)).toBe('none')
-    auto.settle('none', 100, 100)
-    expect(auto.choose(plain)).toBe('none')
-    auto.settle(best, 100, 40)
-    expect(auto.choose(plain)).toBe(best)
-    auto.settle(best, 100, null)
-    expect(auto.choose(plain)).toBe(best)
-  })
-
-  it('tries compression less and less often if segments do not shrink', () => {
-    const auto = createCompressionPolicy('auto')
-    let tries = 0
-    for (let at = 0; at < 1000; at += 1) {
-      const chosen = auto.choose(plain)
-      if (chosen !== 'none') tries += 1
-      auto.settle(chosen, 100, 99)
-    }
-    expect(tries).toBeLessThan(30)
   })
 })

@@ -15,7 +15,6 @@ import type { BackupEvent } from '../../../../src/backup/create/options.ts'
 import { createProgressTracker } from '../../../../src/backup/create/progress.ts'
 import { PartitionBackupReader } from '../../../../src/backup/create/read-partition.ts'
 import { SegmentSizePolicy } from '../../../../src/backup/create/segments.ts'
-import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
 import { type InconsistentApplication, isPostponedGap } from '../../../../src/backup/format/manifest.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
@@ -86,7 +85,7 @@ const read = async (
     sizeEstimator: new FetchSizeEstimator(),
     retryBudget: new FetchRetryBudget(clock),
     sink: {
-      compression: createCompressionPolicy('none'),
+      compression: 'none' as const,
       size: new SegmentSizePolicy(),
       write: async (path: string, pieces: readonly Buffer[]) => {
         // Copies late, to notice memory that was released too early.

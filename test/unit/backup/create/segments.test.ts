@@ -1,7 +1,6 @@
-// The size of segments: it grows with the backup, so that the manifest stays readable.
+// The compression of segments, and their size: it grows with the backup, so that the manifest stays readable.
 import { expect, it } from 'vitest'
-import { SegmentSizePolicy, SegmentWriter } from '../../../../src/backup/create/segments.ts'
-import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
+import { type SegmentSink, SegmentSizePolicy, SegmentWriter } from '../../../../src/backup/create/segments.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { makeNoise, makeRawBatch } from '../../../helpers/sample-archive.ts'
 
@@ -12,7 +11,7 @@ const writtenAfter = async (segments: number): Promise<readonly number[]> => {
   for (let at = 0; at < segments; at += 1) size.begin()
   const bytes: number[] = []
   const sink = {
-    compression: createCompressionPolicy('none'),
+    compression: 'none' as const,
     size,
     write: async (path: string, pieces: readonly Buffer[]) => {
       bytes.push(pieces.reduce((sum, { length }) => sum + length, 0))
@@ -32,6 +31,23 @@ it('writes larger segments as a backup grows, up to the size that a restore can 
   expect(await writtenAfter(25_000)).toEqual([7, 7, 7, 7, 4])
   expect(await writtenAfter(50_000)).toEqual([11, 11, 10])
   expect(await writtenAfter(5_000_000)).toEqual([11, 11, 10])
+})
+
+it('compresses every segment by default, also while those of other partitions are being written', async () => {
+  const chosen: string[] = []
+  const sink: SegmentSink = {
+    compression: 'auto',
+    size: new SegmentSizePolicy(),
+    write: async (path, _, { compression }) => {
+      chosen.push(compression)
+      return { path, part: 1, offset: 0, length: 0, bytes: 0, sha256: '', encrypted: false }
+    },
+  }
+  const batches = [...walkBatches(makeRawBatch(0n, 1, makeNoise('payload', 1000)))]
+  const writers = [0, 1, 2].map((partition) => new SegmentWriter('t', partition, sink))
+  for (const writer of writers) await writer.add(batches, { bytes: 0, release: () => undefined })
+  await Promise.all(writers.map((writer) => writer.flush()))
+  expect(chosen).toEqual(['zstd', 'zstd', 'zstd'])
 })
 
 /**

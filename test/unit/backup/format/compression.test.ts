@@ -2,16 +2,26 @@
 import { execFileSync } from 'node:child_process'
 import { gzipSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { chooseAutoCompression, decompressSegment } from '../../../../src/backup/format/compression.ts'
+import { chooseCompression, decompressSegment } from '../../../../src/backup/format/compression.ts'
 
 const text = Buffer.from('one line after the other\n'.repeat(40_000))
 const packed = { zst: execFileSync('zstd', ['-c', '-q'], { input: text, maxBuffer: 1 << 24 }), gz: gzipSync(text) }
 
 describe('automatic compression of backup segments', () => {
   it('stores already compressed batches as they are, and compresses the others', () => {
-    expect(chooseAutoCompression([10, undefined, undefined, 100])).toBe('none')
-    expect(chooseAutoCompression([100, undefined, undefined, 10])).toBe('zstd')
-    expect(chooseAutoCompression([])).toBe('none')
+    expect(chooseCompression('auto', [10, undefined, undefined, 100])).toBe('none')
+    expect(chooseCompression('auto', [100, undefined, undefined, 10])).toBe('zstd')
+    expect(chooseCompression('auto', [])).toBe('none')
+  })
+
+  it('does not compress segments that would need too much memory', () => {
+    expect(chooseCompression('auto', [100 << 20])).toBe('none')
+    expect(chooseCompression('auto', [15 << 20])).toBe('zstd')
+  })
+
+  it('gives way to the compression that the operator has named', () => {
+    expect(chooseCompression('gzip', [10, 0, 0, 90])).toBe('gzip')
+    expect(chooseCompression('none', [100])).toBe('none')
   })
 })
 

@@ -211,6 +211,20 @@ describe('the archive writer', () => {
   const open = (store: ReturnType<typeof createMemoryStore>, signal = NO_ABORT) =>
     openArchiveWriter({ store, name: NAME, provisional: makeEmptyManifest(NAME, chain), encryption: null }, signal)
 
+  it.each([1, 3])('records the size of a large zstd segment from %i pieces, and leaves them intact', async (count) => {
+    const store = createMemoryStore()
+    const writer = open(store)
+    const noise = makeNoise('segment', 1 << 20)
+    const pieces = Array.from({ length: count }, () => Buffer.from(new SharedArrayBuffer(noise.length)).fill(noise))
+    const entry = await writer.addSegment('data/orders/0/00000000000000000000.seg', pieces, { compression: 'zstd' })
+    await writer.finishParts()
+    onDisk(store)
+    shell(`tar -xzf ${NAME}.tar.gz && zstd -d -q ${entry.path}`)
+    expect(entry.bytes).toBe(readFileSync(join(folder, entry.path)).length)
+    expect(readFileSync(join(folder, entry.path.slice(0, -4))).equals(Buffer.concat(pieces))).toBe(true)
+    expect(pieces.every((piece) => piece.equals(noise))).toBe(true)
+  })
+
   it('writes entries in the order of the calls, even if a later entry is ready first', async () => {
     const store = createMemoryStore()
     const writer = open(store)

@@ -37,6 +37,7 @@ import { round } from './parts/round.mjs'
 import { SHAPE_NAMES, shapes, shapesScale } from './parts/shapes.mjs'
 import { start } from './parts/start.mjs'
 import { traffic } from './parts/traffic.mjs'
+import { uncompressed } from './parts/uncompressed.mjs'
 import { week } from './parts/week.mjs'
 import { workers } from './parts/workers.mjs'
 import { exitOf, print } from './table.mjs'
@@ -56,6 +57,7 @@ const PARTS = {
   failover: () => failover,
   restore,
   backup,
+  uncompressed,
   'key-cpu': keyCpu,
   'key-backup': keyBackup,
   'key-scale': keyScale,
@@ -143,7 +145,8 @@ const measureRows = async (machine, { sizes, rows }) => {
   const done = []
   const note = async (row, partitions, lab) => {
     const about = { ...row, partitions, target: row.target(partitions) }
-    console.error(`${row.what}${partitions === undefined ? '' : `, ${partitions} partitions`}`)
+    const minutes = (process.uptime() / 60).toFixed(1)
+    console.error(`[${minutes} min] ${row.what}${partitions === undefined ? '' : `, ${partitions} partitions`}`)
     try {
       const figures = await row.run(machine, await lab)
       // Some rows subtract the start of kdr, and a negative ratio would be within every limit.

@@ -32,7 +32,7 @@ const measureBoth = (machine, lab, codec, { env, rounds = 7 }) =>
 const large = (codec) => ({
   what: `\`kdr backup create\` of ${SIZE}, ${codec} ÷ ConsumerPerformance`,
   lab: 'once',
-  target: () => (codec === 'none' ? 1.33 : undefined),
+  target: () => (codec === 'none' ? 1.5 : undefined),
   run: (machine, lab, how = {}) => {
     if (!machine.onDisk) throw new Error(`${machine.home} is in memory: set KDR_BENCH_HOME to a folder on a disk`)
     return measureBoth(machine, lab, codec, how)

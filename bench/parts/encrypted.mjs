@@ -97,6 +97,26 @@ const MAIN_THREAD_ROW = {
   pick: ({ restore }) => ({ ours: restore.keyed.main, theirs: restore.baseline.main }),
 }
 
+/** What each command needs, for the pages. The memory of an encrypted restore has a target. */
+const COST_ROWS = [
+  ['backup', 'plain', 'to S3, without a key'],
+  ['backup', 'keyed', 'to S3, with a key'],
+  ['restore', 'folder', 'from a folder, without a key'],
+  ['restore', 'plain', 'from S3, without a key'],
+  ['restore', 'keyed', 'from S3, with a key', { target: 300, limit: { most: 350 } }],
+].flatMap(([kind, store, where, memoryGoal]) =>
+  [
+    ['CPU', 'cpu', 's'],
+    ['main thread', 'main', 's'],
+    ['memory', 'rss', 'MiB', memoryGoal],
+  ].map(([name, figure, unit, goal]) => ({
+    what: `${name} of a ${kind} of ${SIZE} ${where}`,
+    unit,
+    ...goal,
+    pick: (all) => ({ ours: all[kind][store][figure] }),
+  })),
+)
+
 export const keyCpu = (options) =>
   toRows(measureCpu, options, [
     ...['backup', 'restore'].map((kind) => ({
@@ -112,13 +132,7 @@ export const keyCpu = (options) =>
       pick: ({ restore }) => ({ ours: restore.keyed.cpu, theirs: restore.folder.cpu }),
     },
     ...(options.baseline ? [MAIN_THREAD_ROW] : []),
-    {
-      what: `memory of a restore of ${SIZE}`,
-      unit: 'MiB',
-      target: 300,
-      limit: { most: 350 },
-      pick: ({ restore }) => ({ ours: restore.keyed.rss }),
-    },
+    ...COST_ROWS,
   ])
 
 export const keyScale = (options) => {
@@ -135,6 +149,7 @@ export const keyScale = (options) => {
       target: 120,
       pick: ({ small, large }) => ({ ours: (100 * large.rss) / small.rss }),
     },
+    { what: `memory of a restore of ${gigabytes} GB`, unit: 'MiB', pick: ({ large }) => ({ ours: large.rss }) },
     {
       what: `error of the forecast for ${gigabytes} GB`,
       unit: '%',

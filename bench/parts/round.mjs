@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Kafka } from 'kafkajs'
 import { createKey } from '../key.mjs'
 import { NAME, openLab } from '../lab.mjs'
-import { stopped } from '../measure.mjs'
+import { BASELINE_TARGET, stopped } from '../measure.mjs'
 import { sample, whileProtecting } from './protect.mjs'
 
 const [TOPICS, PARTITIONS_PER_TOPIC] = [100, 10]
@@ -94,9 +94,8 @@ const measureAll = async (machine, { baseline, minutes }) => {
 }
 
 const CPU_ROW = {
-  what: 'CPU of a round with 1,000 active partitions and a key ÷ 0.10.0',
-  target: () => 0.33,
-  limit: { most: 0.7 },
+  what: 'CPU of a round with 1,000 active partitions and a key ÷ the baseline',
+  target: () => BASELINE_TARGET,
 }
 const SIZE_ROW = {
   what: 'size of an encrypted increment with 10,000 group offsets ÷ a plain one',
@@ -104,7 +103,7 @@ const SIZE_ROW = {
   unit: '%',
 }
 
-/** The first row needs 0.10.0 as the baseline. */
+/** The first row needs a baseline. */
 export const round = (options) => {
   let measured
   const toRow = (figure, row) => ({

@@ -92,10 +92,10 @@ const measureKdr = async (machine, topic, round) => {
   }
 }
 
-/** Measures three times, and returns the median of each time. */
-const measureThrice = async (measure) => {
+/** Returns the median of each time. */
+const measureRounds = async (machine, topic, count) => {
   const rounds = []
-  for (const round of [1, 2, 3]) rounds.push(await measure(round))
+  for (let round = 1; round <= count; round += 1) rounds.push(await measureKdr(machine, topic, round))
   const toMedian = (pick) => median(rounds.map(pick))
   const commands = ['backup', 'verify', 'print', 'restore'].map((kind) => [
     kind,
@@ -105,10 +105,10 @@ const measureThrice = async (measure) => {
 }
 
 /** `start`: a topic of a few records. `usual`: the records of the other parts. */
-const measureReferences = async (machine, lab) => {
-  const usual = await withRecords(lab, 'lz4', (topic) => measureThrice((round) => measureKdr(machine, topic, round)))
+const measureReferences = async (machine, lab, rounds) => {
+  const usual = await withRecords(lab, 'lz4', (topic) => measureRounds(machine, topic, rounds))
   await lab.create(['few:24:1'], 2)
-  const start = await measureThrice((round) => measureKdr(machine, 'few', round))
+  const start = await measureRounds(machine, 'few', rounds)
   await lab.remove('few')
   return { start, usual }
 }
@@ -149,7 +149,7 @@ const measureShape = async (machine, lab, shape, rounds) => {
     const read = await readRows(machine, lab, topic)
     const json = await kcat(machine, lab, `-C -t ${topic} -e -q -J > /dev/null`)
     const write = await kcat(machine, lab, `-P -t ${topic}-copy -z ${shape.codec} -X acks=all -l "$2"`)
-    const measured = await measureThrice((round) => measureKdr(machine, topic, round))
+    const measured = await measureRounds(machine, topic, rounds)
     if ((await readRows(machine, lab, `${topic}-1-${topic}`)).checksum !== read.checksum)
       throw new Error('the restored topic has other records')
     const versions = []
@@ -225,7 +225,7 @@ export const shapes = (options) => {
       limit,
       target: () => most,
       run: async (machine, lab) => {
-        references ??= measureReferences(machine, lab)
+        references ??= measureReferences(machine, lab, options.rounds)
         series ??= references.then(() => measureShape(machine, lab, shape, options.rounds))
         return pick(await series, await references)
       },

@@ -123,6 +123,7 @@ export const start = async (
     registerPublicNames(Object.values(pick(options, ['config', 'deployment'])).flat())
     // kdr adds these flags to every command that it suggests.
     refineSelection(terminal, {
+      spelt: new Set(),
       ...pick(options, ['config', 'store', 'storeAsOf', 'deployment', 'timeout']),
       cluster: readRequestedCluster(invocation),
       typed: invocation.argv,
@@ -158,8 +159,10 @@ const reportFailure = (
   interruption: Interruption,
   words: readonly string[],
 ): number => {
+  // In a log, a sentence stays on one line.
+  const layout = terminal.live ? terminal : { columns: Number.POSITIVE_INFINITY, selection: terminal.selection }
   const print = (failure: unknown): number =>
-    printError(terminal, failure, (text, indent, hang) => wrapText(text, terminal.columns, indent, hang))
+    printError(terminal, failure, (text, indent, hang) => wrapText(text, layout, indent, hang))
   // `commander.help` means that a command was missing, and that commander has already printed the help.
   if (error instanceof CommanderError)
     return error.code === 'commander.help' ? EXIT_CODES.usage.code : print(toUsageError(error, words))

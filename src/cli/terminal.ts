@@ -21,9 +21,10 @@ import {
   MissingLibraryError,
   usageError,
 } from '../errors.ts'
-import { advise, kdr, listTextParts, type Message, spellCommands, spellParts } from '../model/advice.ts'
+import { advise, kdr, type Message, spellCommands, trackCommands } from '../model/advice.ts'
+import { layOutCommands } from '../model/command-layout.ts'
 import { escapeControlChars } from '../model/escaping.ts'
-import { type CommandSelection, spellCommand } from '../model/kdr-command.ts'
+import type { CommandSelection } from '../model/kdr-command.ts'
 import { type Footer, type PinnedFooter, Screen } from './screen.ts'
 
 /**
@@ -63,6 +64,13 @@ const requireNoSecret = (lines: readonly string[]): void => {
 
 /** Hides secrets and control characters. Do this before a text is measured, wrapped or cut. */
 export const sanitiseText = (text: string): string => escapeControlChars(redactKnownSecrets(text))
+
+/** Spells and sanitises a text, and returns it with the commands that it may contain. */
+export const spellForScreen = (text: Message, selection: CommandSelection | undefined) => {
+  const tracked = trackCommands(selection)
+  const clean = sanitiseText(spellCommands(text, tracked))
+  return { clean, commands: Array.from(tracked.spelt, sanitiseText) }
+}
 
 // A colour is a number between marks. The marks begin with random bytes, so that foreign text cannot contain them.
 interface ColourMarks {
@@ -169,7 +177,7 @@ export interface Terminal {
   selection?: CommandSelection | undefined
   /** Says, by flag, which moments kdr has understood. Each question and the plan of a dry run repeat these notes. */
   timeNotes?: ReadonlyMap<string, string>
-  /** Prints lines of a result to stdout. A line break inside a line is shown as a blank. */
+  /** Prints lines of a result to stdout. A line break inside a line is shown as a blank. A command gets its own line. */
   out(...lines: readonly Message[]): void
   /**
    * Prints a generated file, such as a manifest. Hiding a secret would corrupt it, so this throws if it contains one.
@@ -237,8 +245,16 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
   register(guessedSecrets, findEnvSecrets(environment))
 
   const spell = (text: Message): string => spellCommands(text, terminal.selection)
+  const splitAdvice = (line: Message): readonly string[] => {
+    if (typeof line === 'string') return [line]
+    const { clean, commands } = spellForScreen(line, terminal.selection)
+    return layOutCommands(clean, commands, '', ' '.repeat(clean.length - clean.trimStart().length + 2))
+  }
   const joinLines = (lines: readonly Message[]): string =>
-    lines.map((line) => `${toTerminalText(spell(line))}\n`).join('')
+    lines
+      .flatMap(splitAdvice)
+      .map((line) => `${toTerminalText(line)}\n`)
+      .join('')
   const screen = new Screen(host, (line) => ({
     text: toTerminalText(line),
     width: stringWidth(stripColours(sanitiseText(line))),
@@ -290,34 +306,13 @@ const getErrorHint = (error: unknown): Message | null => {
 }
 
 /** Lays out a text after `indent`. `hang` indents every later line. */
-type LineWrapper = (text: string, indent: string, hang: string) => readonly string[]
-
-const keepOneLine: LineWrapper = (text, indent) => [`${indent}${text}`]
+type TextWrapper = (text: Message, indent: string, hang: string) => readonly string[]
 
 /**
- * Formats the `next:` lines of an error. A sentence after a leading command gets its own line, so that the command can
- * be pasted. A pipe stays with the command.
+ * Prints an error to stderr: one JSON document in the machine formats, and text otherwise. Returns the exit code.
+ * `wrap` lays out the message and the hint. Further lines of a message are not wrapped: they may be YAML to copy.
  */
-const formatErrorHint = (
-  hint: Message,
-  selection: CommandSelection | undefined,
-  wrap: LineWrapper,
-): readonly string[] => {
-  const [first = '', ...more] = listTextParts(hint)
-  const rest = spellParts(more, selection).replace(/^[ ,;:.]+/, '')
-  const [label, hang] = ['     next: ', ' '.repeat(11)]
-  if (typeof first === 'string') return wrap(spellCommands(hint, selection), label, hang)
-  return rest === '' || rest.startsWith('|')
-    ? [`${label}${spellCommands(hint, selection)}`]
-    : [`${label}${spellCommand(first, selection)}`, ...wrap(rest, hang, hang)]
-}
-
-/**
- * Prints an error to stderr: one JSON document in the machine formats, two or three lines of text otherwise. Returns
- * the exit code. At a terminal, `wrapText` breaks the message and the hint at blanks. Further lines of a message stay
- * as they are, because they may be commands or YAML to copy.
- */
-export const printError = (terminal: Terminal, error: unknown, wrapText = keepOneLine): number => {
+export const printError = (terminal: Terminal, error: unknown, wrap: TextWrapper): number => {
   const exit: ExitName = error instanceof KdrError ? error.exit : 'failed'
   const exitCode = EXIT_CODES[exit].code
   const code = error instanceof KdrError || error instanceof MissingLibraryError ? error.code : 'internal'
@@ -332,10 +327,9 @@ export const printError = (terminal: Terminal, error: unknown, wrapText = keepOn
     return exitCode
   }
 
-  const [first = '', ...more] = spellCommands(errorLines(error), terminal.selection)
-  const wrap = terminal.live ? wrapText : keepOneLine
-  terminal.err(...wrap(first, 'kdr: ', '     '), ...more.map((line) => `     ${line}`))
-  if (hint !== null) terminal.err(...formatErrorHint(hint, terminal.selection, wrap))
+  const [first = '', ...more] = errorLines(error)
+  terminal.err(...wrap(first, 'kdr: ', '     '), ...more.map((line) => advise`     ${line}`))
+  if (hint !== null) terminal.err(...wrap(hint, '     next: ', ' '.repeat(11)))
   if (terminal.verbose) for (const line of formatErrorCauses(error)) terminal.err(`     ${line}`)
   return exitCode
 }

@@ -268,8 +268,6 @@ type DurableEntry<Word> =
       readonly type: 'step.failed'
       readonly why: string
       readonly hint: string | null
-      /** The commands of other tools in `hint`. */
-      readonly lines?: readonly string[]
       readonly kind: 'blocked' | 'refused' | 'unknown' | 'failed' | 'deadline'
       readonly requiredNode?: string
     })
@@ -428,6 +426,11 @@ export type Unspelt<Entry> = {
   [Key in keyof Entry]: Key extends 'hint' | 'why' | 'text' | 'detail' | 'brief' ? Entry[Key] | Advice : Entry[Key]
 }
 
+export interface EntryCommands {
+  /** The commands in the texts of the entry, if it has any. The journals of kdr 0.11.0 and older lack them. */
+  readonly lines?: readonly string[]
+}
+
 /** `at` is RFC 3339 UTC; `elapsedSeconds` counts from the start of the run. */
-export type RunEvent = (StoredJournalEntry | TransientEntry) & { readonly at: string }
+export type RunEvent = (StoredJournalEntry | TransientEntry) & EntryCommands & { readonly at: string }
 export type EventSink = (event: RunEvent) => void

@@ -6,12 +6,21 @@
 
 import { createHash } from 'node:crypto'
 import { errorMessage, KdrError } from '../errors.ts'
-import { advise, kdr, type Message, spellCommands } from '../model/advice.ts'
+import { advise, kdr, type Message, spellCommands, trackCommands } from '../model/advice.ts'
+import { splitAtCommands } from '../model/command-layout.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { JournalFile, RunFolder } from '../ports/run-store.ts'
 import { formatInstant } from '../units.ts'
-import type { EventSink, JournalEntry, RunEvent, StoredJournalEntry, TransientEntry, Unspelt } from './events.ts'
+import type {
+  EntryCommands,
+  EventSink,
+  JournalEntry,
+  RunEvent,
+  StoredJournalEntry,
+  TransientEntry,
+  Unspelt,
+} from './events.ts'
 import { isJournalLine } from './journal-schema.ts'
 import { mapStrings } from './journal-values.ts'
 import { upgradeJournalLine } from './old-journals.ts'
@@ -19,13 +28,14 @@ import { withStepNumber } from './outline.ts'
 import { REDACTED, UNAMBIGUOUS_SECRET_CHARS } from './redact.ts'
 import { formatTaskTitle } from './task-titles.ts'
 
-export type JournalLine = StoredJournalEntry & {
-  readonly v: 1
-  readonly seq: number
-  /** SHA-256 of the previous line in hexadecimal; 64 zeros in the first line. */
-  readonly prev: string
-  readonly at: string
-}
+export type JournalLine = StoredJournalEntry &
+  EntryCommands & {
+    readonly v: 1
+    readonly seq: number
+    /** SHA-256 of the previous line in hexadecimal; 64 zeros in the first line. */
+    readonly prev: string
+    readonly at: string
+  }
 
 const RUN_NAME_FIELDS = [
   'type',
@@ -98,10 +108,25 @@ const redactExceptNames =
     return PLAIN_NAME_PATTERN.test(text) && hiddenChars < UNAMBIGUOUS_SECRET_CHARS ? text : clean
   }
 
+/** These fields are no prose, or have their commands as data already. */
+const DATA_FIELDS: ReadonlySet<string> = new Set(['target', 'options', 'receipt', 'advice', 'command', 'commands'])
+
+/** Adds the commands in the entry's texts to it, including those that were spelt earlier in the run. */
+export const withCommandLines = <Entry extends object>(entry: Entry, selection: CommandSelection | undefined) => {
+  const [tracked, lines] = [trackCommands(selection), new Set<string>()]
+  const collect = (message: Message): string => {
+    const text = spellCommands(message, tracked)
+    for (const part of splitAtCommands(text, [...tracked.spelt])) if (typeof part !== 'string') lines.add(part.line)
+    return text
+  }
+  mapStrings(entry, collect, DATA_FIELDS)
+  return lines.size === 0 ? entry : { ...entry, lines: [...lines] }
+}
+
 /** Returns the entry with its advice turned into text and its secrets hidden. */
 const redactEntry = (entry: Unspelt<JournalEntry | TransientEntry>, deps: JournalDeps): unknown => {
   const redact = (text: Message): string => deps.redact(spellCommands(text, deps.selection))
-  const clean = mapStrings(entry, redact, UNREDACTED_FIELDS) as JournalEntry
+  const clean = mapStrings(withCommandLines(entry, deps.selection), redact, UNREDACTED_FIELDS) as JournalEntry
   if ('target' in entry)
     return { ...clean, target: mapStrings(entry.target, redactExceptNames(redact), UNREDACTED_FIELDS) }
   // This entry identifies the process of a team's own step. A resume must find that process, so nothing is redacted.

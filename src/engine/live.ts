@@ -12,7 +12,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { errorText, hasCode } from '../errors.ts'
-import { advise, spellCommands, toShellLinesField } from '../model/advice.ts'
+import { advise, spellCommands } from '../model/advice.ts'
 import { explainUnread } from '../model/facts.ts'
 import type { OwnStep } from '../model/own-steps.ts'
 import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
@@ -224,7 +224,6 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         title: step.title,
         why: failure.message,
         hint: failure.hint,
-        ...toShellLinesField(failure.hint),
         kind: failure.kind,
         ...(isWriteStep(step) && step.requiredNode !== undefined && { requiredNode: step.requiredNode }),
       })

@@ -24,7 +24,7 @@ export const buildWarnedPreview = (
   now: Survey | null,
 ): StepPreview => {
   const preview = buildPreview(deps, step, target)
-  const warnings = now === null ? [] : (step.warnings?.(now, target) ?? [])
+  const warnings = now === null ? [] : spellCommands(step.warnings?.(now, target) ?? [], deps.selection)
   if (warnings.length === 0) return preview
   return { sentence: preview.sentence, changes: [...preview.changes, ...warnings], commands: preview.commands }
 }

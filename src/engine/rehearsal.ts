@@ -9,7 +9,7 @@
 // 4. After a refusal, remember the first problem and go on, so that the operator sees the rest too.
 import { omitUndefined, pick } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
-import { advise, kdr, type Message, spellCommands, toAdviceRecord, toShellLinesField } from '../model/advice.ts'
+import { advise, kdr, type Message, spellCommands, toAdviceRecord, trackCommands } from '../model/advice.ts'
 import { DIAGNOSIS_ASPECTS, nameScenario, type Survey } from '../model/survey.ts'
 import { buildVerdict, listUrgentNeeds, type Opening } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
@@ -20,6 +20,7 @@ import { buildGate, computeStepEffect, runGuards, toRefusalFailure } from './app
 import { buildReadPreview, buildRunStarted, createReadWorld, type SurveyMemory } from './context.ts'
 import type { JournalEntry, RunEvent, TransientEntry, Unspelt } from './events.ts'
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunResult } from './interaction.ts'
+import { withCommandLines } from './journal.ts'
 import { mapStrings } from './journal-values.ts'
 import { addLossWarning } from './loss-warning.ts'
 import { findOtherRecovery, type OtherRecovery } from './other-recovery.ts'
@@ -85,7 +86,7 @@ export const rehearse = async <Options>(
   given: RehearsalDeps<Options>,
   adapt: (dryRun: StepInterpreter, rehearsal: RehearsalState) => StepInterpreter = (dryRun) => dryRun,
 ): Promise<RehearsalResult> => {
-  const deps = given as unknown as RehearsalDeps<never>
+  const deps = { ...given, selection: trackCommands(given.selection) } as unknown as RehearsalDeps<never>
   requireAnsweredSteps(deps.ownSteps)
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
 
@@ -104,7 +105,7 @@ export const rehearse = async <Options>(
   const show: RehearsalState['show'] = (entry) =>
     deps.events({
       at: formatInstant(deps.ports.clock.now()),
-      ...(mapStrings(withStepNumber(entry, rehearsal.stepNumber), (text) =>
+      ...(mapStrings(withCommandLines(withStepNumber(entry, rehearsal.stepNumber), deps.selection), (text) =>
         deps.redact(spellCommands(text, deps.selection)),
       ) as JournalEntry),
     } as RunEvent)
@@ -445,7 +446,6 @@ const recordFailure = (
     key,
     why: failure.message,
     hint: failure.hint,
-    ...toShellLinesField(failure.hint),
     kind: failure.kind,
   })
 }

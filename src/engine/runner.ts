@@ -11,7 +11,7 @@
 import { createHash } from 'node:crypto'
 import { omitUndefined, pick } from '../collections.ts'
 import { EXIT_CODES, errorMessage, hasCode, KdrError } from '../errors.ts'
-import { fromAdviceRecord, kdr, spellCommands } from '../model/advice.ts'
+import { fromAdviceRecord, kdr, spellCommands, trackCommands } from '../model/advice.ts'
 import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { splitChecksum, withChecksum } from '../model/formats/checksum.ts'
@@ -198,7 +198,7 @@ const listJournalledRuns = ({ scenario }: RunDeps<never>, earlier: readonly Inci
   scenario.joinsIncident ? earlier?.map(({ run }) => run) : undefined
 
 const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
-  const deps = given as unknown as RunDeps<never>
+  const deps = { ...given, selection: trackCommands(given.selection) } as unknown as RunDeps<never>
   requireAnsweredSteps(deps.ownSteps)
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   const run = formatRunId(deps.ports.clock.now(), deps.scenario.id, deps.ports.clock.randomHex(3))
@@ -278,7 +278,13 @@ const resumeRun = async <Options>(
   )
   const { ownSteps, notes } = reconcileOwnSteps(past.ownSteps ?? [], given.ownSteps)
   requireAnsweredSteps(ownSteps)
-  const selection = { ...given.selection, typed: past.command }
+  const selection = {
+    ...trackCommands(
+      given.selection,
+      readJournal(folder).lines.flatMap(({ lines = [] }) => lines),
+    ),
+    typed: past.command,
+  }
   const scenario = { ...given.scenario, objectives: { ...given.scenario.objectives, ...past.objectives } }
   const deps = { ...given, scenario, options, ownSteps, selection } as unknown as RunDeps<never>
 

@@ -307,7 +307,7 @@ export const settleStep = async (
     shortfalls: step.shortfalls?.(result.survey, target),
     isLossUpperBound: step.isLossUpperBound?.(target) || undefined,
     deletion: step.deletion?.(target),
-    coverage: step.coverage?.(result.survey, target),
+    coverage: spellCommands(step.coverage?.(result.survey, target), deps.selection),
     followUps: warned.length === 0 ? followUps : [...(followUps ?? []), ...warned],
   })
   context.findings.set(key, findings)

@@ -11,7 +11,8 @@
 // - advise`that deletes ${nameLoss(records)}` costs records, so the screen asks for a decision before it.
 //
 // To spell advice means to turn it into a string with those flags, which `spellCommands` does. The compiler refuses
-// advice in a plain template, with `+` and in `join`.
+// advice in a plain template, with `+` and in `join`. The selection keeps the commands that it has spelt, so that
+// command-layout.ts can give each a line of its own.
 //
 // In the names here, a "message" is either a plain string or advice. Its `parts` are strings and kdr commands, and its
 // `layout` is the same list with the commands of other tools kept apart. The `selection` has the operator's flags.
@@ -43,7 +44,7 @@ export type { Advice, Message }
 
 export const isCommandPart = (part: TextPart): part is AdvisedCommand => typeof part !== 'string'
 
-export const isShellLine = (part: LayoutPart): part is ShellLine => typeof part !== 'string' && 'line' in part
+const isShellLine = (part: LayoutPart): part is ShellLine => typeof part !== 'string' && 'line' in part
 
 export const isNamedLoss = (part: LayoutPart): part is NamedLoss => typeof part !== 'string' && 'loss' in part
 
@@ -53,7 +54,7 @@ const toTextPart = (part: LayoutPart): TextPart => {
 }
 
 /** Merges neighbouring strings, and omits empty ones. */
-export const mergeProse = <Part>(parts: readonly (string | Part)[]): readonly (string | Part)[] => {
+const mergeProse = <Part>(parts: readonly (string | Part)[]): readonly (string | Part)[] => {
   const merged: (string | Part)[] = []
   for (const part of parts) {
     const last = merged.at(-1)
@@ -240,11 +241,26 @@ export type Spelt<T> = unknown extends T
       ? T
       : { [Key in keyof T]: Spelt<T[Key]> }
 
-export const spellParts = (parts: readonly TextPart[], selection?: CommandSelection): string =>
-  parts.map((part) => (isCommandPart(part) ? spellCommand(part, selection) : part)).join('')
+const spellPart = (part: LayoutPart, selection: CommandSelection | undefined): string => {
+  if (typeof part === 'string') return part
+  if (isNamedLoss(part)) return part.loss
+  const line = isShellLine(part) ? part.line : spellCommand(part, selection)
+  selection?.spelt?.add(line)
+  return line
+}
+
+const spellParts = (parts: readonly LayoutPart[], selection?: CommandSelection): string =>
+  parts.map((part) => spellPart(part, selection)).join('')
+
+/** Returns a selection that collects the commands that are spelt with it. `lines` adds those of a journal. */
+export const trackCommands = (selection: CommandSelection | undefined, lines: readonly string[] = []) => {
+  const spelt = selection?.spelt ?? new Set<string>()
+  for (const line of lines) spelt.add(line)
+  return { ...selection, spelt }
+}
 
 const spellValue = (value: unknown, selection: CommandSelection | undefined): unknown => {
-  if (isAdvice(value)) return spellParts(value.parts, selection)
+  if (isAdvice(value)) return spellParts(value.layout, selection)
   if (Array.isArray(value)) return value.map((item) => spellValue(item, selection))
   if (!isPlainObject(value) || Object.getPrototypeOf(value) !== Object.prototype) return value
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, spellValue(item, selection)]))
@@ -267,14 +283,8 @@ export interface AdviceRecord {
   readonly lines?: readonly string[]
 }
 
-/** Returns the field `lines` for a message that is stored as text. A message without such commands gets none. */
-export const toShellLinesField = (message: Message | null): Pick<AdviceRecord, 'lines'> => {
-  const lines = listLayoutParts(message ?? '').filter(isShellLine)
-  return lines.length === 0 ? {} : { lines: lines.map(({ line }) => line) }
-}
-
 /** Sets the commands of other tools apart again in a stored text. `lines` has them in the order of the text. */
-export const restoreLayout = ({ text, lines = [] }: Pick<AdviceRecord, 'text' | 'lines'>): readonly LayoutPart[] => {
+const restoreLayout = ({ text, lines = [] }: Pick<AdviceRecord, 'text' | 'lines'>): readonly LayoutPart[] => {
   const pending = [...lines]
   const split = (part: TextPart): readonly LayoutPart[] => {
     const [line] = pending
@@ -292,12 +302,14 @@ const grantsSomething = ({ words }: AdvisedCommand): boolean => words.some((word
 export const toAdviceRecord = (hint: Message): AdviceRecord => {
   const next = getNextCommand(hint)
   const parts = listTextParts(hint).filter((part) => part !== '')
-  if (next === null || grantsSomething(next)) return { command: null, text: parts, ...toShellLinesField(hint) }
+  const lines = listLayoutParts(hint).flatMap((part) => (isShellLine(part) ? part.line : []))
+  const rest = lines.length === 0 ? {} : { lines }
+  if (next === null || grantsSomething(next)) return { command: null, text: parts, ...rest }
 
   const nextIndex = parts.indexOf(next)
   // A next command that begins the text needs no mark. Anywhere else, `isNext` tells it from the other commands.
   const command: AdvisedCommand = nextIndex === 0 ? next : { ...next, isNext: true }
-  return { command, text: parts.with(nextIndex, command), ...toShellLinesField(hint) }
+  return { command, text: parts.with(nextIndex, command), ...rest }
 }
 
 /** Converts stored advice back into a message. This is the reverse of `toAdviceRecord`. */

@@ -92,6 +92,8 @@ export interface CommandSelection {
   readonly timeout?: Millis | undefined
   /** The words of the operator's command, or of the one that began a resumed run. A repetition keeps their choices. */
   readonly typed?: readonly string[] | undefined
+  /** Collects each command that is spelt with this selection, so that a screen or a journal finds it in a string. */
+  readonly spelt?: Set<string>
 }
 
 const findSelectors = (words: readonly string[]): readonly Selector[] => {
@@ -194,7 +196,7 @@ export const nameCommand = (path: CommandPath): string => `kdr ${path}`
 
 /**
  * Matches a piece of text that must stay on one line: a kdr command up to its last flag, with a label such as `Next:`
- * before it, or else a single word. A pattern is needed because journals store their commands as plain text.
+ * before it, or else a single word. A pattern is needed because older journals have their commands only as text.
  */
 const UNBREAKABLE_PATTERN = new RegExp(
   String.raw`(?<=^| )(?:(?:^\w+: +)?\S*kdr (?:${Object.keys(COMMAND_SELECTORS).join('|')})(?: ${ARGUMENT_SOURCE}(?<![,;:.])){0,2}?` +

@@ -2,6 +2,7 @@
 // Karpenter does so at once by default. An annotation on a pod protects only while that pod exists, so this file asks
 // for one on the Kubernetes node.
 import { compact, joinTruncated, unique } from '../collections.ts'
+import { advise, type Message, shellLine } from './advice.ts'
 import { shellQuote } from './escaping.ts'
 import { valueForDisplay } from './known.ts'
 import { formatKubectlAt } from './location.ts'
@@ -31,7 +32,7 @@ export const formatProtectCommand = ({ target }: Survey, machines: readonly stri
  * Returns the warning for a question about removing the pods of these nodes. A volume that kdr cannot read counts only
  * if several pods go, because the other replicas cover the loss of one.
  */
-export const warnOfAutoscaler = (now: Survey, names: readonly string[]): readonly string[] => {
+export const warnOfAutoscaler = (now: Survey, names: readonly string[]): readonly Message[] => {
   const nodes = valueForDisplay(now.members, []).filter(({ name }) => names.includes(name))
   const joinNames = (some: readonly ClusterNode[]) => joinTruncated(some.map(({ name }) => name))
   const exposed = nodes.filter(({ localDisks }) => localDisks?.isProtected === false)
@@ -40,7 +41,7 @@ export const warnOfAutoscaler = (now: Survey, names: readonly string[]): readonl
   return compact([
     exposed.length > 0 && `the data of ${joinNames(exposed)} is on local volumes: ${risk}`,
     exposed.length > 0 &&
-      `to prevent that, run this before you answer: ${formatProtectCommand(now, listUnprotectedMachines(exposed))}`,
+      advise`to prevent that, run this before you answer: ${shellLine(formatProtectCommand(now, listUnprotectedMachines(exposed)))}`,
     unread.length > 0 && `kdr cannot see whether the volumes of ${joinNames(unread)} are local. If they are, ${risk}`,
   ])
 }

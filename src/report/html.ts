@@ -1,5 +1,7 @@
 // Renders the report of `kdr runs report`, a page of lessons learned, as one HTML file. The file loads nothing and runs
 // nothing: its content security policy forbids both, whatever a journal says.
+
+import { splitAtCommands } from '../model/command-layout.ts'
 import { escapeHtml } from '../model/escaping.ts'
 import { formatUtcTime } from '../units.ts'
 import {
@@ -61,6 +63,7 @@ h3{margin:1.75rem 0 .5rem;font-size:1.05rem}
 p,ul,figure,table{margin:0 0 1rem}
 ul{padding-left:1.2rem}
 li{margin:.25rem 0}
+code{display:block;margin:.2rem 0;white-space:pre-wrap;overflow-wrap:anywhere;user-select:all}
 .quiet,figcaption{color:var(--quiet);font-size:.9rem}
 figcaption{margin-top:.3rem}
 .outcome{margin:1rem 0;padding:.6rem .9rem;border-left:5px solid var(--quiet);background:var(--soft);\
@@ -331,54 +334,65 @@ const TABLE_CLASSES: Readonly<Record<string, string>> = {
 const renderTableHead = (names: readonly string[]): HtmlMarkup =>
   html`<thead><tr>${names.map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>`
 
-const renderHtmlTable = ({ title, head, rows }: ReportTable): HtmlMarkup => {
+/** Renders prose, with each command as a block of its own. */
+const renderHtmlText = (text: string, commands: readonly string[]): readonly HtmlMarkup[] =>
+  splitAtCommands(text, commands).map((part) =>
+    typeof part === 'string' ? html`${part}` : html`<code>${part.line}</code>`,
+  )
+
+const renderHtmlTable = ({ title, head, rows }: ReportTable, commands: readonly string[]): HtmlMarkup => {
   const renderRow = (row: readonly string[]): HtmlMarkup =>
     head === null
-      ? html`<tr><th scope="row">${row[0] ?? ''}</th><td>${row[1] || renderEditableField(row[0] ?? '')}</td></tr>`
-      : html`<tr>${row.map((cell) => html`<td>${cell}</td>`)}</tr>`
+      ? html`<tr><th scope="row">${row[0] ?? ''}</th><td>${row[1] ? renderHtmlText(row[1], commands) : renderEditableField(row[0] ?? '')}</td></tr>`
+      : html`<tr>${row.map((cell) => html`<td>${renderHtmlText(cell, commands)}</td>`)}</tr>`
   const header = head === null ? EMPTY_MARKUP : renderTableHead(head)
   const body = html`<tbody>${rows.map(renderRow)}</tbody>`
   return html`<table class="${TABLE_CLASSES[title] ?? 'plain'}"><caption>${title}</caption>${header}${body}</table>`
 }
 
-const renderActionRow = (item: string): HtmlMarkup => {
-  const cells = [item || renderEditableField('Action'), renderEditableField('Owner'), renderEditableField('Due')]
+const renderActionRow = (item: string, commands: readonly string[]): HtmlMarkup => {
+  const action = item === '' ? renderEditableField('Action') : renderHtmlText(item, commands)
+  const cells = [action, renderEditableField('Owner'), renderEditableField('Due')]
   return html`<tr>${cells.map((cell) => html`<td>${cell}</td>`)}</tr>`
 }
 
-const renderActions = ({ title, items }: Extract<ReportBlock, { readonly kind: 'actions' }>): HtmlMarkup =>
+const renderActions = (
+  { title, items }: Extract<ReportBlock, { readonly kind: 'actions' }>,
+  commands: readonly string[],
+): HtmlMarkup =>
   html`<h3>${title}</h3>
 <table class="actions"><caption>${title}</caption>${renderTableHead(['Action', 'Owner', 'Due'])}
-<tbody>${[...items, ''].map(renderActionRow)}</tbody></table>`
+<tbody>${[...items, ''].map((item) => renderActionRow(item, commands))}</tbody></table>`
 
 const renderPicture = (
   { picture, table }: Extract<ReportBlock, { readonly kind: 'picture' }>,
   report: IncidentReport,
+  commands: readonly string[],
 ): HtmlMarkup => {
   if (picture === 'phases') return renderPhasesChart(report)
-  if (picture === 'budget') return html`${renderRtoChart(report)}${renderHtmlTable(table)}`
-  const numbers = html`<details><summary>The numbers as a table</summary>${renderHtmlTable(table)}</details>`
+  if (picture === 'budget') return html`${renderRtoChart(report)}${renderHtmlTable(table, commands)}`
+  const numbers = html`<details><summary>The numbers as a table</summary>${renderHtmlTable(table, commands)}</details>`
   return html`${renderPartitionsChart(report)}${numbers}`
 }
 
-const renderHtmlBlock = (block: ReportBlock, report: IncidentReport): HtmlMarkup => {
+const renderHtmlBlock = (block: ReportBlock, report: IncidentReport, commands: readonly string[]): HtmlMarkup => {
   switch (block.kind) {
     case 'heading':
       return block.level === 2 ? html`<h2>${block.text}</h2>` : html`<h3>${block.text}</h3>`
     case 'text':
-      return html`<p>${block.text}</p>`
+      return html`<p>${renderHtmlText(block.text, commands)}</p>`
     case 'notice':
       return html`<div class="notice" role="note">${block.items.map((item) => html`<p>${item}.</p>`)}</div>`
     case 'list':
-      return html`<ul>${block.items.map((item) => html`<li>${item}</li>`)}</ul>`
+      return html`<ul>${block.items.map((item) => html`<li>${renderHtmlText(item, commands)}</li>`)}</ul>`
     case 'table':
-      return renderHtmlTable(block)
+      return renderHtmlTable(block, commands)
     case 'actions':
-      return renderActions(block)
+      return renderActions(block, commands)
     case 'blank':
       return html`<p class="room"><b>${block.question}</b>${renderEditableField(block.question)}</p>`
     case 'picture':
-      return renderPicture(block, report)
+      return renderPicture(block, report, commands)
   }
 }
 
@@ -390,8 +404,8 @@ const getOutcomeClass = ({ outcome, caveats, kind, loss }: IncidentReport): stri
   return caveats.length > 0 || isLossUnknown || kind === 'job' ? 'warn' : 'good'
 }
 
-/** Renders the whole HTML document. */
-export const renderHtmlReport = (report: IncidentReport): string => {
+/** Renders the whole HTML document. `commands` are those that the texts of the report may have. */
+export const renderHtmlReport = (report: IncidentReport, commands: readonly string[] = []): string => {
   // The first block is the summary, which gets a box in the colour of the outcome.
   const [summary, ...blocks] = buildReportBlocks(report)
   const title = formatReportTitle(report)
@@ -403,8 +417,8 @@ export const renderHtmlReport = (report: IncidentReport): string => {
 <title>${title}</title>
 <style>${{ markup: STYLESHEET }}</style></head><body><main>
 <h1>${title}</h1><p class="quiet">${subtitle}</p>
-<p class="outcome ${getOutcomeClass(report)}">${summary?.kind === 'text' ? summary.text : ''}</p>
-${blocks.map((block) => renderHtmlBlock(block, report))}
+<p class="outcome ${getOutcomeClass(report)}">${summary?.kind === 'text' ? renderHtmlText(summary.text, commands) : ''}</p>
+${blocks.map((block) => renderHtmlBlock(block, report, commands))}
 <p class="quiet screen">You can write into the empty fields, then print the page.</p>
 </main></body></html>`
   return `<!doctype html>\n${page.markup}\n`

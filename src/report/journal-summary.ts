@@ -248,3 +248,14 @@ export const describeClosedRun = (
   lines: readonly JournalLine[],
   finished: JournalLineOf<'run.finished'> | null,
 ): string => `${finished === null ? 'crashed' : describeRunResult(lines, finished)}, the incident is over`
+
+/** Lists the commands that a journal has in its texts, its follow-ups and the changes that it has left. */
+export const listJournalCommands = (lines: readonly JournalLine[]): readonly string[] =>
+  lines.flatMap((line) => {
+    const { followUps = [], left = [] } = line.type === 'run.finished' ? line.verdict : {}
+    return compact([
+      ...(line.lines ?? []),
+      ...followUps.map(({ command }) => command),
+      ...left.flatMap(({ commands }) => commands),
+    ])
+  })

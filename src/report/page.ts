@@ -2,7 +2,8 @@
 // and renders these as Markdown. html.ts renders the same blocks as HTML.
 import { compact, unique } from '../collections.ts'
 import { type AchievedObjectives, STATISTIC_FIGURES } from '../judgement/run-statistics.ts'
-import { escapeMarkdown } from '../model/escaping.ts'
+import { splitAtCommands } from '../model/command-layout.ts'
+import { escapeControlChars, escapeMarkdown } from '../model/escaping.ts'
 import { formatAcksLimit } from '../model/loss.ts'
 import { formatUtcTime, plural } from '../units.ts'
 import {
@@ -357,43 +358,71 @@ export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[
 
 // The page as Markdown. Every text from the journal is escaped here, so that a topic named `**x**` stays a name.
 
-const renderMarkdownTable = (head: ReportTable['head'], rows: ReportTable['rows']): readonly string[] => {
-  const names = head ?? ['', '']
-  return [names, names.map(() => '---'), ...rows.map((cells) => cells.map(escapeMarkdown))].map(
-    (cells) => `| ${cells.join(' | ')} |`,
-  )
+/** Puts a command between more backticks than it has in a row, so that it needs no escapes. */
+const getBackticks = (code: string, least: number): string =>
+  '`'.repeat(Math.max(least, ...(code.match(/`+/g) ?? []).map(({ length }) => length + 1)))
+
+/** Escapes prose. A command becomes code on a line of its own. In a table, even code must escape its bars. */
+const renderMarkdownText = (text: string, commands: readonly string[], bar = '|'): string =>
+  splitAtCommands(text, commands)
+    .map((part) => {
+      if (typeof part === 'string') return escapeMarkdown(part)
+      const ticks = getBackticks(part.line, 1)
+      return `${ticks}${escapeControlChars(part.line).replaceAll('|', bar)}${ticks}`
+    })
+    .join('<br>')
+
+/** Repeats the commands of these texts as a block, because a terminal shows the row of a table as it is. */
+const renderCommandBlock = (texts: readonly string[], commands: readonly string[]): readonly string[] => {
+  const parts = texts.flatMap((text) => splitAtCommands(text, commands))
+  const lines = unique(parts.flatMap((part) => (typeof part === 'string' ? [] : escapeControlChars(part.line))))
+  const fence = getBackticks(lines.join(' '), 3)
+  return lines.length === 0 ? [] : ['', `${fence}sh`, ...lines, fence]
 }
 
-const renderMarkdownBlock = (block: ReportBlock): readonly string[] => {
+const renderMarkdownTable = (
+  { head, rows }: Omit<ReportTable, 'title'>,
+  commands: readonly string[],
+): readonly string[] => {
+  const names = head ?? ['', '']
+  return [
+    names,
+    names.map(() => '---'),
+    ...rows.map((cells) => cells.map((cell) => renderMarkdownText(cell, commands, '\\|'))),
+  ].map((cells) => `| ${cells.join(' | ')} |`)
+}
+
+const renderMarkdownBlock = (block: ReportBlock, commands: readonly string[]): readonly string[] => {
   switch (block.kind) {
     case 'heading':
       return [`${'#'.repeat(block.level)} ${escapeMarkdown(block.text)}`]
     case 'text':
-      return [escapeMarkdown(block.text)]
+      return [renderMarkdownText(block.text, commands)]
     case 'notice':
       return block.items.flatMap((item, at) => compact([at !== 0 && '>', `> **Note:** ${escapeMarkdown(item)}.`]))
     case 'list':
-      return block.items.map((item) => `- ${escapeMarkdown(item)}`)
+      return block.items.map((item) => `- ${renderMarkdownText(item, commands)}`)
     case 'table':
-      return renderMarkdownTable(block.head, block.rows)
+      return renderMarkdownTable(block, commands)
     case 'picture':
-      return renderMarkdownTable(block.table.head, block.table.rows)
+      return renderMarkdownTable(block.table, commands)
     case 'actions':
       return [
         `### ${block.title}`,
         '',
         ...renderMarkdownTable(
-          ['Action', 'Owner', 'Due'],
-          [...block.items.map((item) => [item, '', '']), ['', '', '']],
+          { head: ['Action', 'Owner', 'Due'], rows: [...block.items, ''].map((item) => [item, '', '']) },
+          commands,
         ),
+        ...renderCommandBlock(block.items, commands),
       ]
     case 'blank':
       return [`**${block.question}** ____________`]
   }
 }
 
-/** Renders the page as Markdown, in lines without line ends. */
-export const renderMarkdownReport = (report: IncidentReport): readonly string[] => [
+/** Renders the page as Markdown, in lines without line ends. `commands` are those that its texts may have. */
+export const renderMarkdownReport = (report: IncidentReport, commands: readonly string[] = []): readonly string[] => [
   `# ${escapeMarkdown(formatReportTitle(report))}`,
-  ...buildReportBlocks(report).flatMap((block) => ['', ...renderMarkdownBlock(block)]),
+  ...buildReportBlocks(report).flatMap((block) => ['', ...renderMarkdownBlock(block, commands)]),
 ]

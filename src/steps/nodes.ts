@@ -15,6 +15,7 @@ import { type RecordsOnNoDisk, summarizeMissingRecords } from '../judgement/loss
 import { describePause, listHeldNodes } from '../judgement/operator.ts'
 import { awaitNodes } from '../judgement/starts/outlook.ts'
 import { isWaitingFor } from '../judgement/survey-views.ts'
+import type { Message } from '../model/advice.ts'
 import { hasFacts } from '../model/facts.ts'
 import { isKnownAs, isKnownFalse, known, valueForDisplay } from '../model/known.ts'
 import { warnOfAutoscaler } from '../model/local-volumes.ts'
@@ -136,7 +137,7 @@ type NodeStepSpec<T, Given extends keyof WriteStepSpec<T>> = Omit<
 } & NoOptionalFields<T>
 
 /** Returns the warnings for a question about deleting the pods of these nodes. */
-export const warnOfPodRemoval = (now: Survey, names: readonly string[]): readonly string[] => [
+export const warnOfPodRemoval = (now: Survey, names: readonly string[]): readonly Message[] => [
   ...warnOfAutoscaler(now, names),
   ...names.flatMap((name) => {
     const limits = findNodeByName(now, name)?.raisedMemoryLimit
@@ -237,7 +238,7 @@ const projectReleased = (now: Survey, member: string, endsPause: boolean): Surve
 }
 
 /** To start a node whose pod has crashed, kdr deletes that pod. A node without a pod has none to lose. */
-export const warnOfPodReplacement = (now: Survey, names: readonly string[]): readonly string[] => {
+export const warnOfPodReplacement = (now: Survey, names: readonly string[]): readonly Message[] => {
   const hasPod = (node: ClusterNode) => !isWaitingFor(node, 'ScaledDown') && !isWaitingFor(node, 'NotCreated')
   const nodes = names.flatMap((name) => findNodeByName(now, name) ?? [])
   return warnOfPodRemoval(now, listNames(nodes.filter(hasPod)))

@@ -25,6 +25,7 @@ import {
 } from '../judgement/operator.ts'
 import { listBrokersOnNodes } from '../judgement/survey-views.ts'
 import { findUnread } from '../judgement/unread-facts.ts'
+import { advise, type Message, shellLine } from '../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../model/facts.ts'
 import { isKnownFalse } from '../model/known.ts'
 import type { Survey } from '../model/survey.ts'
@@ -83,7 +84,7 @@ export const unpauseOperator = (disks: ReplicaDisks): Step =>
       const endsPause = pause.run !== null
       const members = listNames(listHeldNodes(now).filter((node) => endsPause || node.operator?.heldDown === 'alone'))
       if (!endsPause && members.length === 0)
-        return { nothing: `${describePause(operator)}. To end that pause: ${commands.unpause}` }
+        return { nothing: advise`${describePause(operator)}. To end that pause: ${shellLine(commands.unpause)}` }
 
       await disks.refresh(world, now, listBrokersOnNodes(now, members))
       const sentence = endsPause ? `end the pause of ${resource}` : `start ${joinTruncated(members)}`
@@ -274,12 +275,13 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
  * again after its restart.
  */
 const waitForOperator = (need: OperatorNeed): Step => {
-  const describeWait = (now: SurveyWith<'members'>): string | null => {
+  const describeWait = (now: SurveyWith<'members'>): Message | null => {
     const problem = findOperatorProblem(now, need)
     const isAwaited = need === 'pause' || listHeldNodes(now).length + listUncreatedNodes(now).length > 0
-    return problem === null || !isAwaited ? null : `${problem}. To restart it: ${findOperator(now)?.commands.restart}`
+    const restart = shellLine(findOperator(now)?.commands.restart ?? '')
+    return problem === null || !isAwaited ? null : advise`${problem}. To restart it: ${restart}`
   }
-  return waitFor<{ readonly wait: string }>({
+  return waitFor<{ readonly wait: Message }>({
     id: 'await-operator',
     title: 'Wait until the operator reacts',
     why: 'Only the operator creates pods, and a pause counts only once it has confirmed it.',

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { beforeAll } from 'vitest'
 import type { ChosenCluster, World } from '../../src/operations/world.ts'
+import { expectPastableCommands } from '../helpers/pasted-commands.ts'
 import { createTestFolder } from '../helpers/temp-folder.ts'
 
 /** These load late, so that a test file can replace a module first. */
@@ -93,6 +94,8 @@ export const useCommandLine = () => {
       await modules.start(['node', 'kdr', ...line.split(' ')], host as unknown as NodeJS.Process, { composeWorld })
       // Backups are named by the second.
       for (const { ports } of clusters.values()) await ports.clock.sleep(2000)
+      if (!/ (-o|--output|--help|--offline)\b|^(show|runs report|readiness install)/.test(line))
+        expectPastableCommands(result.text.split('\n'))
       return { ...result, screen: result.text, text: result.text.replaceAll(/\s+/g, ' ') }
     }
     /** Gives every cluster these further keys. */

@@ -7,6 +7,7 @@ import type { WriteTest } from '../../src/model/write-test.ts'
 import { diagnoseAndAdvise } from '../../src/operations/diagnose/advise.ts'
 import type { DiagnosisView } from '../../src/operations/diagnose/view.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { expectPastableCommands } from '../helpers/pasted-commands.ts'
 import { composeRun } from './harness.ts'
 import { openPorts } from './operations.ts'
 import type { Simulation } from './simulation.ts'
@@ -22,5 +23,8 @@ export const readDiagnosisView = async (
   return diagnoseAndAdvise({ world, selection, writeTest, signal: NO_ABORT }, ports)
 }
 
-export const formatScreen = async (view: DiagnosisView, verbose = false): Promise<readonly string[]> =>
-  formatDiagnosis(view, await loadTextStyle({ colour: false, unicode: true }), { columns: 80, verbose })
+export const formatScreen = async (view: DiagnosisView, verbose = false): Promise<readonly string[]> => {
+  const lines = formatDiagnosis(view, await loadTextStyle({ colour: false, unicode: true }), { columns: 80, verbose })
+  expectPastableCommands(lines)
+  return lines
+}

@@ -3,6 +3,7 @@ import { expect } from 'vitest'
 import { formatDurationSeconds } from '../../src/cli/output/run-messages.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { listUrgentNeeds } from '../../src/model/verdict.ts'
+import { expectPastableCommands } from '../helpers/pasted-commands.ts'
 
 const countUp = (from: number, to: number): readonly number[] =>
   Array.from({ length: to - from + 1 }, (_, at) => from + at)
@@ -51,6 +52,7 @@ export const expectScreenRules = (lines: readonly string[], events: readonly Run
   expect(text).not.toMatch(/no fence|load mode|re-encode|append \d+ record/i)
   expect(screen).not.toMatch(/(?:✔|not needed:).*\bNOT [A-Z]/)
   expectQuietWaits(lines)
+  expectPastableCommands(lines)
 
   const [beforeQuestions] = text.split(/Plan: |Change: |\(lose-data, on | … (?:stop|apply) /)
   for (const event of events) {

@@ -5,6 +5,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { ProgramEnv } from '../system/programs.ts'
 
@@ -38,7 +39,7 @@ export const formatDockerPrefix = ({ context, host, by }: DockerEndpoint): strin
   return by === CONFIGURED_HOST ? `docker --host ${shellQuote(host)}` : 'docker'
 }
 
-export const invalidEndpointError = (message: string, hint: string, cause?: unknown): KdrError =>
+export const invalidEndpointError = (message: string, hint: Message, cause?: unknown): KdrError =>
   new KdrError(message, { code: 'docker-endpoint-invalid', exit: 'usage', hint, cause })
 
 const getConfigFolder = (env: ProgramEnv): string => env['DOCKER_CONFIG'] || join(env['HOME'] || homedir(), '.docker')
@@ -81,7 +82,7 @@ const readJson = (file: string): unknown => {
   } catch (cause) {
     throw invalidEndpointError(
       `cannot read ${file}: ${errorMessage(cause)}`,
-      'docker context ls shows how Docker reads it',
+      advise`${shellLine('docker context ls')} shows how Docker reads it`,
       cause,
     )
   }
@@ -101,14 +102,17 @@ const readContextEndpoint = (name: string, env: ProgramEnv, by: string): DockerE
   const contexts = join(getConfigFolder(env), 'contexts')
   const file = join(contexts, 'meta', id, 'meta.json')
   if (!existsSync(file))
-    throw invalidEndpointError(`there is no Docker context ${name}`, 'docker context ls lists them')
+    throw invalidEndpointError(
+      `there is no Docker context ${name}`,
+      advise`${shellLine('docker context ls')} lists them`,
+    )
 
   const meta = readJson(file)
   const host = getJsonPath(meta, 'Endpoints', 'docker', 'Host')
   if (typeof host !== 'string' || host === '')
     throw invalidEndpointError(
       `the Docker context ${name} names no engine`,
-      `docker context inspect ${shellQuote(name)}`,
+      shellLine(`docker context inspect ${shellQuote(name)}`),
     )
 
   const hint = `give it the engine's CA: docker context update ${shellQuote(name)}`

@@ -59,7 +59,7 @@ const findControlProblem = (subject: NodeOnHost, facts: HostFacts, user: string)
   if (isMasked(unit))
     return toAccessProblem(
       'it is masked',
-      `ssh ${shellQuote(unit.host)} sudo systemctl unmask ${shellQuote(unit.name)}`,
+      `unmask it:\nssh ${shellQuote(unit.host)} sudo systemctl unmask ${shellQuote(unit.name)}`,
     )
 
   const bound = findBoundNodeProblem(node, neighbours)
@@ -140,7 +140,7 @@ export const checkHostAccess = async (
   const toFailure = (host: string, error: unknown): readonly AccessCheck[] => {
     const problem = toAccessProblem(
       errorMessage(error),
-      `set up passwordless SSH, and test it with ssh ${shellQuote(host)} true`,
+      `set up passwordless SSH, and test it with\nssh ${shellQuote(host)} true`,
     )
     return [{ need: 'login', subject: host, problem }]
   }

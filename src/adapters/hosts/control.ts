@@ -1,7 +1,7 @@
 // Starts and stops systemd services over ssh, and reads their logs. Each command first checks, on the host itself, that
 // the service has not restarted since kdr last read its state.
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
-import { advise, kdrNext } from '../../model/advice.ts'
+import { advise, kdrNext, shellLine } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { meansPreviousStart, type NodeLogRange, type NodeRef } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
@@ -128,14 +128,14 @@ const runUnitScript = async (
 
   throw new KdrError(`systemd on ${host} refused it: ${why}`, {
     code: 'start-failed',
-    hint: `ssh ${host} journalctl -u ${unit.name}`,
+    hint: shellLine(`ssh ${host} journalctl -u ${unit.name}`),
   })
 }
 
 /** Refuses a masked service. kdr never unmasks one, because operators mask a service to keep its node from starting. */
 const requireUnmasked = ({ name, host, unit }: HostNode): void => {
   if (unit === null || !isMasked(unit)) return
-  const hint = `if it may run: ssh ${shellQuote(host)} sudo systemctl unmask ${shellQuote(unit.name)}`
+  const hint = advise`if it may run: ${shellLine(`ssh ${shellQuote(host)} sudo systemctl unmask ${shellQuote(unit.name)}`)}`
   throw refusedChangeError(`${name} is masked, so kdr cannot start it`, hint, 'unit-masked')
 }
 

@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { ReceiveBuffer } from '../../ports/platform.ts'
 import { MIB, type Millis } from '../../units.ts'
@@ -32,7 +33,7 @@ const buildSshArgs = (host: string, command: readonly string[], options: readonl
 const hostUnreachableError = (host: string, why: string, cause?: unknown): KdrError =>
   new KdrError(`ssh ${host} failed: ${why}`, {
     code: 'host-unreachable',
-    hint: `set up passwordless SSH, and test it with ssh ${shellQuote(host)} true`,
+    hint: advise`set up passwordless SSH, and test it with ${shellLine(`ssh ${shellQuote(host)} true`)}`,
     cause,
   })
 

@@ -30,7 +30,7 @@ import {
 import { omitUndefined, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
-import { advise, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, kdrNext, type Message, shellLine } from '../../model/advice.ts'
 import { formatKubectlAt } from '../../model/location.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { VERSION } from '../../version.ts'
@@ -134,7 +134,7 @@ const formatServerCommand = ({ context, kubeconfig, inCluster }: ApiServerChoice
 /** The message and hint for a 401, which means bad credentials and not a missing permission. */
 export const KUBE_UNAUTHORIZED = {
   text: 'the API server does not accept the credentials of the kubeconfig (401)',
-  advise: (api: ApiServerChoice) => `log in again, and try ${formatServerCommand(api, 'auth whoami')}`,
+  advise: (api: ApiServerChoice) => advise`log in again, and try ${shellLine(formatServerCommand(api, 'auth whoami'))}`,
 }
 
 export const isKubeUnauthorized = (error: unknown): boolean =>
@@ -148,7 +148,7 @@ const formatKubeAction = ({ verb, resource, name, namespace }: KubeAction, defau
 export const kubeUnreachableError = (client: KubeClient, action: string, cause: unknown): KdrError =>
   new KdrError(`cannot ${action}: ${errorMessage(cause)}`, {
     code: 'kubernetes-unreachable',
-    hint: `check the network up to the API server: ${formatServerCommand(client, 'cluster-info')}`,
+    hint: advise`check the network up to the API server: ${shellLine(formatServerCommand(client, 'cluster-info'))}`,
     cause,
   })
 
@@ -156,7 +156,7 @@ const toKubeError = (error: unknown, action: string, api: ApiServerChoice): KdrE
   if (error instanceof KdrError) return error
   if (!(error instanceof ApiException)) {
     const message = `cannot ${action}: the API server ${api.server} did not answer: ${errorMessage(error)}`
-    const hint = `check the kubeconfig, its credentials and the network up to the API server: ${formatServerCommand(api, 'cluster-info')}`
+    const hint = advise`check the kubeconfig, its credentials and the network up to the API server: ${shellLine(formatServerCommand(api, 'cluster-info'))}`
     return new KdrError(message, { code: 'kubernetes-unreachable', hint, cause: error })
   }
   const code = ERROR_CODE_BY_STATUS[error.code] ?? 'kubernetes-error'

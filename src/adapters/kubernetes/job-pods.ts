@@ -2,7 +2,7 @@
 // functions say which worker a pod is, how far it has come, and why it does not start. They do no I/O, and jobs.ts
 // decides how long to wait.
 import type { CoreV1Event, V1ContainerStatus, V1Pod } from '@kubernetes/client-node'
-import { advise, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, kdrNext, type Message, shellLine } from '../../model/advice.ts'
 import { type JobResult, KDR_CONTAINER_NAME } from '../../ports/workers.ts'
 import type { KubectlFormatter } from './kubectl-commands.ts'
 import { getPodName } from './read/pods.ts'
@@ -134,7 +134,7 @@ const describePullProblem = (pod: V1Pod, waitingMessage: string, { events }: Job
 const describeMissingSecret = (why: string, { kubectl }: JobPodsView): PodStartProblem => ({
   code: 'secret-missing',
   message: `the credentials for the workers are missing: ${why}`,
-  hint: `create the Secret; ${kubectl('get secrets')} lists those that exist`,
+  hint: advise`create the Secret; ${shellLine(kubectl('get secrets'))} lists those that exist`,
 })
 
 /** Returns why a worker's pod cannot start, or null if it is starting or running. */
@@ -149,7 +149,7 @@ const findPodProblem = (pod: V1Pod, view: JobPodsView): PodStartProblem | null =
     return {
       code: 'no-room',
       message: `no Kubernetes node is free for the workers: ${cleanKubeletMessage(unschedulable.message ?? '')}`,
-      hint: `${view.kubectl('describe nodes', 'cluster')} shows what is taken; fewer workers need less: --workers 1`,
+      hint: advise`${shellLine(view.kubectl('describe nodes', 'cluster'))} shows what is taken; fewer workers need less: --workers 1`,
     }
   }
 
@@ -196,7 +196,7 @@ const findCreationProblem = ({ job, events, kubectl }: JobPodsView): PodStartPro
     return {
       code: 'quota-exceeded',
       message: `the quota of the namespace has no room for the workers: ${why}`,
-      hint: `${kubectl('describe quota')} shows what is left; fewer workers need less: --workers 1`,
+      hint: advise`${shellLine(kubectl('describe quota'))} shows what is left; fewer workers need less: --workers 1`,
     }
   if (/service ?account/i.test(why))
     return {
@@ -208,7 +208,7 @@ const findCreationProblem = ({ job, events, kubectl }: JobPodsView): PodStartPro
   return {
     code: 'pods-refused',
     message: `Kubernetes refuses the pods of the workers: ${why}`,
-    hint: `${kubectl('get events')} shows what refused them`,
+    hint: advise`${shellLine(kubectl('get events'))} shows what refused them`,
   }
 }
 

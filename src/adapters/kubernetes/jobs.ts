@@ -2,6 +2,7 @@
 // pod of such a Job is called a worker.
 import type { CoreV1Event, V1Job, V1Pod } from '@kubernetes/client-node'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import { poll } from '../../ports/retry.ts'
 import {
   type JobResult,
@@ -323,7 +324,7 @@ const deleteJobAndWait = async (
     if (!deadline.aborted) throw error
     throw new KdrError(`Job ${name} still has pods ${formatDuration(JOB_DELETE_TIMEOUT_MS)} after kdr deleted it`, {
       code: 'not-removed',
-      hint: `${kubectl('get pods')} shows them; delete one with --force only if its Kubernetes node is gone for good`,
+      hint: advise`${shellLine(kubectl('get pods'))} shows them; delete one with --force only if its Kubernetes node is gone for good`,
       cause: error,
     })
   }

@@ -7,6 +7,7 @@ import { CORE_SCHEMA, loadAll, Type, YAMLException } from 'js-yaml'
 import * as v from 'valibot'
 import { unique } from '../../collections.ts'
 import { errorMessage, type KdrError, usageError } from '../../errors.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import { formatHostPort } from '../../model/connection.ts'
 import { decodeText } from '../../model/formats/text.ts'
 import { findExceededYamlLimit } from '../../model/formats/yaml-limits.ts'
@@ -49,8 +50,10 @@ const fileSchema = v.object({
 
 type KubeconfigFile = v.InferOutput<typeof fileSchema> & { readonly file: string }
 
-const unreadableError = (message: string, hint = 'repair the kubeconfig; kubectl config view shows it'): KdrError =>
-  usageError(message, hint, 'kubeconfig-unreadable')
+const unreadableError = (
+  message: string,
+  hint = advise`repair the kubeconfig; ${shellLine('kubectl config view')} shows it`,
+): KdrError => usageError(message, hint, 'kubeconfig-unreadable')
 
 /** Has merge keys but no dates, so that a name such as 2026-01-31 stays a text. */
 const YAML_SCHEMA = CORE_SCHEMA.extend({
@@ -182,7 +185,7 @@ export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
   if (cluster === null)
     throw usageError(
       `context ${context} names no cluster`,
-      'repair the kubeconfig: kubectl config view',
+      advise`repair the kubeconfig: ${shellLine('kubectl config view')}`,
       'no-such-context',
     )
   const server = cluster.server.replace(/\/$/, '')

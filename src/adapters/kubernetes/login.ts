@@ -4,6 +4,7 @@ import path from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { ApiException, KubeConfig } from '@kubernetes/client-node'
 import { errorMessage, hasCode, usageError } from '../../errors.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import { formatKubectlAt } from '../../model/location.ts'
 import { type LoadedKubeconfig, loadKubeconfig, readPemField } from './kubeconfig.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
@@ -60,7 +61,7 @@ const readProviderHeader = async (authProvider: NonNullable<KubeUser['auth-provi
     if (isUnexpiredJwt(config['id-token'])) return toBearer(config['id-token'])
     // A refresh token may be valid only once, and kdr does not write the next one into the kubeconfig.
     const why = 'the auth-provider oidc of the kubeconfig has no valid id-token, and kdr does not renew it'
-    throw usageError(why, `let kubectl renew it: ${whoami}`, 'login-failed')
+    throw usageError(why, advise`let kubectl renew it: ${shellLine(whoami)}`, 'login-failed')
   }
 
   // kubectl no longer has the providers gcp and azure, but the client library does.

@@ -14,7 +14,7 @@ import { readdir } from 'node:fs/promises'
 import { dirname, isAbsolute, join } from 'node:path'
 import { unique } from '../../collections.ts'
 import { hasCode, type KdrError, usageError } from '../../errors.ts'
-import { advise, formatGoneCommand, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, formatGoneCommand, kdrNext, type Message, shellLine } from '../../model/advice.ts'
 import { isDataFileName, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
@@ -135,7 +135,7 @@ const refuseSurvivingProcesses = async (disks: readonly ProcessDisk[], state: Pr
   if (state.rebuilding !== undefined) return
   for (const { node, volume } of disks.filter(isProvenEmpty)) {
     if ((await readNodeProcess(node)) === null) continue
-    const hint = `Stop it first: ${buildProcessCommands(state).stop(node.name, seconds(30))}`
+    const hint = advise`Stop it first: ${shellLine(buildProcessCommands(state).stop(node.name, seconds(30)))}`
     throw refusedChangeError(`${node.name} still runs, though its disk is lost: ${volume.path}`, hint, 'still-running')
   }
 }

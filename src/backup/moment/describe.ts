@@ -1,7 +1,7 @@
 // Words what a restore to a moment cannot prove, and the metadata that it takes from other backups. All functions are
 // pure.
 import { compact, joinTruncated, joinTruncatedBy, unique } from '../../collections.ts'
-import { advise, kdr, type Message } from '../../model/advice.ts'
+import { advise, kdr, type Message, shellLine } from '../../model/advice.ts'
 import { describeAcl } from '../../model/contents.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { BackupMetadata } from '../format/manifest.ts'
@@ -160,7 +160,9 @@ const listAccess = (
 
 const adviseOnAccess = (part: (typeof ACCESS_PARTS)[number], backup: string, { topics }: RestoreOptions): Message => {
   if (part === 'scramUsers')
-    return "kafka-configs --alter --entity-type users --entity-name NAME --add-config 'SCRAM-SHA-512=[password=…]'"
+    return shellLine(
+      "kafka-configs --alter --entity-type users --entity-name NAME --add-config 'SCRAM-SHA-512=[password=…]'",
+    )
   if (part === 'schemas') return kdr('recover', 'schema-registry', '--backup', backup)
   const flags = topics.length === 0 ? ['--exclude-topic', '*'] : topics.flatMap((glob) => ['--topic', glob])
   return kdr('backup', 'restore', backup, 'metadata', ...flags)

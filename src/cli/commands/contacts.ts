@@ -1,7 +1,7 @@
 // kdr contacts: prints whom to call during an incident, and when kdr calls them itself. These are the levels in the
 // section `escalation` of the configuration.
 import { type ExitName, usageError } from '../../errors.ts'
-import { advise, kdr, spellCommands } from '../../model/advice.ts'
+import { advise, kdr } from '../../model/advice.ts'
 import type { Notifier } from '../../ports/services.ts'
 import { formatDuration } from '../../units.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
@@ -51,6 +51,6 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
 
   const otherCalls = advise`kdr also calls when a question waits for ${formatDuration(answerTimeout)},
       and when the outcome of a run is unknown. ${kdr('escalate')} calls now.`
-  terminal.out('', ...wrapText(spellCommands(otherCalls, terminal.selection), terminal.columns, '', ''))
+  terminal.out('', ...wrapText(otherCalls, terminal))
   return 'ok'
 }

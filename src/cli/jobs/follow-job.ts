@@ -9,7 +9,7 @@ import type { AskedGate } from '../../engine/events.ts'
 import { parseStoredHint } from '../../engine/old-journals.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { EXIT_CODES, type ExitName, errorMessage, hasCode, KdrError } from '../../errors.ts'
-import { advise, type Message } from '../../model/advice.ts'
+import { advise, type Message, shellLine } from '../../model/advice.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { AcquiredLock, LockHolder, RunLock } from '../../ports/run-store.ts'
 import type { JobRunner, WorkerEvent } from '../../ports/workers.ts'
@@ -226,7 +226,7 @@ export class CoordinatorLock implements RunLock {
 const JOB_REMOVAL_TIMEOUT_MS: Millis = minutes(2)
 
 /** Removes the Job. Returns false, and prints why, if it is still there. */
-export const tryRemoveJob = async (jobs: JobRunner, job: string, note: (text: string) => void): Promise<boolean> => {
+export const tryRemoveJob = async (jobs: JobRunner, job: string, note: (text: Message) => void): Promise<boolean> => {
   try {
     await jobs.remove(job, abortAfter(JOB_REMOVAL_TIMEOUT_MS))
     return true
@@ -235,7 +235,7 @@ export const tryRemoveJob = async (jobs: JobRunner, job: string, note: (text: st
     note(
       isRunTakenOver(error)
         ? `Job ${job} stays: ${reason}`
-        : `kdr could not remove Job ${job}: ${reason}; remove it: ${jobs.commands.remove(job)}`,
+        : advise`kdr could not remove Job ${job}: ${reason}; remove it: ${shellLine(jobs.commands.remove(job))}`,
     )
     return false
   }
@@ -267,7 +267,7 @@ export const detachOrDeleteJob = async (
   task.clearProgress()
   const print = (text: Message): void => printWrapped(terminal, text)
   print(`Job ${job} continues in the cluster.`)
-  terminal.err(advise`  follow it: ${followCommand}`, `  delete it: ${jobs.commands.remove(job)}`)
+  terminal.err(advise`  follow it: ${followCommand}`, advise`  delete it: ${shellLine(jobs.commands.remove(job))}`)
   if (!terminal.interactive || interruption.cause() !== 'SIGINT') return false
 
   const prompter = createPrompter({

@@ -4,11 +4,10 @@ import type { BackupCandidate, BackupCriteria, BackupDefect } from '../../backup
 import { computeBackupLossWindow } from '../../backup/choose/rebuild.ts'
 import { compact, joinTruncatedBy } from '../../collections.ts'
 import type { Message } from '../../message.ts'
-import { advise, kdr, spellCommands } from '../../model/advice.ts'
+import { advise, kdr } from '../../model/advice.ts'
 import { formatDuration, formatInstant, type Instant, type Millis } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
-import type { AdviceLayout } from './next.ts'
-import { formatTable, measureColumns, wrapText } from './text.ts'
+import { type AdviceLayout, formatTable, measureColumns, wrapText } from './text.ts'
 
 const DEFECT_LABELS: Readonly<Record<BackupDefect['kind'], string>> = {
   incomplete: 'INCOMPLETE',
@@ -52,7 +51,7 @@ export const formatCandidateTable = (
   const defects = shown.flatMap(({ name, defect }) =>
     defect === null || defect.kind === 'wrong-key'
       ? []
-      : wrapText(`${name}: ${spellCommands(defect.why, selection)}`, columns, '  ', '    '),
+      : wrapText(advise`${name}: ${defect.why}`, { columns, selection }, '  ', '    '),
   )
 
   const lacking = [...Map.groupBy(shown, ({ lacks }) => lacks)].flatMap(([lacks, same]) =>

@@ -9,7 +9,6 @@ import { compact } from '../../collections.ts'
 import type { Gate, RunEvent } from '../../engine/events.ts'
 import { isDestructiveEffect, isHarmlessEffect } from '../../engine/step.ts'
 import { formatTaskTitle } from '../../engine/task-titles.ts'
-import { restoreLayout } from '../../model/advice.ts'
 import { getGuardName } from '../../model/guards.ts'
 import { formatLocation } from '../../model/location.ts'
 import { hasUnexpectedDoubt, sumLostRecords } from '../../model/loss.ts'
@@ -18,7 +17,6 @@ import { formatFollowUp, listUrgentNeeds, type StepFindings } from '../../model/
 import { isOvertakenMark } from '../../report/journal-summary.ts'
 import { plural } from '../../units.ts'
 import { type HeadingOptions, Headings } from './headings.ts'
-import { formatRepair } from './next.ts'
 import { QUIET_WAIT_MS } from './progress.ts'
 import { formatUrgentNeed, listGateLines } from './question.ts'
 import {
@@ -29,7 +27,7 @@ import {
   type RunEventOfType,
   shortenRefusal,
 } from './run-messages.ts'
-import { countScreenRows, joinWithLimit, wrapText } from './text.ts'
+import { type AdviceLayout, countScreenRows, joinWithLimit, wrapText } from './text.ts'
 
 export interface ChecklistOptions extends HeadingOptions {
   readonly verbose: boolean
@@ -66,6 +64,7 @@ export class Checklist {
   /** The keys of the tasks whose preview was marked as routine. */
   readonly #routine = new Set<string>()
   /** The keys of the tasks that have already appeared on the screen. The result of such a task is always shown. */
+  readonly #commands = new Set<string>()
   readonly #announced = new Set<string>()
   /** The keys of the tasks whose change loses data. It may do so only for this target, or because a guard is forced. */
   readonly #losing = new Set<string>()
@@ -95,17 +94,21 @@ export class Checklist {
     return this.#belowHeadings(lines)
   }
 
-  indent(text: string): readonly string[] {
-    return wrapText(text, this.#options.columns(), '      ')
+  indent(text: string, hang = '      '): readonly string[] {
+    return wrapText(text, this.#layout, '      ', hang)
   }
 
-  /** Formats the hint of a failed task. */
-  formatHint(hint: string, lines: readonly string[] = []): readonly string[] {
-    const text = restoreLayout({ text: [`hint: ${hint}`], lines })
-    return formatRepair(text, { columns: this.#options.columns() }, '      ', '      ')
+  /** Remembers the commands in the texts of an event. Call it before any of them is formatted. */
+  learnCommands({ lines = [] }: RunEvent): void {
+    for (const line of lines) this.#commands.add(line)
+  }
+
+  get #layout(): AdviceLayout {
+    return { columns: this.#options.columns(), selection: { spelt: this.#commands } }
   }
 
   #follow(event: RunEvent): void {
+    this.learnCommands(event)
     this.headings.follow(event)
     if (event.type === 'step.intent' && event.effect === 'lose-data') this.#losing.add(event.key)
   }
@@ -180,10 +183,10 @@ export class Checklist {
 
   /** Formats what a task would do. Commands are never wrapped, so that they can be copied. */
   formatPreview({ preview }: RunEventOfType<'step.preview'>): readonly string[] {
-    const { style, columns } = this.#options
+    const { style } = this.#options
     return [
       ...this.indent(preview.sentence),
-      ...preview.changes.flatMap((change) => wrapText(`${style.bullet} ${change}`, columns(), '      ', '        ')),
+      ...preview.changes.flatMap((change) => this.indent(`${style.bullet} ${change}`, '        ')),
       ...this.formatCommands(preview.commands),
     ]
   }
@@ -193,11 +196,11 @@ export class Checklist {
    * A task whose result is shown, as with --first or -v, lists its items again.
    */
   formatUrgentNeeds({ followUps }: StepFindings): readonly string[] {
-    const { style, columns } = this.#options
+    const { style } = this.#options
     const texts = listUrgentNeeds(followUps).map((each) => formatFollowUp(each))
     const fresh = texts.filter((text) => !this.#shownNeeds.has(text))
     for (const text of fresh) this.#shownNeeds.add(text)
-    return fresh.flatMap((text) => formatUrgentNeed(text, style, columns()))
+    return fresh.flatMap((text) => formatUrgentNeed(text, style, this.#layout))
   }
 
   formatRefusal({ guard, forced, because, protects }: RunEventOfType<'guard.refused'>): readonly string[] {
@@ -267,14 +270,14 @@ export class Checklist {
 
   /** Formats the answer to a gate. If the operator saw no question, this also shows the gate's risks and losses. */
   #formatAnswer({ by, approved, answer }: RunEventOfType<'gate.answered'>): readonly string[] {
-    const { style, verbose, asks, columns } = this.#options
+    const { style, verbose, asks } = this.#options
     const gate = this.#gate
     // A gate with more than one line lists risks or losses below its first sentence.
     const isRisky = gate !== null && (isDestructiveEffect(gate.effect) || listGateLines(gate, false).length > 1)
     const [first, ...more] = isRisky && (by === 'drill' || !asks) ? listGateLines(gate, verbose) : []
     return [
       ...(first === undefined ? [] : this.formatItem(`${style.yellow(style.warn)} ${first}`)),
-      ...more.flatMap((text) => wrapText(text, columns(), '      ', '        ')),
+      ...more.flatMap((text) => this.indent(text, '        ')),
       // `grant` means that flags such as --allow have answered the gate.
       ...(by === 'grant' && (verbose || !approved || (gate !== null && isDestructiveEffect(gate.effect)))
         ? this.indent(approved ? `granted by ${answer}` : answer)
@@ -304,10 +307,8 @@ export class Checklist {
     const needs = followUps.flatMap((each) =>
       each.when === undefined
         ? []
-        : wrapText(
+        : this.indent(
             `${style.bullet} ${each.when === 'before-opening' ? 'now' : 'after the opening'}: ${formatFollowUp(each)}`,
-            this.#options.columns(),
-            '      ',
             '        ',
           ),
     )
@@ -353,7 +354,7 @@ export class Checklist {
   }
 
   formatItem(text: string): readonly string[] {
-    return wrapText(text, this.#options.columns(), '  ', '      ')
+    return wrapText(text, this.#layout, '  ', '      ')
   }
 
   #formatEntry(mark: string, key: string, result: string): readonly string[] {

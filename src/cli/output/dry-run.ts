@@ -61,6 +61,7 @@ class DryRunSteps {
   }
 
   format(event: RunEvent): readonly string[] {
+    this.#checklist.learnCommands(event)
     if ('number' in event && event.number !== undefined) this.#passStepsBefore(event.number)
     if (!('key' in event)) return this.#checklist.format(event)
     if (event.type === 'step.started') this.#checklist.format(event)
@@ -79,8 +80,8 @@ class DryRunSteps {
     return this.#checklist.formatUrgentNeeds(event)
   }
 
-  formatHint(hint: string, lines?: readonly string[]): readonly string[] {
-    return this.#checklist.formatHint(hint, lines)
+  formatHint(hint: string): readonly string[] {
+    return this.#checklist.indent(`hint: ${hint}`)
   }
 
   /** A dry run goes on after a refusal, so a guard may refuse many tasks. Without -v, it gives its reason once. */
@@ -124,9 +125,7 @@ class DryRunSteps {
   }
 
   #formatDetails(details: readonly string[]): readonly string[] {
-    return details.flatMap((text) =>
-      wrapText(`${this.#style.bullet} ${text}`, this.#terminal.columns, '      ', '        '),
-    )
+    return details.flatMap((text) => this.#checklist.indent(`${this.#style.bullet} ${text}`, '        '))
   }
 
   /** Puts the label `now`, `expected` or `assumed` before a statement. */
@@ -305,7 +304,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
     else if (event.type !== 'run.finished') {
       buffered.push(steps.format(event))
       if (event.type === 'step.failed' && event.hint !== null && !hints.has(event.hint))
-        hints.set(event.hint, buffered.push(steps.formatHint(event.hint, event.lines)) - 1)
+        hints.set(event.hint, buffered.push(steps.formatHint(event.hint)) - 1)
     } else {
       const repeatedHint = hints.get(event.hint)
       if (repeatedHint !== undefined) buffered.splice(repeatedHint, 1)

@@ -7,10 +7,11 @@ import type { ChangePlan, PlannedChange } from '../../engine/interaction.ts'
 import { formatFollowUp } from '../../model/verdict.ts'
 import { plural } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
-import { clipText, formatTimeNotes, measureColumns, type TextStyle, wrapText } from './text.ts'
+import { type AdviceLayout, clipText, formatTimeNotes, measureColumns, type TextStyle, wrapText } from './text.ts'
 
 export interface QuestionLayout {
-  readonly terminal: Pick<Terminal, 'columns' | 'rows' | 'unicode'> & Partial<Pick<Terminal, 'verbose' | 'timeNotes'>>
+  readonly terminal: Pick<Terminal, 'columns' | 'rows' | 'unicode'> &
+    Partial<Pick<Terminal, 'verbose' | 'timeNotes' | 'selection'>>
   readonly style: TextStyle
 }
 
@@ -69,7 +70,7 @@ export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infi
     ...entries.flatMap(({ label, sentence, effect }) =>
       wrapText(`${sentence}${effect}`, columns, label, ' '.repeat(label.length)),
     ),
-    ...end.flatMap((text) => wrapText(text.trim(), columns, '  ', '    ')),
+    ...end.flatMap((text) => wrapText(text.trim(), layout.terminal, '  ', '    ')),
   ]
   if (unshortened.length <= rows) return { lines: unshortened, listed: changes }
 
@@ -103,9 +104,9 @@ export const formatChange = (
   // Skip the line about the loss here, because it is printed separately in red.
   const [sentence, ...details] = listGateLines(gate, verbose).slice(gate.loss === undefined ? 0 : 1)
   return [
-    ...(gate.loss === undefined ? [] : wrapText(gate.loss, terminal.columns).map(style.red)),
-    ...wrapText(`${style.bold('Change:')} ${sentence}`, terminal.columns, '', '  '),
-    ...details.flatMap((text) => wrapText(text, terminal.columns, '  ', '    ')),
+    ...(gate.loss === undefined ? [] : wrapText(gate.loss, terminal).map(style.red)),
+    ...wrapText(`${style.bold('Change:')} ${sentence}`, terminal, '', '  '),
+    ...details.flatMap((text) => wrapText(text, terminal, '  ', '    ')),
     ...formatTimeNotes(terminal, '  '),
   ]
 }
@@ -122,8 +123,8 @@ const foldLines = (layout: QuestionLayout, lines: readonly string[], rows: numbe
 }
 
 /** Formats something that the operator must do before the run goes on. */
-export const formatUrgentNeed = (text: string, { yellow, warn }: TextStyle, columns: number): readonly string[] =>
-  wrapText(`${yellow(warn)} ${text}`, columns, '  ', '      ')
+export const formatUrgentNeed = (text: string, { yellow, warn }: TextStyle, layout: AdviceLayout): readonly string[] =>
+  wrapText(`${yellow(warn)} ${text}`, layout, '  ', '      ')
 
 export interface GateScreen {
   readonly gate: Gate
@@ -146,7 +147,7 @@ export const formatGateScreen = (
   const change = foldLines(layout, unshortened, Math.max(MIN_CHANGE_ROWS, room - listPlan(MIN_PLAN_ROWS).lines.length))
   // What the operator must do first stands above the first plan, which should not push it off the screen.
   const needs = (plan?.revision === 1 ? (plan.needs ?? []) : []).flatMap((need) =>
-    formatUrgentNeed(formatFollowUp(need), layout.style, layout.terminal.columns),
+    formatUrgentNeed(formatFollowUp(need), layout.style, layout.terminal),
   )
   const planRows = room - change.length
   const { lines, listed } = listPlan(Math.max(planRows - needs.length, Math.min(planRows, MIN_PLAN_ROWS)))

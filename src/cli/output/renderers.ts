@@ -127,9 +127,7 @@ export const createLogRenderer = (
     // Log each change before it begins. If kdr is killed, the log then shows what was under way.
     if (event.type === 'step.intent' && event.effect !== 'probe') return [`  ${style.busy} ${event.preview.sentence}`]
     // Log the hint of a failure here too. The run's ending repeats it, but on stdout, which may go to another file.
-    return event.type === 'step.failed' && event.hint !== null && !asks
-      ? checklist.formatHint(event.hint, event.lines)
-      : []
+    return event.type === 'step.failed' && event.hint !== null && !asks ? checklist.indent(`hint: ${event.hint}`) : []
   }
 
   const sink = (event: RunEvent): void => {

@@ -6,7 +6,7 @@ import { joinGrantFlags } from '../../engine/approval.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES } from '../../errors.ts'
-import { advise, kdr, type Message, spellCommands, toAdviceRecord } from '../../model/advice.ts'
+import { advise, kdr, type Message, spellCommands, toAdviceRecord, trackCommands } from '../../model/advice.ts'
 import type { PlainWord } from '../../model/evidence.ts'
 import { formatAcksLimit, formatLostRecords, isLossFound } from '../../model/loss.ts'
 import {
@@ -37,8 +37,8 @@ import {
 import { formatStepPosition } from '../../report/numbered-steps.ts'
 import { formatDuration, formatUtcTime, plural } from '../../units.ts'
 import { formatLeftChanges } from './left-changes.ts'
-import { type AdviceLayout, formatNext } from './next.ts'
-import { joinWithLimit, wrapText } from './text.ts'
+import { formatNext } from './next.ts'
+import { type AdviceLayout, joinWithLimit, wrapText } from './text.ts'
 
 export type RunEventOfType<T extends RunEvent['type']> = Extract<RunEvent, { readonly type: T }>
 
@@ -288,8 +288,8 @@ const formatUsualNext = (finished: RunEventOfType<'run.finished'>, started: RunE
   return finished.outcome === 'refused' ? kdr('diagnose') : formatResumeCommand(started)
 }
 
-const wrapLines = (lines: readonly Message[], { columns, selection }: AdviceLayout): readonly string[] =>
-  spellCommands(lines, selection).flatMap((line) => wrapText(line, columns, '', '  '))
+const wrapLines = (lines: readonly Message[], layout: AdviceLayout): readonly string[] =>
+  lines.flatMap((line) => wrapText(line, layout, '', '  '))
 
 /** The ending shows the commands that reset offsets for at most this many consumer groups. */
 const MAX_GROUP_RESETS = 5
@@ -388,11 +388,14 @@ export const formatRunVerdict = (
   started: RunEventOfType<'run.started'> | null,
   layout: AdviceLayout = { columns: Number.POSITIVE_INFINITY },
   madeChanges: readonly string[] = [],
-): readonly string[] => [
-  ...wrapLines(formatRunResult(event, started, madeChanges), layout),
-  ...formatFollowUps(listShownFollowUps(event.verdict), layout),
-  ...formatLeft(event, started, layout),
-]
+): readonly string[] => {
+  const ofRun = { columns: layout.columns, selection: trackCommands(layout.selection, event.lines) }
+  return [
+    ...wrapLines(formatRunResult(event, started, madeChanges), ofRun),
+    ...formatFollowUps(listShownFollowUps(event.verdict), ofRun),
+    ...formatLeft(event, started, ofRun),
+  ]
+}
 
 /** Formats the verdict and the next command, as lines that must not be wrapped again. */
 export const formatRunEnding = (

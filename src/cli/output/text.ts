@@ -2,11 +2,12 @@
 // or a symbol; colour only repeats it.
 
 import stringWidth from 'fast-string-width'
-import { joinTruncated } from '../../collections.ts'
-import { type Message, spellCommands } from '../../model/advice.ts'
+import { joinTruncated, sumBy } from '../../collections.ts'
+import type { Message } from '../../model/advice.ts'
+import { layOutCommands, splitAtCommands } from '../../model/command-layout.ts'
 import { escapeControlChars } from '../../model/escaping.ts'
-import { splitOutsideCommands } from '../../model/kdr-command.ts'
-import { createPainter, sanitiseText, stripColours, type Terminal } from '../terminal.ts'
+import { type CommandSelection, splitOutsideCommands } from '../../model/kdr-command.ts'
+import { createPainter, sanitiseText, spellForScreen, stripColours, type Terminal } from '../terminal.ts'
 
 type Paint = (text: string) => string
 
@@ -50,7 +51,7 @@ export const loadTextStyle = async (terminal: Pick<Terminal, 'colour' | 'unicode
 /** Returns the number of columns that a line takes. */
 export const measureColumns = (text: string): number => stringWidth(stripColours(text))
 
-// The next patterns only choose where a line may break. They work on finished texts, also on those from a journal.
+// The next patterns only choose where a line may break. They are for older journals, which do not list their commands.
 
 /**
  * Matches a text that ends with a colon and a kubectl command that repairs something, so that the command is not
@@ -78,12 +79,8 @@ const splitIntoWords = (text: string): readonly string[] => {
 /** Matches a row of a table: at least three cells, with two or more blanks between them. */
 const TABLE_ROW_PATTERN = /\S {2,}\S.* {2}\S/
 
-/**
- * Breaks lines at blanks. A word or a command stays whole, so that it can be copied. `hang` indents every line
- * after the first. A row of a table keeps its blanks if it fits.
- */
-export const wrapText = (text: string, width: number, indent = '', hang = indent): readonly string[] => {
-  const clean = sanitiseText(text)
+/** Breaks prose at blanks. A row of a table keeps its blanks if it fits. */
+const wrapProse = (clean: string, width: number, indent = '', hang = indent): readonly string[] => {
   if (TABLE_ROW_PATTERN.test(clean) && measureColumns(indent + clean) <= width) return [indent + clean]
 
   const lines: string[] = []
@@ -106,6 +103,31 @@ export const wrapText = (text: string, width: number, indent = '', hang = indent
   return [...lines, line]
 }
 
+/** The width of a screen, and the operator's flags with the commands that were spelt for them. A terminal is one. */
+export interface AdviceLayout {
+  readonly columns: number
+  readonly selection?: CommandSelection | undefined
+}
+
+/** A plain width does only for a string without commands. */
+type LayoutOf<Text extends Message> = AdviceLayout | ([Text] extends [string] ? number : never)
+
+const prepareText = (text: Message, layout: AdviceLayout | number) => {
+  const { columns, selection }: AdviceLayout = typeof layout === 'number' ? { columns: layout } : layout
+  return { columns, ...spellForScreen(text, selection) }
+}
+
+/** Breaks lines at blanks, and gives each command one whole line. `hang` indents every line after the first. */
+export const wrapText = <Text extends Message>(
+  text: Text,
+  layout: LayoutOf<Text>,
+  indent = '',
+  hang = indent,
+): readonly string[] => {
+  const { clean, commands, columns } = prepareText(text, layout)
+  return layOutCommands(clean, commands, indent, hang, (prose, start) => wrapProse(prose, columns, start, hang))
+}
+
 /** Counts the rows that a text takes on a terminal, which wraps long lines. */
 export const countScreenRows = (text: string, columns: number): number =>
   text.split('\n').reduce((rows, line) => rows + Math.max(1, Math.ceil(measureColumns(line) / columns)), 0)
@@ -113,15 +135,9 @@ export const countScreenRows = (text: string, columns: number): number =>
 /** The rows for the result of a command without -v. A terminal of 24 rows needs the last one for the prompt. */
 export const RESULT_ROWS = 23
 
-/** Wraps an item of a list. A kubectl command at its end stays whole on its own line, so that it can be copied. */
-export const wrapListItem = (item: string, width: number): readonly string[] => {
-  const [, text = item, command] = /^(.*:) (kubectl .*)$/.exec(item) ?? []
-  return [...wrapText(text, width, '  - ', '    '), ...(command === undefined ? [] : [`    ${sanitiseText(command)}`])]
-}
-
 /** Prints a text as wide as the terminal, with its later lines indented. */
 export const printWrapped = (terminal: Terminal, text: Message, stream: 'out' | 'err' = 'err'): void =>
-  terminal[stream](...wrapText(spellCommands(text, terminal.selection), terminal.columns, '', '  '))
+  terminal[stream](...wrapText(text, terminal, '', '  '))
 
 /** Prints lines to stdout one by one. Spreading a very long array into one call would overflow the stack. */
 export const printLines = (terminal: Pick<Terminal, 'out'>, lines: readonly Message[]): void => {
@@ -144,23 +160,35 @@ export const clipText = (text: string, width: number, ellipsis = '…'): string 
   return `${cut}${ellipsis}`
 }
 
-/** Wraps texts into `rows` lines in all. The longest are cut first, and each one keeps at least a line. */
-export const fitTexts = (
-  texts: readonly string[],
+/** Cuts a wrapped line if it is a single word that is too long. Any other line that is too long has a command. */
+export const clipLongWord = (line: string, width: number, ellipsis: string): string =>
+  line.includes(' ') ? line : clipText(line, width, ellipsis)
+
+/** Wraps texts into `rows` lines in all. The longest prose is cut first, down to one line. A command is never cut. */
+export const fitTexts = <Text extends Message>(
+  texts: readonly Text[],
   rows: number,
-  width: number,
+  layout: LayoutOf<Text>,
   ellipsis = '…',
 ): readonly (readonly string[])[] => {
-  const wrapped = texts.map((text) => wrapText(text, width))
-  const rowCounts = wrapped.map(({ length }) => length)
-  while (rowCounts.reduce((sum, each) => sum + each, 0) > Math.max(rows, texts.length))
-    rowCounts[rowCounts.indexOf(Math.max(...rowCounts))] = Math.max(...rowCounts) - 1
-  return wrapped.map((lines, at) => {
-    const kept = rowCounts[at] ?? 1
-    return lines.length <= kept
-      ? lines
-      : [...lines.slice(0, kept - 1), clipText(lines.slice(kept - 1).join(' '), width, ellipsis)]
+  const pieces = texts.map((text) => {
+    const { clean, commands, columns } = prepareText(text, layout)
+    return splitAtCommands(clean, commands).map((part) => {
+      const lines = typeof part === 'string' ? wrapProse(part, columns) : [part.line]
+      const overflow = typeof part === 'string' ? 0 : countScreenRows(part.line, columns) - 1
+      return { lines, columns, overflow, kept: lines.length }
+    })
   })
+  const all = pieces.flat()
+  while (sumBy(all, ({ kept, overflow }) => kept + overflow) > rows && all.some(({ kept }) => kept > 1))
+    all.reduce((longest, each) => (each.kept > longest.kept ? each : longest)).kept -= 1
+  return pieces.map((ofText) =>
+    ofText.flatMap(({ lines, kept, columns }) =>
+      lines.length <= kept
+        ? lines
+        : [...lines.slice(0, kept - 1), clipText(lines.slice(kept - 1).join(' '), columns, ellipsis)],
+    ),
+  )
 }
 
 /** Formats a table whose columns are as wide as their widest cell. The last column is not padded. */
@@ -204,16 +232,12 @@ export const wrapMarkdownPage = (
 }
 
 /** Formats one line for each value, with its label in the first column. */
-export const formatLabelledValues = (
-  facts: readonly (readonly [name: string, value: string, command?: string])[],
-  columns: number,
+export const formatLabelledValues = <Text extends Message>(
+  facts: readonly (readonly [name: string, value: Text])[],
+  layout: LayoutOf<Text>,
 ): readonly string[] => {
   const width = Math.max(0, ...facts.map(([name]) => name.length)) + 2
-  const hang = ' '.repeat(width + 2)
-  return facts.flatMap(([name, value, command]) => [
-    ...wrapText(value, columns, `  ${name.padEnd(width)}`, hang),
-    ...(command === undefined ? [] : [hang + sanitiseText(command)]),
-  ])
+  return facts.flatMap(([name, value]) => wrapText(value, layout, `  ${name.padEnd(width)}`, ' '.repeat(width + 2)))
 }
 
 export const formatThousands = (count: number): string => count.toLocaleString('en-US')

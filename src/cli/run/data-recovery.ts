@@ -8,8 +8,7 @@ import { compact, omitUndefined, sumBy, unique } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
 import { hasCode, usageError } from '../../errors.ts'
-import { advise, kdr, type Spelt, spellCommands } from '../../model/advice.ts'
-import type { CommandSelection } from '../../model/kdr-command.ts'
+import { advise, kdr, type Message, type Spelt } from '../../model/advice.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { listSetSwitches, SCENARIO_FLAG_ROWS } from '../../model/scenario-flags.ts'
 import { toBackupName } from '../../operations/backup-names.ts'
@@ -29,8 +28,7 @@ import { formatExactUtcTime, formatUtcTime, plural } from '../../units.ts'
 import type { ScenarioFlagTable } from '../commands/recover/spec.ts'
 import { type CommonOptions, type OptionsOf, toFlagName } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
-import type { AdviceLayout } from '../output/next.ts'
-import { formatLabelledValues, formatTable, joinWithLimit, wrapListItem, wrapText } from '../output/text.ts'
+import { type AdviceLayout, formatLabelledValues, formatTable, joinWithLimit, wrapText } from '../output/text.ts'
 import { readRestoreSettings } from '../wiring/backup-store.ts'
 
 type DataRecoveryFlags = CommonOptions & OptionsOf<ScenarioFlagTable>
@@ -119,7 +117,7 @@ export const buildDataOptions = (
   }
 }
 
-type ReportRows = readonly (readonly [label: string, value: string, command?: string])[]
+type ReportRows = readonly (readonly [label: string, value: Message])[]
 
 const describeRepeatingGroups = (topics: readonly TopicReport[]): string => {
   const names = joinWithLimit(unique(topics.flatMap(({ groups }) => groups.map(({ group }) => group))))
@@ -142,7 +140,7 @@ const listRestoredRows = ({ backups, saved, restored, purged }: TopicReport): Re
   ])
 }
 
-const listTopicRows = (report: TopicReport, selection: CommandSelection | undefined): ReportRows => {
+const listTopicRows = (report: TopicReport): ReportRows => {
   const { topic, saved, appended, removed, leftOut, unsaved, groups } = report
   const readCopy = kdr(
     'backup',
@@ -158,7 +156,7 @@ const listTopicRows = (report: TopicReport, selection: CommandSelection | undefi
   return compact<ReportRows[number]>([
     ...listRestoredRows(report),
     appended > 0 && ['appended', `${plural(appended, 'record')} written since the deletion`],
-    removed > 0 && ['removed', `${plural(removed, 'record')}; to read them:`, spellCommands(readCopy, selection)],
+    removed > 0 && ['removed', advise`${plural(removed, 'record')}; to read them: ${readCopy}`],
     leftOut > 0 && ['left out', describeLeftOutRecords(leftOut)],
     saved !== null && ['saved', `the replaced topic, as ${saved}`],
     ...unsaved.map((period) => ['lost', describeUnsavedPeriod(period)] as const),
@@ -213,14 +211,11 @@ const listOffsetRows = ({ source, offsets }: OffsetsReport): ReportRows => [
 
 type DataReport = TopicsReport | OffsetsReport | RepairsReport
 
-const describeDataReport = (
-  report: DataReport,
-  { selection }: AdviceLayout,
-): readonly [title: string, ReportRows, table?: readonly string[]] => {
+const describeDataReport = (report: DataReport): readonly [title: string, ReportRows, table?: readonly string[]] => {
   if ('topics' in report) {
     const [first] = report.topics
     return first !== undefined && 'topic' in report
-      ? [`Topic ${first.topic}`, listTopicRows(first, selection)]
+      ? [`Topic ${first.topic}`, listTopicRows(first)]
       : [plural(report.topics.length, 'topic'), listSharedRows(report), formatTopicTable(report)]
   }
   if ('group' in report) return [`Offsets of group ${report.group}`, listOffsetRows(report)]
@@ -255,7 +250,7 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
   const lines = (): readonly string[] => {
     const report = getReport()
     if (report === null) return []
-    const [title, rows, table = []] = describeDataReport(report, layout)
+    const [title, rows, table = []] = describeDataReport(report)
     const remarks = [
       ...report.warnings,
       ...(restoreReport?.notRestored ?? []).map(({ what, why }) => `${what}: ${why}`),
@@ -264,8 +259,8 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
       '',
       `${title}${report.status === 'incomplete' ? ', INCOMPLETE' : ''}`,
       ...table,
-      ...formatLabelledValues(rows, layout.columns),
-      ...remarks.flatMap((remark) => wrapListItem(remark, layout.columns)),
+      ...formatLabelledValues(rows, layout),
+      ...remarks.flatMap((remark) => wrapText(remark, layout, '  - ', '    ')),
     ]
   }
 
@@ -277,7 +272,7 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
 }
 
 /** Collects the report of a rebuilt cluster, which names what was not restored, and says whether backups run. */
-export const createRebuildReporter = (columns: number) => {
+export const createRebuildReporter = (layout: AdviceLayout) => {
   let restoreReport: Spelt<RestoreReport> | null = null
   let hasUnacceptedShortfall = false
   let backups: { readonly target: unknown; readonly detail: string } | undefined
@@ -294,10 +289,10 @@ export const createRebuildReporter = (columns: number) => {
     sink,
     lines: (): readonly string[] => {
       const items = getReport()?.notRestored ?? []
-      const lines = items.flatMap(({ what, why }) => wrapListItem(`${what}: ${why}`, columns))
+      const lines = items.flatMap(({ what, why }) => wrapText(`${what}: ${why}`, layout, '  - ', '    '))
       return [
         ...(lines.length === 0 ? [] : ['', 'The cluster is back, but the restore is INCOMPLETE', ...lines]),
-        ...(backups === undefined ? [] : ['', ...wrapText(`Backups: ${backups.detail}`, columns)]),
+        ...(backups === undefined ? [] : ['', ...wrapText(`Backups: ${backups.detail}`, layout)]),
       ]
     },
     json: (run: object) => ({

@@ -11,7 +11,7 @@ import { mayHaveMoved } from '../../operations/move/prepare.ts'
 import { listRereadLines } from '../../steps/pair/plan.ts'
 import { PAIR_REPORT_STEP_ID, type PairReport } from '../../steps/pair/switch.ts'
 import { plural } from '../../units.ts'
-import { formatLabelledValues } from '../output/text.ts'
+import { type AdviceLayout, formatLabelledValues } from '../output/text.ts'
 
 interface PairWrites {
   /** The active cluster according to kdr's topic `__kdr_pair`, or null if that topic could not be read. */
@@ -67,7 +67,7 @@ const listPairReportRows = ({ groups, stranded, open }: Spelt<PairReport>): read
  * Collects the report of a move. It says where applications can write, even if the run has failed. An "open" item is
  * something that the operator still has to do or to know.
  */
-export const createPairReporter = (columns = 120) => {
+export const createPairReporter = (layout: AdviceLayout = { columns: 120 }) => {
   let report: Spelt<PairReport> | null = null
   let writes: PairWrites | null = null
   const sink: EventSink = (event) => {
@@ -96,7 +96,7 @@ export const createPairReporter = (columns = 120) => {
         ...(writes === null ? [] : listWritesRows(writes)),
         ...(report === null ? [] : listPairReportRows(report)),
       ]
-      return rows.length === 0 ? [] : ['', ...formatLabelledValues(rows, columns)]
+      return rows.length === 0 ? [] : ['', ...formatLabelledValues(rows, layout)]
     },
   }
 }

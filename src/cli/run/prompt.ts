@@ -5,7 +5,7 @@ import type { Key } from 'node:readline'
 import { Writable } from 'node:stream'
 import { setTimeout } from 'node:timers/promises'
 import { stripVTControlCharacters } from 'node:util'
-import { type Message, spellCommands } from '../../model/advice.ts'
+import type { Message } from '../../model/advice.ts'
 import { type TextStyle, wrapText } from '../output/text.ts'
 import { listenForKeys } from '../output/watch.ts'
 import { questions } from '../questions.ts'
@@ -109,8 +109,7 @@ export class TerminalPrompt {
   }
 
   wrap(text: Message): readonly string[] {
-    const { columns, selection } = this.#deps.terminal
-    return wrapText(spellCommands(text, selection), columns, '  ')
+    return wrapText(text, this.#deps.terminal, '  ')
   }
 
   /** Asks, and returns the answer, or null at end of input. Throws the interrupt's reason on Ctrl-C or a signal. */

@@ -8,6 +8,7 @@ import type { RunbookPart } from '../../engine/step/runbook.ts'
 import type { Spelt } from '../../model/advice.ts'
 import { formatRestoreReport } from '../commands/backup/output.ts'
 import type { RunResultReport } from '../output/renderers.ts'
+import type { AdviceLayout } from '../output/text.ts'
 
 const isRestoreReport = (value: unknown): value is Spelt<RestoreReport> =>
   typeof value === 'object' && value !== null && 'notRestored' in value
@@ -27,7 +28,7 @@ const EMPTY_RESTORE_JSON = {
 } as const
 
 /** Takes the report of a restore from the run's events, and offers it as text and as JSON. */
-export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name' | 'what'>, columns: number) => {
+export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name' | 'what'>, layout: AdviceLayout) => {
   let report: Spelt<RestoreReport> | null = null
   const sink: EventSink = (event) => {
     if (event.type !== 'step.settled' || event.step !== RESTORE_REPORT_STEP_ID) return
@@ -37,7 +38,7 @@ export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name
   return {
     sink,
     json: (run: object) => ({ ...run, schema: 'kdr/restore/1', name, what, ...(report ?? EMPTY_RESTORE_JSON) }),
-    lines: () => (report === null ? [] : formatRestoreReport(report, columns)),
+    lines: () => (report === null ? [] : formatRestoreReport(report, layout)),
   }
 }
 

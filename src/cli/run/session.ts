@@ -62,17 +62,16 @@ export interface SessionSettings {
 const NO_REPORT: RunResultReport = { sink: () => {}, json: (run) => run, lines: () => [] }
 
 const openReport = async (plan: RunPlan, terminal: Terminal): Promise<RunResultReport> => {
-  const { columns } = terminal
-  if (plan.kind === 'move') return (await import('./pair-report.ts')).createPairReporter(columns)
+  if (plan.kind === 'move') return (await import('./pair-report.ts')).createPairReporter(terminal)
   if (plan.kind === 'abandon') return { ...NO_REPORT, json: (run) => ({ ...run, abandons: plan.options.run }) }
   if (plan.kind === 'restore') {
     const { createRestoreReporter, withForecast } = await import('./restore-report.ts')
-    return withForecast(createRestoreReporter(plan.options, columns))
+    return withForecast(createRestoreReporter(plan.options, terminal))
   }
   if (plan.kind !== 'recovery' || !(plan.scenario.rebuilds || plan.scenario.subject)) return NO_REPORT
   const { createDataRecoveryReporter, createRebuildReporter } = await import('./data-recovery.ts')
   if (plan.scenario.subject) return createDataRecoveryReporter(terminal)
-  return (await import('./restore-report.ts')).withForecast(createRebuildReporter(columns))
+  return (await import('./restore-report.ts')).withForecast(createRebuildReporter(terminal))
 }
 
 /**

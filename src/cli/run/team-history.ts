@@ -11,7 +11,7 @@ import type { TeamWorker } from '../../backup/runs/worker-calls.ts'
 import { compact, unique } from '../../collections.ts'
 import { findAbandonment } from '../../engine/abandonment.ts'
 import { EXIT_CODES, errorMessage, KdrError } from '../../errors.ts'
-import { advise, kdr, type Message, spellParts } from '../../model/advice.ts'
+import { advise, fromAdviceRecord, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import { readRunLocation } from '../../model/location.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { KnownRuns } from '../../operations/requests.ts'
@@ -324,6 +324,6 @@ export const adoptClusterOfRun = (invocation: Invocation, summary: RunSummary): 
   const hint =
     finished.exitCode === EXIT_CODES.approvalMissing.code
       ? finished.hint
-      : spellParts(finished.advice.text, invocation.terminal.selection)
+      : spellCommands(fromAdviceRecord(finished.advice), invocation.terminal.selection)
   return { ...summary, finished: { ...finished, hint } }
 }

@@ -124,7 +124,7 @@ export interface StepReports<T> {
   /** Lists what the run does not bring back. A shortfall that was not accepted makes the run incomplete. */
   readonly shortfalls?: (now: Survey, target: T) => readonly Shortfall[]
   /** Says how much the step has checked, if that was only a sample. */
-  readonly coverage?: (now: Survey, target: T) => Coverage | undefined
+  readonly coverage?: (now: Survey, target: T) => (Omit<Coverage, 'what'> & { readonly what: Message }) | undefined
   /** Lists work that is left for the operator. The end of the run prints it. */
   readonly followUps?: (target: T) => readonly FollowUp<Message>[]
   /** What clients may use once this step is done. The journal keeps it, and `world.listOpened` has all of it. */
@@ -272,7 +272,7 @@ export interface NodeEffect<T> {
   /** Takes the effect back if the run ends early. It runs without a question, so the preview must announce it. */
   readonly undo?: Step
   /** Risks that the question adds to the preview. They come from the survey, and so are no part of the target. */
-  readonly warnings?: (now: Survey, target: T) => readonly string[]
+  readonly warnings?: (now: Survey, target: T) => readonly Message[]
   /** The node that the step starts. The intent has its name, and the engine first waits for stale DNS answers. */
   readonly startsNode?: (target: T) => string
   /** The nodes of a step that starts several at once. The engine waits in the same way. */

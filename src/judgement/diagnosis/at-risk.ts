@@ -4,7 +4,7 @@
 // transactions, and a Kubernetes operator that does not run or that kdr has left paused.
 
 import { compact, unique } from '../../collections.ts'
-import { advise, asNext, kdr, kdrNext, type Message, nameLoss, shellLine } from '../../model/advice.ts'
+import { advise, asNext, joinAdvice, kdr, kdrNext, type Message, nameLoss, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { COORDINATOR_TOPICS } from '../../model/client-view.ts'
@@ -214,15 +214,17 @@ const describeTooFewReplicas = (rows: readonly PartitionRow[]): string =>
   'every write with acks=all: ' +
   `${joinTruncated(listDistinctTopics(rows))} has fewer replicas than its min.insync.replicas${describeConsequences(rows)}`
 
-const LOWER_DEFAULT_ADVICE =
-  'these topics take min.insync.replicas from the file of the brokers. Correct it there, and for the running brokers ' +
-  '(kafka-configs --alter --entity-type brokers --entity-default --add-config min.insync.replicas=1). ' +
-  'Every topic without its own value then acknowledges records that only one disk has. Otherwise'
+const formatLowerMinIsr = (entity: string): Message =>
+  shellLine(`kafka-configs --alter --entity-type ${entity} --add-config min.insync.replicas=1`)
 
-const adviseMoreReplicas = (topics: readonly string[]): string =>
-  `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), ` +
-  'or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ' +
-  `${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1), so that one disk is enough to acknowledge a record`
+const LOWER_DEFAULT_ADVICE = advise`these topics take min.insync.replicas from the file of the brokers.
+  Correct it there, and for the running brokers (${formatLowerMinIsr('brokers --entity-default')}).
+  Every topic without its own value then acknowledges records that only one disk has. Otherwise`
+
+const adviseMoreReplicas = (topics: readonly string[]): Message =>
+  advise`give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), or lower its min.insync.replicas
+    (${formatLowerMinIsr(`topics --entity-name ${shellQuote(topics[0] ?? '')}`)}),
+    so that one disk is enough to acknowledge a record`
 
 /**
  * Finds partitions that have fewer replicas than min.insync.replicas. They refuse every write with acks=all, although
@@ -247,7 +249,7 @@ const checkTooFewReplicas = (survey: Survey): RuleResult => {
     const match = ruleMatches(AT_RISK, describeTooFewReplicas(refusing), survey.partitions.by)
     const topics = listDistinctTopics(refusing)
     const isInherited = topics.every((topic) => table.topic(topic)?.leftToNodes?.includes(MIN_ISR_KEY))
-    const advice = compact([isInherited && LOWER_DEFAULT_ADVICE, adviseMoreReplicas(topics)]).join(' ')
+    const advice = joinAdvice(compact([isInherited && LOWER_DEFAULT_ADVICE, adviseMoreReplicas(topics)]), ' ')
     return { ...match, advice, doNot: [NO_USELESS_RESTART] }
   }
   if (unreadable.size > 0) return ruleUnknown(`min.insync.replicas of ${joinTruncated([...unreadable])}`)

@@ -5,7 +5,7 @@
 
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
-import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, kdr, kdrNext, type Message, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { listAllBrokerIds, listNodesWithRole, listUnmatchedBrokerNodes, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD, type GuardId, MIN_ISR_GUARD } from '../../model/guards.ts'
@@ -496,7 +496,7 @@ export const checkUncleanOff = (now: BrokerSurvey, target: BrokerTarget): GuardR
     'UNCLEAN',
     because,
     enabled,
-    `kafka-configs --alter --topic <topic> --add-config ${UNCLEAN_ELECTION_KEY}=false, then run this again`,
+    advise`${shellLine(`kafka-configs --alter --topic TOPIC --add-config ${UNCLEAN_ELECTION_KEY}=false`)}, then run this again`,
   )
 }
 

@@ -2,7 +2,7 @@
 // cluster's metadata on their disks. `classifyQuorumFailure` chooses the recovery that follows from that.
 import { compact, compareNames, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
-import { adviseDoctor, adviseOnUnknown } from '../../model/advice.ts'
+import { advise, adviseDoctor, adviseOnUnknown, type Message, shellLine } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
@@ -355,14 +355,13 @@ const classifyLostQuorum = ({
   }
 }
 
-const adviseEmptyingEnsemble = ({ target }: Survey, statefulSets: readonly string[]): string => {
+const adviseEmptyingEnsemble = ({ target }: Survey, statefulSets: readonly string[]): Message => {
   const commands = statefulSets.map((name) =>
     formatKubectlAt(target, `scale statefulset ${shellQuote(name)} --replicas=0`),
   )
-  return (
-    `stop ZooKeeper (${commands.join(' && ') || 'with the tools of its platform'}), ` +
-    'move version-2 aside on each of its volumes so that the disk is empty, then run this again'
-  )
+  const how = commands.length === 0 ? 'with the tools of its platform' : shellLine(commands.join(' && '))
+  return advise`stop ZooKeeper (${how}), move version-2 aside on each of its volumes so that the disk is empty,
+    then run this again`
 }
 
 /**

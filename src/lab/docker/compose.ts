@@ -5,7 +5,7 @@ import type { DockerEndpoint } from '../../adapters/docker/endpoint.ts'
 import type { DockerEngine } from '../../adapters/docker/engine.ts'
 import { type ProgramEnv, runProgram } from '../../adapters/system/programs.ts'
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
-import { advise, kdr } from '../../model/advice.ts'
+import { advise, kdr, shellLine } from '../../model/advice.ts'
 import { seconds } from '../../units.ts'
 import type { LabTask } from '../kafka-runtime.ts'
 import type { DockerLabFile } from './lab-file.ts'
@@ -93,9 +93,8 @@ export const requireEngine = async (engine: DockerEngine, signal: AbortSignal): 
 export const requireFreeProject = async (engine: DockerEngine, project: string, signal: AbortSignal): Promise<void> => {
   const { containers, volumes } = await listProjectResources(engine, project, signal)
   if (containers.length + volumes.length === 0) return
-  const hint =
-    'Choose another name. Or, if you do not need that project and its data, remove it: ' +
-    `docker compose -p ${project} down --volumes`
+  const hint = advise`Choose another name. Or, if you do not need that project and its data, remove it:
+    ${shellLine(`docker compose -p ${project} down --volumes`)}`
   throw usageError(
     `the engine at ${engine.endpoint.host} already has a compose project ${project}, which is not one of your labs`,
     hint,

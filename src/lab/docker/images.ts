@@ -14,6 +14,7 @@ import { dirname, join } from 'node:path'
 import { type DockerEngine, onEngineStatus } from '../../adapters/docker/engine.ts'
 import { runProgram, runProgramOrThrow, startProgram } from '../../adapters/system/programs.ts'
 import { KdrError } from '../../errors.ts'
+import { advise, type Message, shellLine } from '../../model/advice.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
 import { INSTALL_PATHS } from '../installed.ts'
 import { ensureKafkaJars, type LabTask, requireJava } from '../kafka-runtime.ts'
@@ -132,7 +133,7 @@ const OWN_KAFKA_IMAGE = 'kdr-lab/kafka'
 
 export const isOwnLabImage = (image: string): boolean => image.startsWith(`${OWN_KAFKA_IMAGE}:`)
 
-const imageMissingError = (what: string, hint: string): KdrError => new KdrError(what, { code: 'image-missing', hint })
+const imageMissingError = (what: string, hint: Message): KdrError => new KdrError(what, { code: 'image-missing', hint })
 
 /** Builds kdr's own image of Kafka, unless the engine has a current one, and returns its name. */
 export const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
@@ -145,9 +146,8 @@ export const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRe
     from: "this machine's Java and tools",
   }
   if (await isImageCurrent(engine, recipe, signal)) return recipe.image
-  const hint =
-    `Pull one: docker pull confluentinc/cp-kafka:${CONFLUENT_VERSIONS[request.kafka]}; ` +
-    'or name one in KDR_KAFKA_IMAGE'
+  const pull = shellLine(`docker pull confluentinc/cp-kafka:${CONFLUENT_VERSIONS[request.kafka]}`)
+  const hint = advise`Pull one: ${pull}; or name one in KDR_KAFKA_IMAGE`
   if (process.platform !== 'linux')
     throw imageMissingError(`there is no Kafka ${release.version} image, and kdr can build one only on Linux`, hint)
   const javaHome = dirname(dirname(realpathSync(await requireJava())))
@@ -205,7 +205,7 @@ export const resolveLabImages = async (
     return [variable, (await hasImage(confluentImage(name))) ? confluentImage(name) : await fallback()]
   }
 
-  const buildOwnProgram = (what: string, hint: string): Promise<string> => {
+  const buildOwnProgram = (what: string, hint: Message): Promise<string> => {
     if (process.platform !== 'linux')
       throw imageMissingError(`there is no image of ${what}, and kdr can build one only on Linux`, hint)
     return ensureProgramsImage(engine, request)
@@ -213,7 +213,7 @@ export const resolveLabImages = async (
   const buildOwnRegistry = () =>
     buildOwnProgram(
       'Schema Registry',
-      `docker pull ${confluentImage('schema-registry')}, or name an image in KDR_SCHEMA_REGISTRY_IMAGE`,
+      advise`${shellLine(`docker pull ${confluentImage('schema-registry')}`)}, or name an image in KDR_SCHEMA_REGISTRY_IMAGE`,
     )
 
   const imageByVariable = [await chooseImage('KDR_KAFKA_IMAGE', 'kafka', buildKafkaOnce)]

@@ -3,6 +3,7 @@ import type { KubeClient } from '../../adapters/kubernetes/client.ts'
 import { formatClientKubectl } from '../../adapters/kubernetes/kubectl-commands.ts'
 import { refusedChangeError } from '../../adapters/system/platforms.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 
 export const DISPOSABLE_LABEL = 'kdr.dev/disposable'
 
@@ -36,9 +37,8 @@ export const requireDisposableNamespace = async (
  */
 export const requireDisposableCluster = async (client: KubeClient, signal: AbortSignal): Promise<void> => {
   const { context } = client
-  const hint =
-    'only if everything in that cluster may be lost: ' +
-    `kubectl --context ${context} label namespace default ${DISPOSABLE_LABEL}=true`
+  const hint = advise`only if everything in that cluster may be lost:
+    ${shellLine(`kubectl --context ${context} label namespace default ${DISPOSABLE_LABEL}=true`)}`
   const refusal = (why: string, cause?: unknown) =>
     new KdrError(`context ${context} is not marked disposable: ${why}`, {
       code: 'not-disposable',

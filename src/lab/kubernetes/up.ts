@@ -13,6 +13,7 @@ import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
 import type { ProgramEnv } from '../../adapters/system/programs.ts'
 import { compact, isPlainObject } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
 import { poll } from '../../ports/retry.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
@@ -214,9 +215,8 @@ const waitForWorkloads = async (
     signal,
   })
   if (pending.length === 0) return
-  const hint =
-    `kubectl --context ${client.context} -n ${namespace} describe pods shows why; ` +
-    '--keep keeps the namespace for that'
+  const describe = shellLine(`kubectl --context ${client.context} -n ${namespace} describe pods`)
+  const hint = advise`${describe} shows why; --keep keeps the namespace for that`
   throw new KdrError(`${pending.join(', ')} not ready ${formatDuration(LAB_READY_TIMEOUT_MS)} after the start`, {
     code: 'start-failed',
     hint,
@@ -239,7 +239,7 @@ const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace
       onCode(true, 'not-found'),
     )
   await pollUntilTrue(isGone, { every: LAB_POD_POLL_INTERVAL_MS, signal }).catch((cause: unknown) => {
-    const hint = `kubectl --context ${context} delete namespace ${namespace}`
+    const hint = shellLine(`kubectl --context ${context} delete namespace ${namespace}`)
     throw new KdrError(`cannot remove namespace ${namespace}: ${errorMessage(cause)}`, {
       code: 'lab-not-removed',
       hint,

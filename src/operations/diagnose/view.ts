@@ -14,15 +14,16 @@ import {
   findVerdictFinding,
 } from '../../judgement/diagnosis/client-findings.ts'
 import { type ClientImpact, computeClientImpact } from '../../judgement/diagnosis/impact.ts'
-import type { LayoutPart } from '../../message.ts'
 import {
   type AdviceRecord,
   formatKdrCommand,
+  isNamedLoss,
   listLayoutParts,
   type Message,
   type Spelt,
   spellCommands,
   toAdviceRecord,
+  trackCommands,
 } from '../../model/advice.ts'
 import type { ClientView } from '../../model/client-view.ts'
 import { addSelection, type CommandSelection } from '../../model/kdr-command.ts'
@@ -97,8 +98,8 @@ export interface DiagnosisView extends DiagnosedCluster, Pick<Spelt<Diagnosis>, 
   readonly unreadRuns?: readonly string[]
   /** The advice of `instead` as data, with its commands apart from its text. */
   readonly advice: AdviceRecord | null
-  /** The prose and the commands of `instead`, including those of other tools. */
-  readonly adviceLayout: readonly LayoutPart[]
+  /** The records that `instead` gives up, if it names any. */
+  readonly repairLoss: string | undefined
   /** `next` as a shell line; null: there is none. */
   readonly command: string | null
 }
@@ -115,7 +116,7 @@ export const buildDiagnosisView = (
   const diagnosis = addClientReport(serverDiagnosis, clients)
   const { next, instead } = runAdvice ?? serverDiagnosis
   const { doNot } = runAdvice ?? diagnosis
-  const { selection } = cluster
+  const selection = trackCommands(cluster.selection)
   // Advise on the mirror only if the cluster itself needs nothing.
   const mirrorAdvice = serverDiagnosis.verdict === 'healthy' && next.length === 0 ? (mirror?.advice ?? null) : null
   const repair = instead ?? mirrorAdvice
@@ -135,6 +136,7 @@ export const buildDiagnosisView = (
 
   return {
     ...cluster,
+    selection,
     ...spellCommands(texts, selection),
     survey,
     action: runAdvice === null ? serverDiagnosis.recovery : runAdvice.action,
@@ -143,6 +145,6 @@ export const buildDiagnosisView = (
       : (findVerdictFinding(serverDiagnosis, clients)?.kind ?? null),
     openRun: runAdvice?.run ?? null,
     advice: repair === null ? null : toAdviceRecord(repair),
-    adviceLayout: repair === null ? [] : listLayoutParts(repair),
+    repairLoss: listLayoutParts(repair ?? '').find(isNamedLoss)?.loss,
   }
 }

@@ -10,6 +10,7 @@ import { getDiskSpaceStatus, isServingWithoutLogDir } from '../../judgement/brok
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { describeFullDisks, describeLargestTopics } from '../../judgement/full-disks.ts'
+import { advise, type Message } from '../../model/advice.ts'
 import { sumTopicSizes } from '../../model/disk-usage.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -68,7 +69,7 @@ const adviseOnForeignFiles = (all: readonly DiskMeasurement[]): string | null =>
  * Lists the operator's ways to free space, those without a loss first. Deleting topics comes last, because a broker
  * that is down keeps the records of deleted topics on its disk (as -stray folders; see LogManager).
  */
-const describeManualOptions = (full: readonly StillFullDisk[]): string => {
+const describeManualOptions = (full: readonly StillFullDisk[]): Message => {
   const all = full.map(({ measured }) => measured)
   const fixed = describeFixedSizeClaims(full.flatMap(({ claims }) => claims))
   const [disk, runs] = full.length === 1 ? ['the disk', 'the broker runs'] : ['each disk', 'the brokers run']
@@ -84,11 +85,9 @@ const describeManualOptions = (full: readonly StillFullDisk[]): string => {
   const later =
     retentionAdvice === null
       ? '. Their records are lost, so that is your decision'
-      : `: ${describeRetentionAdvice(retentionAdvice)}`
-  return (
-    `${ways.join('; or ')}. Then run this again. Never delete segments by hand. ` +
-    `Once ${runs}, make a backup. Then delete topics or lower their retention, else ${disk} fills up again${later}`
-  )
+      : advise`: ${describeRetentionAdvice(retentionAdvice)}`
+  return advise`${ways.join('; or ')}. Then run this again. Never delete segments by hand.
+    Once ${runs}, make a backup. Then delete topics or lower their retention, else ${disk} fills up again${later}`
 }
 
 /** Returns the refusal for disks that stay full. `detail` says what was measured, if there is a single disk. */

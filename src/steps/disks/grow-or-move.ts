@@ -233,7 +233,7 @@ const planLargestMoves = ({ from: owner, diskUsed }: DiskStepInputs): Decision<L
     summary: ({ moves, expiring }) => {
       if (moves.length > 0) return joinTruncatedBy(moves, formatReplicaMove, 20)
       if (expiring === null) return 'nothing is moved: the disk has room, or no broker can take a replica'
-      return `the disk stays nearly full, and no broker can take a replica: ${describeRetentionAdvice(expiring)}`
+      return advise`the disk stays nearly full, and no broker can take a replica: ${describeRetentionAdvice(expiring)}`
     },
   })
 

@@ -3,6 +3,7 @@
 
 import { compact, sumBy } from '../../collections.ts'
 import { isTopicTiered } from '../../judgement/loss/tiering.ts'
+import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { sumTopicSizes, type TopicSize } from '../../model/disk-usage.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -133,9 +134,10 @@ export const suggestShorterRetention = async (
 }
 
 /** Says what the advice would free and cost, and gives its commands. */
-export const describeRetentionAdvice = ({ words, command, undo, keepsRecords }: RetentionAdvice): string => {
+export const describeRetentionAdvice = ({ words, command, undo, keepsRecords }: RetentionAdvice): Message => {
   const cost = keepsRecords
     ? 'A local retention frees only segments that the remote store has'
     : 'These records are lost, so that is your decision'
-  return `${words}. ${cost} (${command})${undo ? `. To end the limit, which brings no record back: ${undo}` : ''}`
+  const ending = undo ? advise`. To end the limit, which brings no record back: ${shellLine(undo)}` : ''
+  return advise`${words}. ${cost} (${shellLine(command)})${ending}`
 }

@@ -7,7 +7,7 @@
 import { isChangelogTopic, isRepartitionTopic } from '../../backup/read/topic-selection.ts'
 import { unique } from '../../collections.ts'
 import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
-import { advise } from '../../model/advice.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { valueForDisplay } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -48,12 +48,9 @@ export const listInexactApplications = (now: Survey, groups: readonly Pick<Rerea
     .filter(([owner, topics]) => !isMoveExact || (owner?.reread ?? 0) > 0 || !topics.every(isFullyMirrored))
     .map(([owner, topics]) => ({
       what: `the Kafka Streams application ${owner?.group ?? `of ${topics.join(', ')}`}`,
-      why:
-        `it may count records twice or not at all. A reset deletes its internal topics, and with them all state from ` +
-        `input records that have expired. To rebuild it that way, stop it and run on ${to.cluster}: ` +
-        `kafka-streams-application-reset --application-id ${shellQuote(owner?.group ?? 'ID')} ` +
-        '--input-topics TOPICS --bootstrap-server BROKERS' +
-        (owner === undefined ? ', with its application.id as ID' : ''),
+      why: advise`it may count records twice or not at all. A reset deletes its internal topics, and with them all state
+        from input records that have expired. To rebuild it that way, stop it and run on ${to.cluster}:
+        ${shellLine(`kafka-streams-application-reset --application-id ${shellQuote(owner?.group ?? 'ID')} --input-topics TOPICS --bootstrap-server BROKERS`)}${owner === undefined ? ', with its application.id as ID' : ''}`,
     }))
 }
 

@@ -42,7 +42,7 @@ import {
   listUnblockedWriters,
   listUnservedPartitions,
 } from '../../judgement/pair.ts'
-import { advise, kdr, kdrOn, type Message } from '../../model/advice.ts'
+import { advise, joinAdvice, kdr, kdrOn, type Message } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
@@ -491,7 +491,10 @@ export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
     coverage: (now, { groups }) => {
       const forecasts = groups.map(({ name, reread }) => ({ group: name, reread }))
       const inexact = inputs.plan.value().task === 'cancel' ? [] : listInexactApplications(now, forecasts)
-      const what = inexact.map((each) => `the state of ${each.what}: ${each.why}`).join('; ')
+      const what = joinAdvice(
+        inexact.map((each) => advise`the state of ${each.what}: ${each.why}`),
+        '; ',
+      )
       return what === '' ? { extent: 'all', what: 'the topics of Kafka Streams' } : { extent: 'nothing', what }
     },
   }).step

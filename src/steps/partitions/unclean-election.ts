@@ -5,6 +5,7 @@ import { act, type Decision, decide, doneWith, inspect, type Step } from '../../
 import { findMissedFact, findUnknownStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
 import { isUncleanOffWhereRead, UNCLEAN_ELECTION_KEY } from '../../model/partitions.ts'
@@ -171,6 +172,6 @@ export const reportRemainingOverrides = (switched: () => readonly string[]): Ste
         ),
     }),
     summary: ({ topics }) =>
-      `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}. Such an election loses records; to allow it again: ` +
-      `kafka-configs --alter --topic <topic> --add-config ${UNCLEAN_ELECTION_KEY}=true`,
+      advise`${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}. Such an election loses records; to allow it again:
+        ${shellLine(`kafka-configs --alter --topic TOPIC --add-config ${UNCLEAN_ELECTION_KEY}=true`)}`,
   })

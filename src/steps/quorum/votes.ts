@@ -17,7 +17,7 @@ import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { getKraftView } from '../../judgement/survey-views.ts'
-import { advise, kdrNext } from '../../model/advice.ts'
+import { advise, kdrNext, shellLine } from '../../model/advice.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { isVoterActive, type QuorumVoter } from '../../model/quorum.ts'
@@ -207,9 +207,9 @@ export const replaceKraftVoter = (vote: VoteTransfer): Step =>
         return { state: 'done', detail: `${member} votes with its new disk` }
       if (votes.length > 0)
         return { state: 'not-started', detail: `the vote still belongs to the old disk of ${member}` }
-      const text =
-        `the old vote of ${member} is removed and the new one is missing: ` +
-        `on ${member} itself, run kafka-metadata-quorum --bootstrap-server BROKER --command-config ITS_PROPERTIES add-controller`
+      const add = 'kafka-metadata-quorum --bootstrap-server BROKER --command-config ITS_PROPERTIES add-controller'
+      const text = advise`the old vote of ${member} is removed and the new one is missing:
+        on ${member} itself, run ${shellLine(add)}`
       return { state: 'not-started', detail: text, fatalReason: text }
     },
   })

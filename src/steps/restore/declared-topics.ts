@@ -13,7 +13,7 @@ import { compact, sumBy } from '../../collections.ts'
 import { act, type Step, type StepProgress, type StepResolution, type WriteStepSpec } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { advise, adviseOnUnknown, kdr } from '../../model/advice.ts'
+import { advise, adviseOnUnknown, kdr, shellLine } from '../../model/advice.ts'
 import {
   type DeclaredTopics,
   findBrokerDefaults,
@@ -374,8 +374,8 @@ export const listOperatorChanges = (
           differences.length > 0 && `${operator} follows ${resource}: ${differences.join(', ')}`,
           topic.problem !== null && `${resource} is not ready: ${topic.problem}`,
         ]).join('; ')
-      : `it stays UNMANAGED, without a retention, because ${resource} would delete restored records. ` +
-        `Change that, or accept the loss; then: ${formatManageCommand(declared, 'manage', [plan.target])}`
+      : advise`it stays UNMANAGED, without a retention, because ${resource} would delete restored records.
+          Change that, or accept the loss; then: ${shellLine(formatManageCommand(declared, 'manage', [plan.target]))}`
     return why === '' ? [] : [{ what: `topic ${plan.target}: settings`, why }]
   })
 

@@ -5,6 +5,7 @@ import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { compact, unique } from '../../collections.ts'
 import { type Step, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { advise, shellLine } from '../../model/advice.ts'
 import { type AccessForecast, type ClientAccess, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
@@ -48,12 +49,11 @@ export const listRemovedAccess = async (
     yield Buffer.from(manifests.join('---\n'))
   }
   const file = manifests.length === 0 ? '' : await world.saveFile('users.yaml', content())
+  const apply = advise`: ${shellLine(`${applyCommand} ${shellQuote(`${world.folder}/${file}`)}`)}`
 
   return removed.map((each) => ({
     what: `${each.principal}: ${joinTruncated(describeAccess(each), 10)}`,
-    why:
-      `${operator} removes what is not declared; ${each.remedy}` +
-      (each.manifest === null ? '' : `: ${applyCommand} ${shellQuote(`${world.folder}/${file}`)}`),
+    why: advise`${operator} removes what is not declared; ${each.remedy}${each.manifest === null ? '' : apply}`,
   }))
 }
 

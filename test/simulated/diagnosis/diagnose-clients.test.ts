@@ -466,7 +466,7 @@ it('fits all kinds of client problems on one screen, and still shows the repair 
   expect(view.clients.findings).toHaveLength(4)
   expect(sumBy(lines, ({ length }) => Math.ceil(length / 80))).toBeLessThanOrEqual(22)
   expect(lines.join('\n')).toContain('--reset-offsets --group billing-0')
-  expect(lines.at(-1)).toMatch(/^Next: /)
+  expect(lines.slice(-2).join('\n')).toMatch(/^Next: .*\n +kdr diagnose$/)
 })
 
 describe('kdr recover without a scenario', () => {

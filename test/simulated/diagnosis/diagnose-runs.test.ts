@@ -58,7 +58,7 @@ it('advises watching a recovery run that is waiting at an approval prompt', asyn
   expect(await readText(view)).toMatch(
     /Run: single-broker by \S+ is under way, begun .* ago, and waits for an answer Do not: start another recovery/,
   )
-  expect(await formatScreen(await readDiagnosisView(simulation))).toHaveLength(5)
+  expect(await formatScreen(await readDiagnosisView(simulation))).toHaveLength(6)
 })
 
 it('advises resuming a run that has crashed', async () => {

@@ -76,10 +76,10 @@ const listLayoutProblems = (view: DiagnosisView, lines: readonly string[], maxRo
   const rows = sumBy(lines, ({ length }) => Math.ceil(length / 80))
   return compact([
     rows > maxRows && `${rows} rows`,
-    verdict === 'healthy' && rows !== 5 && 'healthy, but not five lines',
+    verdict === 'healthy' && rows !== 6 && 'healthy, but not six lines',
     lines.some((line) => line.length > 80 && (isRoomy || !/^.{9}(kdr|echo) /.test(line))) && 'a line is too long',
     isRoomy && lines.some((line) => line.endsWith('…')) && 'a text is cut',
-    lines.at(-1)?.startsWith('Next: ') !== true && 'Next: is not last',
+    !/^Next: .*(\n {9}kdr .*)?$(?!\n)/m.test(lines.join('\n')) && 'Next: is not last',
     countLabel(lines, 'Do not:') > 3 && 'more than three warnings',
     // A repair by hand may have a command for each of its cases.
     view.command !== null && lines.filter((line) => /^.{9}kdr recover/.test(line)).length > 1 && 'competing repairs',
@@ -131,7 +131,7 @@ describe('the screen of kdr diagnose', () => {
   it.each(Object.entries(USUAL_CLUSTERS))(
     'fits the terminal, truncates no text, and shows only true warnings after every fault: %s',
     async (_, options) => {
-      expect(await checkEveryFault(options, 17)).toBe('')
+      expect(await checkEveryFault(options, 18)).toBe('')
     },
   )
 
@@ -251,7 +251,8 @@ describe('the wording of kdr diagnose', () => {
       Do not:  restart any other broker until this one is repaired
       By hand: renew the certificate of broker 3, then restart with:
                kdr recover single-broker --broker 3 --if-needed --cluster simulated
-      Next:    do the above, then run kdr diagnose"
+      Next:    do the above, then run
+               kdr diagnose"
     `)
   })
 
@@ -260,7 +261,7 @@ describe('the wording of kdr diagnose', () => {
     const instead = advise`write its id: ${shellLine(command)}. If the verdict stays unknown, run ${kdr('doctor')}`
     const view = await readDiagnosisView(open({}))
     const diagnosis = { ...view.serverDiagnosis, verdict: 'unknown' as const, instead }
-    expect((await formatScreen(buildDiagnosisView(view, view.survey, diagnosis, null))).slice(-5, -1)).toEqual([
+    expect((await formatScreen(buildDiagnosisView(view, view.survey, diagnosis, null))).slice(-6, -2)).toEqual([
       'By hand: write its id:',
       `         ${command}`,
       '         If the verdict stays unknown, run',
@@ -273,6 +274,6 @@ describe('the wording of kdr diagnose', () => {
     expect(await formatScreen(view)).not.toContain('For:')
     const verbose = await formatScreen(view, true)
     expect(verbose).toContain('For:')
-    expect(verbose.at(-1)).toMatch(/^Next: /)
+    expect(verbose.slice(-2).join('\n')).toMatch(/^Next: .*\n +kdr recover$/)
   })
 })

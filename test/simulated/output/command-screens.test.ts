@@ -2,8 +2,11 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
+import { KdrError } from '../../../src/errors.ts'
+import { advise, kdr as kdrCommand, shellLine } from '../../../src/model/advice.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { expectPastableCommands } from '../../helpers/pasted-commands.ts'
 import { packScriptArchive } from '../../helpers/script-archive.ts'
 import { useCommandLine } from '../command-line.ts'
 
@@ -60,6 +63,22 @@ it('does not advise a verification after the verification of a cut-off archive',
   expect(code, text).toBe(21)
   expect(text).toContain('kdr backup list')
   expect(text).not.toContain('backup verify')
+})
+
+it('shows the commands of a failed run whole in its ending, its journal, its handover and its report', async () => {
+  const { kdr, write } = await openWithDeadBroker()
+  const repair = "kubectl -n payments-eu-west-1 get pods -l 'app.kubernetes.io/name=kafka' -o wide | grep -v Running"
+  const why = advise`the node is gone, as ${shellLine(repair)} shows; ${kdrCommand('doctor', '-v')}, too, says so`
+  Object.assign(write.platform, { start: () => Promise.reject(new KdrError(why, { code: 'start-failed' })) })
+
+  for (const line of ['recover single-broker --allow restart,change', 'runs show', 'runs handover']) {
+    const { screen } = await kdr(`${line} --cluster prod`)
+    const commands = expectPastableCommands(screen.split('\n'))
+    expect(commands, screen).toEqual(expect.arrayContaining([repair, 'kdr doctor -v --cluster prod']))
+  }
+  const { out } = await kdr('runs report')
+  expect(out).toContain(`as<br>\`${repair.replace('|', '\\|')}\`<br>shows;<br>\`kdr doctor -v --cluster prod\`<br>too`)
+  expect(out).toMatch(/^```sh\nkdr drill single-broker --simulated .*\w\n```$/m)
 })
 
 it('fails kdr doctor, and warns in kdr config check, if a deployment file does not exist', async () => {

@@ -348,7 +348,8 @@ it('prints the commands of a declined change and of a follow-up whole, also from
           : deps.approver.ask(gate, ...rest),
     },
   })
-  expect(expectPastableEnding(readRunSummary(deps.store, run).lines), why).toEqual([first, second, third])
+  const commands = expectPastableEnding(readRunSummary(deps.store, run).lines)
+  expect(commands, why).toEqual([third, expect.stringContaining('kdr runs show'), first, second])
 })
 
 it('repeats the choices of the command that began a run, also after its resume', async () => {

@@ -50,7 +50,7 @@ it.each([
   [advise`${kdrNext('doctor')} shows what kdr cannot reach`, [`Next: kdr doctor ${FLAGS}`]],
   [advise`look first: ${kdrNext('doctor')}, which reads only`, [`Next: kdr doctor ${FLAGS}`]],
   [kdr('recover', 'quorum', '--snapshot', 'COPY'), [`Next: kdr recover quorum --snapshot COPY ${FLAGS}`]],
-  [advise`mount it (${kdr('doctor')}). Keep the disk`, ['Next: mount it', `  kdr doctor ${FLAGS}`, '  Keep the disk']],
+  [advise`mount it (${kdr('doctor')}). Keep the disk`, ['Next: mount it:', `  kdr doctor ${FLAGS}`, '  Keep the disk']],
 ])('prints each advised command on a line of its own (case %#)', async (hint, lines) => {
   const run = await openOperator([refuse(hint)])
   expect((await run('recover zookeeper')).next).toEqual(lines)

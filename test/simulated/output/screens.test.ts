@@ -6,6 +6,7 @@ import type { RunEvent } from '../../../src/engine/events.ts'
 import type { Approver, RunDeps, RunResult } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { isHarmlessEffect } from '../../../src/engine/step.ts'
+import { splitAtCommands } from '../../../src/model/command-layout.ts'
 import { seconds } from '../../../src/units.ts'
 import { createRoom, makeLampRunbook, prepareLampRun, switchOn } from '../../helpers/lamps.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -45,7 +46,9 @@ describe.each(USUAL_RUNS)('the screen of a $id run', ({ id, compose }) => {
     const screen = flatten(lines)
     for (const event of events) {
       if (event.type === 'step.settled' && (event.routine !== true || !isHarmlessEffect(event.effect)))
-        expect(screen).toContain(event.brief ?? event.detail)
+        // On the screen, a line break replaces the punctuation around a command.
+        for (const part of splitAtCommands(event.brief ?? event.detail, event.lines ?? []))
+          expect(screen).toContain(typeof part === 'string' ? part : part.line)
       if (event.type === 'gate.asked' && event.gate.routine !== true)
         for (const line of event.gate.text.slice(1)) expect(screen).toContain(flatten([line]).trim())
     }

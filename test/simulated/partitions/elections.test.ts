@@ -78,7 +78,7 @@ describe('unclean election that only the electing nodes have', () => {
       const { text } = await recover(simulation, 'multi-broker')
       expect(simulation.state.topics.get(PAY.topic)?.configs.get(UNCLEAN_ELECTION_KEY)).toBe('false')
       expect(text).toContain(
-        `to allow it again: kafka-configs --alter --topic <topic> --add-config ${UNCLEAN_ELECTION_KEY}=true`,
+        `to allow it again: kafka-configs --alter --topic TOPIC --add-config ${UNCLEAN_ELECTION_KEY}=true`,
       )
     },
   )

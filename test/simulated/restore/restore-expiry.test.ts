@@ -48,7 +48,7 @@ const restore = async ({ batches, logStart, options, acceptsLoss }: Story) => {
     exit,
     retention: overrides?.known && overrides.value.get('retention.ms'),
     expiring: report?.expiring,
-    screen: report && formatRestoreReport(spellCommands(report, undefined), 200).join('\n'),
+    screen: report && formatRestoreReport(spellCommands(report, undefined), { columns: 200 }).join('\n'),
     hint,
   }
 }

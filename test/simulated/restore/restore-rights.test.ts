@@ -105,7 +105,10 @@ describe('a restore whose principal lacks a permission', () => {
     expect(result.exit).toBe('refused')
     expect(result.why).toContain(`kdr (User:kdr) lacks permissions that this restore needs: ${words}`)
     expect(result.hint).toContain(`--add --allow-principal User:kdr ${command}`)
-    expect(expectPastableEnding(events)).toEqual([expect.stringContaining(command)])
+    expect(expectPastableEnding(events)).toEqual([
+      expect.stringContaining('kdr runs show'),
+      expect.stringContaining(command),
+    ])
     expect(second.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
 

@@ -29,6 +29,6 @@ it.each([
     verbose: false,
     err: (...lines: string[]) => void said.push(...lines),
   } as unknown as Terminal
-  expect(printError(terminal, error)).toBe(1)
+  expect(printError(terminal, error, (text, indent) => [indent + String(text)])).toBe(1)
   expect(said.at(-1)).toContain(`next: ${next}`)
 })

@@ -32,7 +32,7 @@ const adviseUser = (names: readonly string[]): Message =>
  * Builds the error for a listener (`subject`) that needs a login although no user is configured. kdr never reads a
  * user's password without being asked to, even if there is only one user.
  */
-export const noKafkaUserError = (subject: string, candidates: readonly string[], otherwise: string) =>
+export const noKafkaUserError = (subject: string, candidates: readonly string[], otherwise: Message) =>
   usageError(
     `${subject} needs a login, and no user is named`,
     candidates.length === 0 ? otherwise : adviseUser(candidates),

@@ -56,9 +56,9 @@ const adviseReadingStrimzi = (): Message =>
 const adviseOnKafkaPod = ([pod]: readonly OwnerChainLink[], cluster: string, kubectl: KubectlFormatter): Message =>
   pod?.controller === null
     ? advise`${asNext(adviseReadingStrimzi())}. Or check that its operator runs, and end a pause:
-      ${kubectl(`annotate kafka ${cluster} strimzi.io/pause-reconciliation-`)}`
+      ${shellLine(kubectl(`annotate kafka ${cluster} strimzi.io/pause-reconciliation-`))}`
     : advise`${asNext(adviseReadingStrimzi())}. Or, while the other nodes are in sync:
-      ${kubectl(`delete pod ${pod?.name}`)}`
+      ${shellLine(kubectl(`delete pod ${pod?.name}`))}`
 
 /** Detects Strimzi, whose Cluster Operator restarts a pod when that is annotated. */
 const detectStrimzi: ManagerDetector = (chain, { kubectl }) => {
@@ -187,7 +187,7 @@ const detectOtherOperator: ManagerDetector = (chain, { kubectl }) => {
     reconciles: makesPods ? 'restart' : 'spec',
     instead: makesPods
       ? `restart it as the documentation of that operator says`
-      : `change it there: ${kubectl(`edit ${resource} ${name}`)}`,
+      : advise`change it there: ${shellLine(kubectl(`edit ${resource} ${name}`))}`,
     pause: null,
   }
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { FAILSAFE_SCHEMA, loadAll, Type, YAMLException } from 'js-yaml'
 import { isNumeric } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
-import type { Message } from '../../../model/advice.ts'
+import { advise, type Message, shellLine } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { decodeText } from '../../../model/formats/text.ts'
 import { findExceededYamlLimit } from '../../../model/formats/yaml-limits.ts'
@@ -177,7 +177,10 @@ const listManifestFiles = (path: string): readonly string[] => {
   const names = readdirSync(path).sort()
   const renderCommand = names.map((name) => RENDER_COMMANDS[name]).find((each) => each !== undefined)
   if (renderCommand !== undefined)
-    throw badDeploymentError(`${path} must be rendered first`, `${renderCommand(path)}, then --deployment kafka.yaml`)
+    throw badDeploymentError(
+      `${path} must be rendered first`,
+      advise`${shellLine(renderCommand(path))}, then --deployment kafka.yaml`,
+    )
   return names
     .filter((name) => /\.(?:ya?ml|json)$/.test(name))
     .map((name) => join(path, name))

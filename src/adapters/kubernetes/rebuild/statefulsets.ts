@@ -2,7 +2,7 @@
 // each needs, and reads the mark that lets an interrupted rebuild continue.
 import type { V1Deployment, V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
-import { advise, kdr } from '../../../model/advice.ts'
+import { advise, kdr, shellLine } from '../../../model/advice.ts'
 import { parsePodOrdinal } from '../../../model/node.ts'
 import { formatInstant, hours, type Instant, type Millis, parseInstant } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
@@ -63,9 +63,8 @@ const noDeploymentError = (message: string, namespace: string): KdrError =>
   new KdrError(message, {
     code: 'no-deployment',
     exit: 'usage',
-    hint:
-      'name the manifests of the cluster: --deployment PATH; ' +
-      `for a Helm chart, write them with helm -n ${namespace} get manifest RELEASE > kafka.yaml`,
+    hint: advise`name the manifests of the cluster: --deployment PATH; for a Helm chart, write them with
+      ${shellLine(`helm -n ${namespace} get manifest RELEASE > kafka.yaml`)}`,
   })
 
 /** Returns whether an operator owns this StatefulSet, so that kdr must not scale it. */

@@ -4,6 +4,7 @@
 import { X509Certificate } from 'node:crypto'
 import { compact, unique } from '../../../collections.ts'
 import { hasCode, KdrError, onCode, onKdrError, usageError } from '../../../errors.ts'
+import { advise, type Message, shellLine } from '../../../model/advice.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import { type KubeListener, type ListenerRequest, NO_LISTENER } from '../access/request.ts'
 import { formatUsers, noKafkaUserError, readSecretData, type SecretData, type ToolLogin } from '../access/secrets.ts'
@@ -149,7 +150,7 @@ const getConfiguredUserName = ({ tls, sasl }: ListenerRequest): string | undefin
   return tls?.cert ? /^CN=(.+)$/.exec(new X509Certificate(tls.cert).subject)?.[1] : undefined
 }
 
-const loginMissingError = (why: string, hint: string): KdrError => new KdrError(why, { code: 'no-kafka-login', hint })
+const loginMissingError = (why: string, hint: Message): KdrError => new KdrError(why, { code: 'no-kafka-login', hint })
 
 interface StrimziLookup {
   readonly kubectl: KubectlFormatter
@@ -189,7 +190,7 @@ const readUser = async (lookup: StrimziLookup) => {
   const hint =
     login === null
       ? `name a KafkaUser with a certificate or password from Strimzi; ${formatUsers(listUserNames(lookup))}`
-      : `wait until the User Operator has created it: ${lookup.kubectl(`get kafkauser ${name}`)}`
+      : advise`wait until the User Operator has created it: ${shellLine(lookup.kubectl(`get kafkauser ${name}`))}`
   return { login, data: null, problem: loginMissingError(`Secret ${secret} of user ${name} ${state}`, hint) }
 }
 
@@ -218,7 +219,7 @@ const readListenerCa = async (
   )
   const ca = [...inSecret.map(([, text]) => text), ...inStatus].join('\n')
 
-  const hint = `wait until the operator has created it: ${kubectl('get kafka')}`
+  const hint = advise`wait until the operator has created it: ${shellLine(kubectl('get kafka'))}`
   const problem = loginMissingError(`Secret ${location.secret} with the CA does not exist`, hint)
   return ca === '' ? { ca: null, location, problem } : { ca, location }
 }
@@ -234,7 +235,7 @@ const explainNoListener = (lookup: StrimziLookup, listeners: readonly StrimziLis
   if (request.kafkaUser === undefined && request.sasl === null && !request.tls?.cert) {
     const otherwise =
       users === null
-        ? `add --kafka-user NAME; ${lookup.kubectl('get kafkausers')} lists the names`
+        ? advise`add --kafka-user NAME; ${shellLine(lookup.kubectl('get kafkausers'))} lists the names`
         : 'create a KafkaUser and name it with --kafka-user, or add --command-config client.properties'
     return noKafkaUserError(`Kafka ${name}`, candidates, otherwise)
   }

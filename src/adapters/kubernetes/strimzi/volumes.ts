@@ -1,7 +1,7 @@
 // Handles the "kept" volumes that have outlived a deleted Strimzi cluster. It finds them, checks that they are all of
 // the cluster's volumes, and prepares them for new volume claims. Nothing here deletes or formats a volume.
 import type { V1PersistentVolume, V1PersistentVolumeClaim } from '@kubernetes/client-node'
-import { advise, kdr, type Message } from '../../../model/advice.ts'
+import { advise, kdr, type Message, shellLine } from '../../../model/advice.ts'
 import { known } from '../../../model/known.ts'
 import type { KeptVolumes, UnusedVolume } from '../../../model/rebuild.ts'
 import type { SavedDeploymentSource } from '../../../ports/platform.ts'
@@ -114,7 +114,7 @@ export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
   if (rivalVolumes !== undefined)
     return refuse(
       `${rivalVolumes.map(getVolumeName).join(' and ')} both belonged to ${claim}`,
-      `${kubectl('get pv', 'cluster')} shows their age; name the volume that the node no longer used: --gone VOLUME`,
+      advise`${shellLine(kubectl('get pv', 'cluster'))} shows their age; name the volume that the node no longer used: --gone VOLUME`,
     )
 
   const claimsOnOtherVolumes = claims.filter(({ metadata, spec }) =>
@@ -125,8 +125,8 @@ export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
   const remove = kubectl(`delete kafkanodepool,pvc -l ${STRIMZI_CLUSTER_LABEL}=${cluster}`)
   return refuse(
     `Kafka ${cluster} was created again, and does not use these volumes`,
-    `if it has no records that you need, delete it, then run the same command again: ` +
-      `${kubectl(`delete kafka ${cluster}`)}; ${remove}`,
+    advise`if it has no records that you need, delete it, then run the same command again:
+      ${shellLine(kubectl(`delete kafka ${cluster}`))}; ${shellLine(remove)}`,
   )
 }
 

@@ -11,7 +11,7 @@ import type { Spelt } from '../../../model/advice.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
 import type { DeploymentSummary } from '../../../model/rebuild.ts'
 import { days, formatBytes, formatUtcTime, hours, type Instant, minutes, parseInstant, plural } from '../../../units.ts'
-import { formatLabelledValues, formatTable, formatThousands, wrapListItem, wrapText } from '../../output/text.ts'
+import { type AdviceLayout, formatLabelledValues, formatTable, formatThousands, wrapText } from '../../output/text.ts'
 
 /** A row of a listing: kdr's own backups and those of the old script. */
 export interface BackupListRow {
@@ -161,7 +161,7 @@ const formatNotRestoredCount = ({ status, notRestored }: Pick<RestoreReport, 'st
 /** Returns the summary of a restore: what was restored, and what is missing. */
 export const formatRestoreReport = (
   { name, what: part, status, topics, records, expiring = 0, offsets, groups, notRestored }: Spelt<RestoreReport>,
-  columns: number,
+  layout: AdviceLayout,
 ): readonly string[] => [
   '',
   `Restored from ${name}${status === 'complete' ? '' : `, ${formatBackupStatus(status)}`}`,
@@ -180,9 +180,9 @@ export const formatRestoreReport = (
       ],
       ['not restored', formatNotRestoredCount({ status, notRestored })],
     ],
-    columns,
+    layout,
   ),
-  ...notRestored.flatMap(({ what, why }) => wrapListItem(`${what}: ${why}`, columns)),
+  ...notRestored.flatMap(({ what, why }) => wrapText(`${what}: ${why}`, layout, '  - ', '    ')),
 ]
 
 /** Counts the saved resources by kind, as in `1 Kafka, 2 KafkaNodePools`. */

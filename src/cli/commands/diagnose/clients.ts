@@ -4,13 +4,12 @@ import { compact, sumBy } from '../../../collections.ts'
 import type { ClientFinding } from '../../../judgement/diagnosis/client-findings.ts'
 import { NOTICE_SUBJECTS, type NoticeKind } from '../../../judgement/diagnosis/notices.ts'
 import type { Spelt } from '../../../model/advice.ts'
-import { clipText, fitTexts, type TextStyle, wrapText } from '../../output/text.ts'
+import { type AdviceLayout, clipLongWord, fitTexts, type TextStyle, wrapText } from '../../output/text.ts'
 
 /** A label and the lines beside it. */
 export type LabelledLines = readonly [label: string, lines: readonly string[]]
 
-interface FindingsLayout {
-  readonly width: number
+interface FindingsLayout extends AdviceLayout {
   readonly rows: number
   /** The number of terminal rows that a line takes beside its label. */
   readonly countRows: (line: string) => number
@@ -20,8 +19,8 @@ interface FindingsLayout {
 
 const MORE_ADVICE = '-v shows what to do about each of these'
 
-const formatAdvice = ({ advice, command }: Spelt<ClientFinding>, width: number): readonly string[] =>
-  advice === null ? [] : compact([...wrapText(advice, width), command])
+const formatAdvice = ({ advice, command }: Spelt<ClientFinding>, layout: AdviceLayout): readonly string[] =>
+  advice === null ? [] : compact([...wrapText(advice, layout), command])
 
 /** A text that is cut to fewer rows says too little, so further notices of a subject then stay out. */
 const MIN_ROWS_PER_NOTICE = 2
@@ -30,11 +29,11 @@ const MAX_ROWS_PER_NOTICE = 3
 /** Lays out the notices within `rows`, with one label for each subject. Only without a limit do they get their advice. */
 export const layOutNotices = (
   noticed: readonly Spelt<ClientFinding>[],
-  { width, rows }: Pick<FindingsLayout, 'width' | 'rows'>,
+  { rows, ...layout }: Omit<FindingsLayout, 'countRows' | 'verdictFinding'>,
   style: TextStyle,
 ): readonly LabelledLines[] => {
   if (rows === Number.POSITIVE_INFINITY)
-    return noticed.map((each) => ['Noticed:', [...wrapText(each.text, width), ...formatAdvice(each, width)]])
+    return noticed.map((each) => ['Noticed:', [...wrapText(each.text, layout), ...formatAdvice(each, layout)]])
 
   const subjects = [...Map.groupBy(noticed, ({ kind }) => NOTICE_SUBJECTS[kind as NoticeKind]).values()]
   const fits = (limit: number) => sumBy(subjects, ({ length }) => Math.min(length, limit)) * MIN_ROWS_PER_NOTICE <= rows
@@ -48,8 +47,11 @@ export const layOutNotices = (
     }))
   })
   const texts = shown.map(({ text }) => text)
-  const fitted = fitTexts(texts, Math.min(rows, texts.length * MAX_ROWS_PER_NOTICE), width, style.busy)
-  return shown.map(({ label }, at) => [label, (fitted[at] ?? []).map((line) => clipText(line, width, style.busy))])
+  const fitted = fitTexts(texts, Math.min(rows, texts.length * MAX_ROWS_PER_NOTICE), layout, style.busy)
+  return shown.map(({ label }, at) => [
+    label,
+    (fitted[at] ?? []).map((line) => clipLongWord(line, layout.columns, style.busy)),
+  ])
 }
 
 /**
@@ -58,13 +60,13 @@ export const layOutNotices = (
  */
 export const layOutClientFindings = (
   findings: readonly Spelt<ClientFinding>[],
-  { width, rows, countRows, verdictFinding }: FindingsLayout,
+  { rows, countRows, verdictFinding, ...layout }: FindingsLayout,
   style: TextStyle,
 ): readonly LabelledLines[] => {
   const asVerdict = findings.find(({ kind }) => kind === verdictFinding)
   const formatFinding = (finding: Spelt<ClientFinding>, withAdvice: boolean): LabelledLines => {
-    const advice = withAdvice ? formatAdvice(finding, width) : []
-    return finding === asVerdict ? ['By hand:', advice] : ['Clients:', [...wrapText(finding.text, width), ...advice]]
+    const advice = withAdvice ? formatAdvice(finding, layout) : []
+    return finding === asVerdict ? ['By hand:', advice] : ['Clients:', [...wrapText(finding.text, layout), ...advice]]
   }
 
   // Begin with advice for all findings, and drop that of the last one until the rest fits.
@@ -78,6 +80,6 @@ export const layOutClientFindings = (
   if (findings.length === 0) return []
 
   const texts = findings.flatMap((finding) => (finding === asVerdict ? [] : [finding.text]))
-  const clippedBlocks = fitTexts(texts, rows - 1, width, style.busy).map((lines): LabelledLines => ['Clients:', lines])
+  const clippedBlocks = fitTexts(texts, rows - 1, layout, style.busy).map((lines): LabelledLines => ['Clients:', lines])
   return [...clippedBlocks, ['', [MORE_ADVICE]]]
 }

@@ -11,26 +11,16 @@ import { describeLargestTopics, MAKE_ROOM_ADVICE } from '../../../judgement/full
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
 import { adviseOnUnreadStore, UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { findDoubtfulRoles } from '../../../judgement/unknown-roles.ts'
-import {
-  advise,
-  isCommandPart,
-  isNamedLoss,
-  isShellLine,
-  kdr,
-  type Message,
-  mergeProse,
-  spellCommands,
-} from '../../../model/advice.ts'
+import { advise, isCommandPart, kdr, type Message } from '../../../model/advice.ts'
 import { hasFacts } from '../../../model/facts.ts'
-import { spellCommand, splitOutsideCommands } from '../../../model/kdr-command.ts'
+import { spellCommand } from '../../../model/kdr-command.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
 import { nameDeletion } from '../../../model/volume-deletion.ts'
 import type { DiagnosisView } from '../../../operations/diagnose/view.ts'
 import { formatDuration } from '../../../units.ts'
 import { formatLeftChanges } from '../../output/left-changes.ts'
-import { describeNextCommand, formatRepair, trimAroundCommand } from '../../output/next.ts'
 import {
-  clipText,
+  clipLongWord,
   countScreenRows,
   fitTexts,
   joinWithLimit,
@@ -166,7 +156,7 @@ const listWarningEntries = ({ doNot }: DiagnosisView, limit?: number): readonly 
   doNot.slice(0, limit).map((text) => ['Do not:', text.replace(/^do not /, '')])
 
 /** Formats the details for -v: the clues for and against the verdict, what kdr could not see, and the nodes. */
-const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): readonly string[] => {
+const formatEvidence = ({ diagnosis, survey, selection }: DiagnosisView, columns: number): readonly string[] => {
   const { verdict, evidence, notSeen, incidents, recovery, instead } = diagnosis
   const listClues = (side: 'for' | 'against'): readonly string[] =>
     evidence
@@ -190,35 +180,10 @@ const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): 
     ['Without kdr:', compact([recovery && instead])],
   ]
   return lists.flatMap(([head, items]) =>
-    items.length === 0 ? [] : [head, ...items.flatMap((text) => wrapText(text, columns, '  - ', '    '))],
+    items.length === 0
+      ? []
+      : [head, ...items.flatMap((text) => wrapText(text, { columns, selection }, '  - ', '    '))],
   )
-}
-
-/** The rows that a command may take. */
-const COMMAND_ROWS = 2
-
-/** Fits advice into `rows` by cutting its prose. Commands of other tools, and a final kdr command, stay whole. */
-const fitAdvice = (
-  { instead, adviceLayout, selection }: DiagnosisView,
-  rows: number,
-  width: number,
-  style: TextStyle,
-): readonly string[] => {
-  if (measureColumns(instead ?? '') <= width) return wrapText(instead ?? '', width)
-
-  // A part is either prose, as a string, or `{ line }`, which stays whole. A kdr command in the middle becomes prose.
-  const parts = mergeProse<{ readonly line: string }>(
-    adviceLayout.map((part, at) => {
-      if (typeof part === 'string' || isShellLine(part)) return part
-      if (isNamedLoss(part)) return part.loss
-      const line = spellCommand(part, selection)
-      return at === adviceLayout.length - 1 ? { line } : line
-    }),
-  )
-  const prose = parts.filter((part) => typeof part === 'string')
-  const proseRows = rows - COMMAND_ROWS * (parts.length - prose.length)
-  const fitted = fitTexts(prose.map(trimAroundCommand), proseRows, width, style.busy)
-  return compact(parts.flatMap((part) => (typeof part === 'string' ? fitted[prose.indexOf(part)] : part.line)))
 }
 
 /**
@@ -261,32 +226,25 @@ const describeNextForClients = ({ diagnosis, clients, survey, isVerified }: Diag
   return advise`${state}. To check the applications: ${kdr('verify', 'application')}`
 }
 
-/**
- * Formats the advice in at most `rows` rows. If it needs several, it stands above `Next:`, which stays the last line.
- */
+/** Formats the advice in at most `rows` rows. If it needs several, it stands above `Next:`, which comes last. */
 const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows: number): readonly string[] => {
-  const { command, instead, advice, selection } = view
+  const { command, instead, advice, repairLoss, selection } = view
+  const layout = { columns: width, selection }
   if (command !== null) return labelLines('Next:', [style.bold(command)])
-  if (instead === null || advice === null)
-    return labelLines('Next:', [spellCommands(describeNextForClients(view), selection)])
+  if (instead === null || advice === null) return labelLines('Next:', wrapText(describeNextForClients(view), layout))
+  const fitRepair = (room: number) => fitTexts([instead], room, layout, style.busy).flat()
   // The advice has a kdr command to run. That becomes `Next:`, with the rest as a note above it.
   if (advice.command !== null) {
-    const note = fitTexts(compact([describeNextCommand(advice, selection)]), rows - 1, width, style.busy).flat()
+    const note = advice.text.every(isCommandPart) ? [] : fitRepair(rows - 1)
     return [...labelLines('Note:', note), ...labelLines('Next:', [style.bold(spellCommand(advice.command, selection))])]
   }
 
   // Otherwise the repair is done by hand. If it costs records, `Next:` names them, because the repair may be cut.
-  const loss = view.adviceLayout.find(isNamedLoss)?.loss
-  const decision = loss === undefined ? [] : wrapText(`decide whether you can give up ${loss}. Only if so,`, width)
-  const next = [...decision, spellCommands(advise`do the above, then run ${kdr('diagnose')}`, selection)]
-
-  // Print the repair uncut if it has commands and fits.
-  const repairRows = rows - next.length
-  const uncutRepair = formatRepair(view.adviceLayout, { columns: width, selection })
-  const uncutRows = sumBy(uncutRepair, (line) => countScreenRows(line, width))
-  const hasRoom = advice.text.some(isCommandPart) && uncutRows <= repairRows
-  const repair = hasRoom ? uncutRepair : fitAdvice(view, repairRows, width, style)
-  if (repair.length === 1 && loss === undefined) return labelLines('Next:', repair)
+  const decision =
+    repairLoss === undefined ? [] : wrapText(`decide whether you can give up ${repairLoss}. Only if so,`, width)
+  const next = [...decision, ...wrapText(advise`do the above, then run ${kdr('diagnose')}`, layout)]
+  const repair = fitRepair(rows - next.length)
+  if (repair.length === 1 && repairLoss === undefined) return labelLines('Next:', repair)
   return [...labelLines('By hand:', repair), ...labelLines('Next:', next)]
 }
 
@@ -313,6 +271,7 @@ export const formatDiagnosis = (
   { columns, verbose }: { readonly columns: number; readonly verbose: boolean },
 ): readonly string[] => {
   const width = columns - LABEL_COLUMNS
+  const layout = { columns: width, selection: view.selection }
   const entries = listStoryEntries(view, width, verbose)
   const { verdict } = view.diagnosis
   const leftChanges = formatLeftChanges(view.left ?? [], width, view.command, !verbose).flatMap((lines) =>
@@ -333,15 +292,15 @@ export const formatDiagnosis = (
 
   const formatClients = (rows: number): readonly string[] => {
     const countRows = (line: string) => countScreenRows(' '.repeat(LABEL_COLUMNS) + line, columns)
-    const layout = { width, rows, countRows, verdictFinding: view.verdictFinding }
+    const room = { ...layout, rows, countRows, verdictFinding: view.verdictFinding }
     const findings = view.clients.findings.filter((each) => !isNotice(each))
-    return layOutClientFindings(findings, layout, style).flatMap((block) => labelLines(...block))
+    return layOutClientFindings(findings, room, style).flatMap((block) => labelLines(...block))
   }
   const formatNotices = (rows: number): readonly string[] =>
-    layOutNotices(view.clients.noticed, { width, rows }, style).flatMap((block) => labelLines(...block))
+    layOutNotices(view.clients.noticed, { ...layout, rows }, style).flatMap((block) => labelLines(...block))
 
   if (verbose) {
-    const formatWhole = (entry: ScreenEntry) => format(entry, wrapText(entry[1], width))
+    const formatWhole = (entry: ScreenEntry) => format(entry, wrapText(entry[1], layout))
     const warnings = listWarningEntries(view).flatMap(formatWhole)
     const clients = [...formatNotices(Number.POSITIVE_INFINITY), ...formatClients(Number.POSITIVE_INFINITY)]
     const ending = [...clients, ...extraLines, ...formatEnding(view, style, width, Number.POSITIVE_INFINITY)]
@@ -357,7 +316,9 @@ export const formatDiagnosis = (
     ...extraLines,
     ...formatEnding(view, style, width, SCREEN_ROWS - storyEntries.length - extraLines.length),
   ]
-  const storyRows = sumBy(storyEntries, ([, text]) => Math.min(wrapText(text, width).length, STORY_ROWS_BESIDE_CLIENTS))
+  const storyRows = sumBy(storyEntries, ([, text]) =>
+    Math.min(wrapText(text, layout).length, STORY_ROWS_BESIDE_CLIENTS),
+  )
   const ending = [...formatClients(SCREEN_ROWS - storyRows - countAllRows(advice)), ...advice]
 
   // If the cluster is healthy and there is nothing else to tell, each entry gets only one row.
@@ -372,11 +333,9 @@ export const formatDiagnosis = (
   const reservedRows = formatNotices(view.command === null ? RESERVED_NOTICE_ROWS : 1).length
   const rows = isQuiet ? storyEntries.length : rowsLeft - reservedRows
   const texts = storyEntries.map(([, text]) => text)
-  const fitted = fitTexts(texts, rows, width, style.busy)
+  const fitted = fitTexts(texts, rows, layout, style.busy)
 
-  // Cut a single word that is longer than a line. A command is not cut, so that it can be copied.
-  const clip = (line: string): string =>
-    line.includes(' ') && splitOutsideCommands(line).length === 1 ? line : clipText(line, width, style.busy)
+  const clip = (line: string): string => clipLongWord(line, width, style.busy)
   const story = storyEntries.flatMap((entry, at) => format(entry, (fitted[at] ?? []).map(clip)))
   return [...story, ...formatNotices(rowsLeft - countAllRows(story)), ...volumes, ...ending]
 }

@@ -88,11 +88,11 @@ export const printDoctorReport = (
   const hasOwnCause = ({ blockedBy }: DoctorFinding): boolean => blockedBy === undefined
   for (const each of spellCommands(findings.filter(hasOwnCause), terminal.selection)) {
     terminal.out(
-      ...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${each.detail}`, terminal.columns, '', '        '),
+      ...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${each.detail}`, terminal, '', '        '),
     )
     if (!each.fix) continue
     const [advice = '', ...manifest] = each.fix.split('\n')
-    terminal.out(...wrapText(`fix: ${advice}`, terminal.columns, '        '))
+    terminal.out(...wrapText(`fix: ${advice}`, terminal, '        '))
     // A manifest is not wrapped, so that it can be copied.
     printLines(terminal, manifest)
   }

@@ -15,7 +15,7 @@ import type { CommonOptions, OptionsOf } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { formatTable, type TextStyle, wrapText } from '../../output/text.ts'
+import { type AdviceLayout, formatTable, type TextStyle, wrapText } from '../../output/text.ts'
 import type { Terminal } from '../../terminal.ts'
 import type { STANDBY_FLAGS } from '../lab/lab.ts'
 
@@ -84,10 +84,10 @@ const listTimeRows = (phases: DrillReport['phases']): readonly (readonly string[
 }
 
 /** Formats a table of labels and texts. A long text continues below itself. */
-const formatLabelledRows = (rows: readonly (readonly string[])[], columns: number): readonly string[] => {
+const formatLabelledRows = (rows: readonly (readonly string[])[], layout: AdviceLayout): readonly string[] => {
   const width = Math.max(0, ...rows.map(([label = '']) => label.length)) + 2
   return formatTable(rows).flatMap((line) =>
-    line.length <= columns ? line : wrapText(line.slice(width), columns, line.slice(0, width), ' '.repeat(width)),
+    line.length <= layout.columns ? line : wrapText(line.slice(width), layout, line.slice(0, width), ' '.repeat(width)),
   )
 }
 
@@ -101,15 +101,15 @@ export const formatDrillResult = (
   { result, scenario, phases, problems, explanation = null }: ShownDrillResult,
   rows: readonly (readonly string[])[],
   style: TextStyle,
-  columns: number,
+  layout: AdviceLayout,
 ): readonly string[] => {
   const head = result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
-  const problemLines = problems.flatMap((problem) => wrapText(`${style.bad} ${problem}`, columns, '', '  '))
+  const problemLines = problems.flatMap((problem) => wrapText(`${style.bad} ${problem}`, layout, '', '  '))
   return [
     '',
     `${head}: ${scenario}`,
-    ...(explanation === null ? [] : wrapText(explanation, columns)),
-    ...formatLabelledRows([...rows, ...listTimeRows(phases)], columns),
+    ...(explanation === null ? [] : wrapText(explanation, layout)),
+    ...formatLabelledRows([...rows, ...listTimeRows(phases)], layout),
     ...problemLines,
   ]
 }

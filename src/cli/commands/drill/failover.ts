@@ -244,7 +244,7 @@ const drillPair = async (
         report,
         spellCommands(listFailoverDrillRows(report), terminal.selection),
         await loadTextStyle(terminal),
-        terminal.columns,
+        terminal,
       ),
     )
   else terminal.json(report)

@@ -8,9 +8,8 @@ import { kdr, spellCommands } from '../../../model/advice.ts'
 import { nameCommand } from '../../../model/kdr-command.ts'
 import { formatIncidentTime, secondsBetween } from '../../../report/journal-summary.ts'
 import { plural } from '../../../units.ts'
-import type { AdviceLayout } from '../../output/next.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import type { TextStyle } from '../../output/text.ts'
+import type { AdviceLayout, TextStyle } from '../../output/text.ts'
 import { formatDrillResult, MIN_SHOWN_PHASE_SECONDS } from './cluster.ts'
 
 const formatAcceptedLoss = (names: readonly string[]): string =>
@@ -125,5 +124,5 @@ export const formatDrillReport = (
   ])
 
   const shown = { ...report, phases: listScreenPhases(report, journal), explanation: expectedLoss }
-  return formatDrillResult(shown, spellCommands(rows, selection), style, columns)
+  return formatDrillResult(shown, spellCommands(rows, selection), style, { columns, selection })
 }

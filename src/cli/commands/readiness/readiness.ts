@@ -48,6 +48,7 @@ import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import {
+  type AdviceLayout,
   countScreenRows,
   joinWithLimit,
   loadTextStyle,
@@ -351,7 +352,7 @@ const groupByCause = (problems: readonly Spelt<ReadinessResult>[]) => [
 const formatFindingGroup = (
   group: readonly Spelt<ReadinessResult>[],
   style: TextStyle,
-  columns: number,
+  layout: AdviceLayout,
 ): readonly string[] => {
   const [finding, ...others] = group
   if (finding === undefined) return []
@@ -362,12 +363,12 @@ const formatFindingGroup = (
   return [
     ...(others.length === 0
       ? [`${word}${style.bold(title)} (${id})`]
-      : wrapText(`${word}${group.map((each) => each.id).join(', ')}`, columns, '', INDENT)),
-    ...wrapText(evidence, columns, INDENT),
-    ...(fix === null ? [] : wrapText(`fix: ${fix}${commands.length > 0 ? ':' : ''}`, columns, INDENT)),
+      : wrapText(`${word}${group.map((each) => each.id).join(', ')}`, layout, '', INDENT)),
+    ...wrapText(evidence, layout, INDENT),
+    ...(fix === null ? [] : wrapText(`fix: ${fix}${commands.length > 0 ? ':' : ''}`, layout, INDENT)),
     // Commands are not wrapped, so that they can be copied.
     ...commands.slice(0, MAX_COMMANDS_SHOWN).map((command) => `  ${command}`),
-    ...(more > 0 ? wrapText(`and ${plural(more, 'more command')}: --output json has them all`, columns, INDENT) : []),
+    ...(more > 0 ? wrapText(`and ${plural(more, 'more command')}: --output json has them all`, layout, INDENT) : []),
     '',
   ]
 }
@@ -387,9 +388,10 @@ export const formatReadiness = (
   cluster: string,
   results: readonly Spelt<ReadinessResult>[],
   style: TextStyle,
-  columns: number,
+  layout: AdviceLayout,
   verbose: boolean,
 ): readonly string[] => {
+  const { columns } = layout
   const problems = results.filter(({ result, accepted }) => isFailedOrUnknown({ result }) && !accepted)
   const skipped = results.filter(({ result }) => result === 'NOT_CHECKED').map(({ id }) => id)
   const passed = results.filter(({ result }) => result === 'PASS')
@@ -403,7 +405,7 @@ export const formatReadiness = (
 
   const summary = [
     ...(verbose
-      ? passed.flatMap(({ title, evidence }) => wrapText(`${style.ok} ${title}: ${evidence}`, columns, '', '  '))
+      ? passed.flatMap(({ title, evidence }) => wrapText(`${style.ok} ${title}: ${evidence}`, layout, '', '  '))
       : []),
     ...(skipped.length === 0 ? [] : wrapText(`Not checked on this service: ${skipped.join(', ')}.`, columns)),
     ...(accepted.length === 0
@@ -414,7 +416,7 @@ export const formatReadiness = (
 
   const groups = groupByCause(problems)
   const explainFirst = (count: number): readonly string[] => [
-    ...groups.slice(0, count).flatMap((group) => formatFindingGroup(group, style, columns)),
+    ...groups.slice(0, count).flatMap((group) => formatFindingGroup(group, style, layout)),
     ...formatFindingIds(groups.slice(count).flat(), style, columns),
     ...(count < groups.length ? [`${INDENT}-v shows the evidence and the fix for each of these`] : []),
     ...summary,
@@ -497,7 +499,7 @@ export const run = async (invocation: ReadinessInvocation): Promise<ExitName> =>
     else
       printLines(
         terminal,
-        formatReadiness(world.name, results, await loadTextStyle(terminal), terminal.columns, terminal.verbose),
+        formatReadiness(world.name, results, await loadTextStyle(terminal), terminal, terminal.verbose),
       )
     return EXIT_BY_OUTCOME[outcome]
   })

@@ -4,7 +4,7 @@
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { unique } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
-import { formatKdrCommand, kdr, spellCommands } from '../../../model/advice.ts'
+import { formatKdrCommand, kdr, spellCommands, trackCommands } from '../../../model/advice.ts'
 import { formatLeftChange } from '../../../model/left-changes.ts'
 import { isSameCluster } from '../../../model/node.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
@@ -24,14 +24,14 @@ import {
   listRunSummaries,
   type RunSummary,
 } from '../../../report/history.ts'
-import { formatIncidentTime } from '../../../report/journal-summary.ts'
+import { formatIncidentTime, listJournalCommands } from '../../../report/journal-summary.ts'
 import { formatStepPosition } from '../../../report/numbered-steps.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatInstant, seconds } from '../../../units.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds, formatFollowUps } from '../../output/run-messages.ts'
-import { clipText, fitTexts, loadTextStyle, wrapText } from '../../output/text.ts'
+import { type AdviceLayout, clipText, fitTexts, loadTextStyle, wrapText } from '../../output/text.ts'
 import { openDiagnosisPorts } from '../../run/diagnosis-ports.ts'
 import { adoptClusterOfRun, openRunHistory, type RunHistory, withClusterOfSummary } from '../../run/team-history.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
@@ -181,23 +181,19 @@ const formatElapsedTime = ({ elapsedSeconds, incidentTime, rtoTargetSeconds: tar
 const formatHandover = (
   handover: Handover,
   lockContext: LockContext,
-  columns: number,
+  { columns, selection }: AdviceLayout,
   bold: (text: string) => string,
 ): readonly string[] => {
-  const width = columns - 11
+  const layout = { columns: columns - 11, selection }
   const label = (name: string, lines: readonly string[]): readonly string[] =>
     lines.map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
   const section = (name: string, texts: readonly string[], rows: number): readonly string[] =>
-    // A command stays on one line, so that it can be copied.
-    label(
-      name,
-      fitTexts(texts.slice(0, rows), rows, name === 'Next' && texts[0]?.startsWith('kdr ') ? Infinity : width).flat(),
-    )
+    label(name, fitTexts(texts.slice(0, rows), rows, layout).flat())
 
   const { blocker, followUps, next } = handover
   const toDo = [
-    ...(blocker?.hint && blocker.hint !== next ? wrapText(blocker.hint, width, '', '  ') : []),
-    ...formatFollowUps(followUps, { columns: width }, ''),
+    ...(blocker?.hint && blocker.hint !== next ? wrapText(blocker.hint, layout, '', '  ') : []),
+    ...formatFollowUps(followUps, layout, ''),
   ]
   const { title, cluster, result, startedAt } = handover
   const subject = `${title ?? handover.run} on ${cluster ?? 'an unknown cluster'}`
@@ -213,7 +209,7 @@ const formatHandover = (
     ),
     ...(handover.step === null ? [] : section('Step', [formatStepPosition(handover.step)], MAX_ROWS_BY_SECTION.step)),
     ...section('Happened', handover.happened, MAX_ROWS_BY_SECTION.happened),
-    ...label('Blocked', blocker === null ? [] : wrapText(blocker.why, width)),
+    ...label('Blocked', blocker === null ? [] : wrapText(blocker.why, layout)),
     ...section('Now', handover.now, MAX_ROWS_BY_SECTION.now),
     ...section('Left', handover.left.map(formatLeftChange), 2 * handover.left.length),
     ...section('Under way', [handover.underWay ?? 'nothing'], MAX_ROWS_BY_SECTION.underWay),
@@ -264,7 +260,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
       ...formatHandover(
         handover,
         { isShared, isClusterRead: typeof cluster.now !== 'string' },
-        terminal.columns,
+        { columns: terminal.columns, selection: trackCommands(terminal.selection, listJournalCommands(summary.lines)) },
         (await loadTextStyle(terminal)).bold,
       ),
     )

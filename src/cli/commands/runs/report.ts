@@ -5,7 +5,7 @@ import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
 import { mapStrings } from '../../../engine/journal-values.ts'
 import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
-import { advise, advisesCommand, kdr, type Message, spellCommands } from '../../../model/advice.ts'
+import { advise, advisesCommand, kdr, type Message, spellCommands, trackCommands } from '../../../model/advice.ts'
 import { formatResumeCommand } from '../../../operations/resume-command.ts'
 import {
   chooseRunToReport,
@@ -17,7 +17,7 @@ import {
   toPastRuns,
 } from '../../../report/history.ts'
 import { renderHtmlReport } from '../../../report/html.ts'
-import { getRunKind, hasObjectives } from '../../../report/journal-summary.ts'
+import { getRunKind, hasObjectives, listJournalCommands } from '../../../report/journal-summary.ts'
 import { renderMarkdownReport } from '../../../report/page.ts'
 import { buildIncidentReport } from '../../../report/report.ts'
 import type { IncidentReport } from '../../../report/report-data.ts'
@@ -75,22 +75,28 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { store } = await openRunHistory(invocation)
   const summary = adoptClusterOfRun(invocation, chooseRunToReport(store, args[0], invocation.globals.cluster))
   const all = listRunSummaries(store)
+  const selection = trackCommands(terminal.selection, listJournalCommands(summary.lines))
   const drafted = buildIncidentReport({
     ...summary,
     unreadable: describeUnreadableRun(summary),
     detected,
     earlier: summariseEarlierRuns(all, summary),
     incidentRuns: listOtherJournals(summary, all),
-    next: spellCommands(formatNextAction(summary), terminal.selection),
-    selection: terminal.selection,
+    next: spellCommands(formatNextAction(summary), selection),
+    selection,
   })
 
   // Hide secrets before any markup is added. Markup could split a secret, which would then no longer be found.
   const report = mapStrings(drafted, terminal.redact) as IncidentReport
+  const commands = Array.from(selection.spelt, (line) => terminal.redact(line))
   if (file !== undefined)
-    writeReportFile(file, renderHtmlReport(report), { what: 'the report', code: 'file-unwritable', mode: 0o600 })
+    writeReportFile(file, renderHtmlReport(report, commands), {
+      what: 'the report',
+      code: 'file-unwritable',
+      mode: 0o600,
+    })
   if (terminal.format === 'json') terminal.json(report)
-  else if (file === undefined) terminal.out(...renderMarkdownReport(report))
+  else if (file === undefined) terminal.out(...renderMarkdownReport(report, commands))
   else terminal.err(`Wrote ${file}`)
   return summary.broken === null ? 'ok' : 'corrupt'
 }

@@ -6,7 +6,7 @@ import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
 import type { RunEvent } from '../../../engine/events.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
-import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
+import { advise, kdr, kdrNext, type Message, trackCommands } from '../../../model/advice.ts'
 import { getGuardName } from '../../../model/guards.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../model/run-id.ts'
 import { formatFollowUp } from '../../../model/verdict.ts'
@@ -181,7 +181,8 @@ const printTimeline = (terminal: Terminal, style: TextStyle, lines: readonly Jou
     const text = formatJournalLine(lines, line, terminal.verbose)
     if (text === null) continue
     const stamp = `${line.at.slice(11, 19)} +${formatDuration(Date.parse(line.at) - start).padStart(11)}  `
-    terminal.out(...wrapText(text, terminal.columns, stamp, ' '.repeat(stamp.length)))
+    const layout = { columns: terminal.columns, selection: trackCommands(undefined, line.lines) }
+    terminal.out(...wrapText(text, layout, stamp, ' '.repeat(stamp.length)))
   }
 }
 

@@ -10,7 +10,7 @@ import { VERIFY_STEPS } from '../../../scenarios/verify/runbook.ts'
 import { formatInstant, type Instant, plural } from '../../../units.ts'
 import { formatStepNumber } from '../../output/headings.ts'
 import { formatJunitXml } from '../../output/junit.ts'
-import { type TextStyle, wrapText } from '../../output/text.ts'
+import { type AdviceLayout, type TextStyle, wrapText } from '../../output/text.ts'
 
 export interface VerificationView {
   readonly run: string
@@ -62,11 +62,11 @@ const formatGrade = (grade: VerifyGrade, { green, red, yellow }: TextStyle): str
 const formatCheck = (
   { result, title, detail, commands }: Spelt<ReportedCheck>,
   style: TextStyle,
-  columns: number,
+  layout: AdviceLayout,
   verbose: boolean,
 ): readonly string[] => {
   const indent = ' '.repeat(GRADE_COLUMN_WIDTH)
-  const [first = '', ...more] = wrapText(`${title}: ${detail}`, columns, indent)
+  const [first = '', ...more] = wrapText(`${title}: ${detail}`, layout, indent)
   const commandLines =
     !verbose && result !== 'FAIL' && result !== 'UNKNOWN'
       ? []
@@ -94,8 +94,10 @@ const formatVerdictLine = (view: VerificationView): string => {
   return `${computeOverallGrade(listChecks(view))}: ${summary}${skipped === 0 ? '' : `; ${skipped} not checked`}`
 }
 
-const formatNextStep = (view: VerificationView, { bold }: TextStyle): readonly string[] =>
-  ['FAIL', 'UNKNOWN'].includes(computeOverallGrade(listChecks(view))) ? [`Next: ${bold(view.next)}`] : []
+const formatNextStep = (view: VerificationView, { bold }: TextStyle, layout: AdviceLayout): readonly string[] =>
+  ['FAIL', 'UNKNOWN'].includes(computeOverallGrade(listChecks(view)))
+    ? wrapText(view.next, layout, 'Next: ', '  ').map((line) => bold(line))
+    : []
 
 export const formatVerificationLogLine = (view: VerificationView): string => {
   const bad = listChecks(view).filter(({ result }) => result === 'FAIL' || result === 'UNKNOWN')
@@ -118,16 +120,16 @@ const findOnlyCause = (view: VerificationView): Spelt<ReportedCheck> | undefined
 export const formatVerification = (
   view: VerificationView,
   style: TextStyle,
-  columns: number,
+  layout: AdviceLayout,
   verbose: boolean,
 ): readonly string[] => {
   const cause = verbose ? undefined : findOnlyCause(view)
   return [
     ...(cause === undefined
-      ? [...formatParts(view, style, columns, verbose), '']
-      : [...formatCheck(cause, style, columns, false), 'No other check has a result either; -v lists them.', '']),
-    ...wrapText(formatVerdictLine(view), columns, '', '  '),
-    ...formatNextStep(view, style),
+      ? [...formatParts(view, style, layout, verbose), '']
+      : [...formatCheck(cause, style, layout, false), 'No other check has a result either; -v lists them.', '']),
+    ...wrapText(formatVerdictLine(view), layout, '', '  '),
+    ...formatNextStep(view, style, layout),
   ]
 }
 
@@ -135,7 +137,7 @@ export const formatVerification = (
 const formatGradedChecks = (
   report: Spelt<VerifyPartReport>,
   style: TextStyle,
-  columns: number,
+  layout: AdviceLayout,
   verbose: boolean,
 ): readonly string[] => {
   const all = listGradedChecks(report)
@@ -144,18 +146,23 @@ const formatGradedChecks = (
   const count = plural(all.length - shown.length, 'routine check')
   return [
     ...(firstHidden === undefined ? [] : [`${formatGrade(firstHidden.result, style)}${count}; -v lists them`]),
-    ...shown.flatMap((check) => formatCheck(check, style, columns, verbose)),
+    ...shown.flatMap((check) => formatCheck(check, style, layout, verbose)),
   ]
 }
 
-const formatParts = (view: VerificationView, style: TextStyle, columns: number, verbose: boolean): readonly string[] =>
+const formatParts = (
+  view: VerificationView,
+  style: TextStyle,
+  layout: AdviceLayout,
+  verbose: boolean,
+): readonly string[] =>
   view.parts.flatMap((report) => [
     style.bold(formatHeading(report.part)),
-    ...formatGradedChecks(report, style, columns, verbose),
+    ...formatGradedChecks(report, style, layout, verbose),
     ...listUnverifiedItems(report).flatMap(({ what, why }) =>
       wrapText(
         `${'not checked'.padEnd(GRADE_COLUMN_WIDTH)}${what}: ${why}`,
-        columns,
+        layout,
         '',
         ' '.repeat(GRADE_COLUMN_WIDTH),
       ),
@@ -166,14 +173,14 @@ const formatParts = (view: VerificationView, style: TextStyle, columns: number, 
 export const formatVerificationScreen = (
   view: VerificationView,
   style: TextStyle,
-  columns: number,
+  layout: AdviceLayout,
 ): readonly string[] => [
-  ...wrapText(formatVerdictLine(view), columns, '', '  '),
-  ...formatNextStep(view, style),
+  ...wrapText(formatVerdictLine(view), layout, '', '  '),
+  ...formatNextStep(view, style, layout),
   ...GRADE_LABELS.flatMap(([grade]) =>
     listChecks(view)
       .filter(({ result }) => result === grade && grade !== 'PASS')
-      .flatMap((check) => formatCheck(check, style, columns, false)),
+      .flatMap((check) => formatCheck(check, style, layout, false)),
   ),
 ]
 

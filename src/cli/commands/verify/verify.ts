@@ -283,7 +283,7 @@ export const run = async (invocation: VerifyInvocation): Promise<ExitName> => {
       return watchUntilQuit(invocation, world.ports.clock, interval, {
         poll: (signal) => verifyUnlessLocked(verifyOnce, signal, invocation),
         at: ({ at }) => at,
-        screen: (view, style) => formatVerificationScreen(view, style, terminal.columns),
+        screen: (view, style) => formatVerificationScreen(view, style, terminal),
         line: formatVerificationLogLine,
         json: toVerificationJson,
         key: computeVerificationKey,
@@ -292,7 +292,7 @@ export const run = async (invocation: VerifyInvocation): Promise<ExitName> => {
 
     const view = await verifyOnce(invocation.interruption.signal)
     if (terminal.format === 'text')
-      printLines(terminal, formatVerification(view, await loadTextStyle(terminal), terminal.columns, terminal.verbose))
+      printLines(terminal, formatVerification(view, await loadTextStyle(terminal), terminal, terminal.verbose))
     else terminal.json(toVerificationJson(view))
     return view.exit
   })

@@ -27,7 +27,7 @@ it('mentions no platform in the diagnosis of a cluster that is given only by --b
   expect(code).toBe(7)
   expect(out.split('\n')[0]).toBe(`Cluster: ${address}`)
   expect(out).not.toMatch(/platform|process/)
-  expect(out.trimEnd().split('\n').at(-1)).toMatch(/^Next: /)
+  expect(out).toMatch(/\nNext: .*\n +kdr diagnose --bootstrap \S+.*\n$/)
 })
 
 it('kdr diagnose advises watching a recovery that holds the cluster lock, or resuming it if its process is gone', async () => {

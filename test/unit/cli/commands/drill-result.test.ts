@@ -12,7 +12,7 @@ it('the result of a drill shows the duration of each phase that took a second or
   const style = await loadTextStyle({ colour: false, unicode: true })
   const report = { result: 'FAIL', scenario: 'single-broker', phases, problems: ['3 records are lost'] } as const
 
-  expect(formatDrillResult(report, [['Recovery', 'recovered']], style, 80)).toEqual([
+  expect(formatDrillResult(report, [['Recovery', 'recovered']], style, { columns: 80 })).toEqual([
     '',
     '✘ DRILL FAILED: single-broker',
     'Recovery  recovered',

@@ -39,7 +39,8 @@ it('reports a Job that could not be deleted, and prints the command that deletes
       host,
     ),
   ).toBe(false)
-  expect(said.at(-1)).toBe(
-    'kdr could not remove Job one: Job one still has pods 90 s after kdr deleted it; remove it: kubectl delete job one',
-  )
+  expect(said.slice(-2)).toEqual([
+    'kdr could not remove Job one: Job one still has pods 90 s after kdr deleted it; remove it:',
+    '  kubectl delete job one',
+  ])
 })

@@ -31,7 +31,14 @@ import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { formatBytes, type Instant, plural } from '../../../../units.ts'
 import { collectRepeated, parseEffectsFlag, STORE_FLAG } from '../../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../../invocation.ts'
-import { joinWithLimit, loadTextStyle, printLines, wrapText } from '../../../output/text.ts'
+import {
+  type AdviceLayout,
+  joinWithLimit,
+  loadTextStyle,
+  printLines,
+  printWrapped,
+  wrapText,
+} from '../../../output/text.ts'
 import { canAskOperator, createPrompter, describeIgnoredGrants, parseGrants } from '../../../run/approval.ts'
 import { type ChosenStore, chooseStoreWithoutCluster, withStore } from '../../../wiring/backup-store.ts'
 import { openLocalState } from '../../../wiring/world.ts'
@@ -83,10 +90,10 @@ const formatReplaced = (replaced: PrunePlan['replaced']): string =>
  */
 const formatPrunePlan = (
   { replaced, chains, loose, broken, forgotten, notes }: Spelt<PrunePlan>,
-  columns: number,
+  layout: AdviceLayout,
 ): readonly string[] => {
   const line = (word: string, what: string, why: string) =>
-    wrapText(`${word.padEnd(6)} ${what}: ${why}`, columns, '', '       ')
+    wrapText(`${word.padEnd(6)} ${what}: ${why}`, layout, '', '       ')
   return [
     ...(replaced.length === 0 ? [] : line('delete', formatReplaced(replaced), REPLACED_REASON)),
     ...chains.flatMap(({ name, backups, bytes, action, why }) =>
@@ -105,7 +112,7 @@ const formatPrunePlan = (
     ),
     ...broken.flatMap(({ name, why }) => line('keep', name, `kdr does not delete unreadable backups: ${why}`)),
     ...forgotten.flatMap((one) => line('forget', one.topic, formatForgottenTopic(one))),
-    ...notes.flatMap((note) => wrapText(`note: ${note}`, columns, '', '  ')),
+    ...notes.flatMap((note) => wrapText(`note: ${note}`, layout, '', '  ')),
   ]
 }
 
@@ -324,17 +331,11 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
     if (terminal.format === 'text' && listBackupRemovals(currentPlan).length < listBackupRemovals(plan).length)
       printLines(terminal, [
         'The store has changed meanwhile, so kdr has followed this smaller plan:',
-        ...formatPrunePlan(spellCommands(currentPlan, terminal.selection), terminal.columns),
+        ...formatPrunePlan(spellCommands(currentPlan, terminal.selection), terminal),
       ])
     if (terminal.format === 'json') terminal.json(toPruneJson(currentPlan, store.location, journal.id, pruned))
     else printLines(terminal, formatPruneResult(pruned, terminal.columns))
-    if (pruned.stopped)
-      terminal.err(
-        ...wrapText(
-          spellCommands(advise`Stopped: ${why}. ${kdr('backup', 'prune')} makes a new plan.`, terminal.selection),
-          terminal.columns,
-        ),
-      )
+    if (pruned.stopped) printWrapped(terminal, advise`Stopped: ${why}. ${kdr('backup', 'prune')} makes a new plan.`)
     terminal.err(advise`Record: ${kdr('runs', 'show', journal.id)}`)
     return exit
   } catch (error) {
@@ -370,7 +371,7 @@ export const run = async (invocation: PruneInvocation): Promise<ExitName> => {
       ...plan.overdue.map((one) => describeOverdueChain(one, store.location, policy, scope.cluster)),
     ]
     if (terminal.format === 'text')
-      printLines(terminal, formatPrunePlan(spellCommands({ ...plan, notes }, terminal.selection), terminal.columns))
+      printLines(terminal, formatPrunePlan(spellCommands({ ...plan, notes }, terminal.selection), terminal))
 
     const hasDeletions = listBackupRemovals(plan).length > 0
     if (hasDeletions && !options.dryRun) return approveAndPrune(invocation, task, plan)

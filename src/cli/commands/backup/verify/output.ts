@@ -2,11 +2,11 @@
 import { toManifestFileName } from '../../../../backup/format/backup-manifest.ts'
 import type { BackupVerifyResult } from '../../../../backup/read/verifications.ts'
 import type { ExitName } from '../../../../errors.ts'
-import { advise, kdr, type Message, spellCommands } from '../../../../model/advice.ts'
+import { advise, kdr, type Message } from '../../../../model/advice.ts'
 import { type PlainWord, toPlainWord } from '../../../../model/evidence.ts'
 import { plural } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
-import { formatThousands, printLines, wrapText } from '../../../output/text.ts'
+import { type AdviceLayout, formatThousands, printLines, printWrapped, wrapText } from '../../../output/text.ts'
 
 export interface BackupVerificationJson extends BackupVerifyResult {
   readonly schema: 'kdr/backup-verification/1'
@@ -26,7 +26,11 @@ const UNDECRYPTED_TEXT =
   'NOT DECRYPTED: kdr has no key, and has decrypted nothing. To prove that you can restore this backup, ' +
   'verify it with its identity or passphrase under backup.encryption.'
 
-const formatBackupVerification = (result: BackupVerifyResult, where: string, columns: number): readonly Message[] => {
+const formatBackupVerification = (
+  result: BackupVerifyResult,
+  where: string,
+  layout: AdviceLayout,
+): readonly Message[] => {
   const { name, level, outcome, links, problems, warnings, records, undecrypted } = result
   const decoded = records === null ? '' : `, decoded ${formatThousands(records)} records`
   const decodeHint = [
@@ -34,11 +38,11 @@ const formatBackupVerification = (result: BackupVerifyResult, where: string, col
     advise`  ${kdr('backup', 'verify', name, '--store', where, '--level', 'record')}`,
   ]
   return [
-    ...wrapText(`${name} ${OUTCOMES[toPlainWord(outcome)].label}`, columns, '', '  '),
-    ...(undecrypted ? wrapText(UNDECRYPTED_TEXT, columns, '', '  ') : []),
-    ...problems.flatMap(({ what, where }) => wrapText(`${where}: ${what}`, columns, '  - ', '    ')),
-    ...warnings.flatMap(({ what, where }) => wrapText(`warning: ${where}: ${what}`, columns, '  - ', '    ')),
-    ...wrapText(`Read ${plural(links.length, 'archive')} from the first byte to the last${decoded}.`, columns),
+    ...wrapText(`${name} ${OUTCOMES[toPlainWord(outcome)].label}`, layout, '', '  '),
+    ...(undecrypted ? wrapText(UNDECRYPTED_TEXT, layout, '', '  ') : []),
+    ...problems.flatMap(({ what, where }) => wrapText(`${where}: ${what}`, layout, '  - ', '    ')),
+    ...warnings.flatMap(({ what, where }) => wrapText(`warning: ${where}: ${what}`, layout, '  - ', '    ')),
+    ...wrapText(`Read ${plural(links.length, 'archive')} from the first byte to the last${decoded}.`, layout),
     ...(level === 'file' && outcome === 'intact' && !undecrypted ? decodeHint : []),
   ]
 }
@@ -49,17 +53,12 @@ export const printBackupVerification = (
   document: BackupVerificationJson,
   where: string,
 ): ExitName => {
-  if (terminal.format === 'text') printLines(terminal, formatBackupVerification(document, where, terminal.columns))
+  if (terminal.format === 'text') printLines(terminal, formatBackupVerification(document, where, terminal))
   else terminal.json(document)
   if (document.relisted)
-    terminal.err(
-      ...wrapText(
-        spellCommands(
-          advise`kdr has written ${toManifestFileName(document.name)} again; ${kdr('backup', 'list')} shows ${document.name}.`,
-          terminal.selection,
-        ),
-        terminal.columns,
-      ),
+    printWrapped(
+      terminal,
+      advise`kdr has written ${toManifestFileName(document.name)} again; ${kdr('backup', 'list')} shows ${document.name}.`,
     )
   return OUTCOMES[toPlainWord(document.outcome)].exit
 }

@@ -71,5 +71,5 @@ export const formatBackupDrillReport = (
       `and ${plural(hiddenProblems, 'more problem')}: the stored result and --output json have them all`,
   ])
   const scenario = `complete-loss, with the backup of ${report.cluster}`
-  return formatDrillResult({ ...report, scenario, problems: shown }, rows, style, columns)
+  return formatDrillResult({ ...report, scenario, problems: shown }, rows, style, { columns })
 }

@@ -2,7 +2,7 @@
 // --backup-of`). Unlike the other scheduled jobs, it starts a Kafka broker, so it needs Java, Kafka's jars and more
 // memory. kdr refuses to print the job if it could not run.
 import { usageError } from '../../../../errors.ts'
-import { advise, kdr } from '../../../../model/advice.ts'
+import { advise, kdr, shellLine } from '../../../../model/advice.ts'
 import type { ChosenCluster } from '../../../../operations/world.ts'
 import { type CommonOptions, collectRepeated, type OptionsOf } from '../../../flags.ts'
 import type { Invocation } from '../../../invocation.ts'
@@ -45,7 +45,7 @@ const requireDrillImage = ({ options: { drillImage } }: ScheduleInvocation): str
   if (drillImage !== undefined) return drillImage
   throw usageError(
     "--drill-backup needs --drill-image on Kubernetes: kdr's own image has neither Java nor Kafka",
-    'build one with docker build -f deploy/image/drill.Dockerfile --build-arg KDR=IMAGE -t DRILL-IMAGE deploy/image',
+    advise`build one with ${shellLine('docker build -f deploy/image/drill.Dockerfile --build-arg KDR=IMAGE -t DRILL-IMAGE deploy/image')}`,
   )
 }
 

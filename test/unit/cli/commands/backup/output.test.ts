@@ -123,7 +123,7 @@ describe('the report of a restore', () => {
   } as const
 
   it('takes the numbers of topics and records from the final step of the restore, and has no record count before that step', () => {
-    const report = createRestoreReporter(options, 80)
+    const report = createRestoreReporter(options, { columns: 80 })
     expect(report.json({ run: 'r', exitCode: 5 })).toMatchObject({
       schema: 'kdr/restore/1',
       name: options.name,
@@ -148,16 +148,16 @@ describe('the report of a restore', () => {
       offsets: 'preserved',
       exitCode: 0,
     })
-    expect(report.lines()).toEqual(formatRestoreReport(target, 80))
+    expect(report.lines()).toEqual(formatRestoreReport(target, { columns: 80 }))
   })
 
   it('claims no preserved offsets after a restore of metadata', () => {
-    const lines = formatRestoreReport({ ...target, what: 'metadata', offsets: 'preserved' }, 80)
+    const lines = formatRestoreReport({ ...target, what: 'metadata', offsets: 'preserved' }, { columns: 80 })
     expect(lines.join()).not.toContain('preserved')
   })
 
   it('names everything that was not restored', () => {
-    const lines = formatRestoreReport(target, 80)
+    const lines = formatRestoreReport(target, { columns: 80 })
     expect(lines.join('\n')).toContain('- user alice: Kafka gives no SCRAM secret away')
     for (const line of lines.join('\n').split('\n')) expect(measureColumns(line)).toBeLessThanOrEqual(80)
   })

@@ -13,7 +13,7 @@ const linesOf = async (facts = makeReadyFacts(), accepted: readonly string[] = [
     'prod',
     spellCommands(checkReadiness(facts, accepted)),
     await loadTextStyle({ colour: false, unicode: true }),
-    80,
+    { columns: 80 },
     false,
   )
 

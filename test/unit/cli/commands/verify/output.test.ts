@@ -51,7 +51,7 @@ const MIXED = view(
 describe('the output of kdr verify', () => {
   it('shows each result with its evidence, and a command for each failed check', async () => {
     const style = await loadTextStyle({ colour: false, unicode: true })
-    expect(formatVerification(MIXED, style, 80, false)).toEqual([
+    expect(formatVerification(MIXED, style, { columns: 80 }, false)).toEqual([
       '[1/4] Check the system',
       'PASS          Check one: well',
       'FAIL          Check two: orders-3 <b> & more',
@@ -62,9 +62,9 @@ describe('the output of kdr verify', () => {
       'FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks; 1 not checked',
       'Next: kdr diagnose --cluster prod',
     ])
-    expect(formatVerification(MIXED, style, 80, true).filter((line) => line.includes('$'))).toHaveLength(3)
-    expect(formatVerificationScreen(MIXED, style, 80)[0]).toMatch(/^FAIL/)
-    expect(formatVerificationScreen(MIXED, style, 80).join()).not.toContain('Check one')
+    expect(formatVerification(MIXED, style, { columns: 80 }, true).filter((line) => line.includes('$'))).toHaveLength(3)
+    expect(formatVerificationScreen(MIXED, style, { columns: 80 })[0]).toMatch(/^FAIL/)
+    expect(formatVerificationScreen(MIXED, style, { columns: 80 }).join()).not.toContain('Check one')
   })
 
   it('folds routine checks that have passed into one line, unless it is verbose', async () => {
@@ -74,11 +74,11 @@ describe('the output of kdr verify', () => {
       check('nodes', 'PASS', 'yes'),
       check('leaderless', 'FAIL', 'no'),
     )
-    expect(formatVerification(checks, style, 80, false).slice(1, 3)).toEqual([
+    expect(formatVerification(checks, style, { columns: 80 }, false).slice(1, 3)).toEqual([
       'PASS          2 routine checks; -v lists them',
       'FAIL          Check leaderless: no',
     ])
-    expect(formatVerification(checks, style, 80, true)).toContain('PASS          Check quorum: yes')
+    expect(formatVerification(checks, style, { columns: 80 }, true)).toContain('PASS          Check quorum: yes')
   })
 
   it("is a single line in a log, and counts as changed only if a check's result changes, not if only its details do", () => {

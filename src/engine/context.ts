@@ -193,11 +193,12 @@ export const buildReadPreview = (
   key: string,
   target: unknown,
   projected: boolean,
+  now: Survey | null,
 ): TransientEntry => ({
   type: 'step.preview',
   step: step.id,
   key,
-  preview: buildPreview(deps, step, target),
+  preview: buildPreview(deps, step, target, now),
   effect: 'read',
   projected,
   ...(step.isRoutine?.(target) === true && { routine: true }),

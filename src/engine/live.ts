@@ -414,7 +414,7 @@ const attemptStep = async (context: RunContext, step: Step, key: string, mayRead
   const target = await resolveStep(context, step, key)
   if (target === undefined) return
   if (!isWriteStep(step)) {
-    context.journal.show(buildReadPreview(context.deps, step, key, target.value, false))
+    context.journal.show(buildReadPreview(context.deps, step, key, target.value, false, context.surveyMemory.last))
     return settleStep(context, step, key, target.value, startedAt)
   }
 

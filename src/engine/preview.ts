@@ -14,7 +14,8 @@ export const buildPreview = (
   { ports, selection }: Pick<RehearsalDeps<never>, 'ports' | 'selection'>,
   step: Pick<Step, 'preview'>,
   target: unknown,
-): StepPreview => spellCommands(step.preview(target, ports.platform.commands), selection)
+  now: Survey | null = null,
+): StepPreview => spellCommands(step.preview(target, ports.platform.commands, now), selection)
 
 /** Returns the preview for a question, with the step's warnings. A change with a warning is not routine. */
 export const buildWarnedPreview = (
@@ -23,7 +24,7 @@ export const buildWarnedPreview = (
   target: unknown,
   now: Survey | null,
 ): StepPreview => {
-  const preview = buildPreview(deps, step, target)
+  const preview = buildPreview(deps, step, target, now)
   const warnings = now === null ? [] : spellCommands(step.warnings?.(now, target) ?? [], deps.selection)
   if (warnings.length === 0) return preview
   return { sentence: preview.sentence, changes: [...preview.changes, ...warnings], commands: preview.commands }

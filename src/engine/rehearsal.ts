@@ -353,7 +353,7 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
     await step.precaution?.check(world, step.id)
     await previewWriteStep(rehearsal, step, key, target, now)
   } else {
-    show(buildReadPreview(deps, step, key, target, rehearsal.projected !== null))
+    show(buildReadPreview(deps, step, key, target, rehearsal.projected !== null, now))
     if (step.proves !== undefined) withhold('not evaluated: a dry run cannot verify', false)
     else if (wouldSave.length > 0) withhold(`would save ${wouldSave.join(', ')}`, true, true)
     else if (step.done(now, target).state !== 'done') {

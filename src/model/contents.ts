@@ -66,6 +66,7 @@ export interface GroupContents {
   /** The committed offsets, or for a share group its start offsets. */
   readonly offsets: ReadonlyPartitionMap<{ readonly offset: bigint; readonly metadata: string | null }>
   readonly isShareGroup?: true
+  readonly isStreams?: true
   /** The reason why the offsets of a share group could not be read. */
   readonly unreadable?: string
 }

@@ -58,6 +58,8 @@ export interface SavedGroup {
 export interface SavedGroupState extends SavedGroup {
   /** Omitted by an older kdr. */
   readonly hasMembers?: boolean | undefined
+  /** Set for a group of the streams protocol. It is not stored. */
+  readonly isStreams?: true
 }
 
 /** A restore of `backup` brings the whole cluster back as it was at this time. */

@@ -108,8 +108,13 @@ export const readClusterContents = async (
   return { brokers: brokers.length, topics: contents, complete, defaults: brokerDefaults }
 }
 
-const toGroupContents = ({ state, offsets }: Pick<GroupOffsets, 'state' | 'offsets'>): GroupContents => ({
+const toGroupContents = ({
   state,
+  protocolType,
+  offsets,
+}: Pick<GroupOffsets, 'state' | 'offsets'> & Pick<GroupCommits, 'protocolType'>): GroupContents => ({
+  state,
+  ...(protocolType === 'streams' && { isStreams: true }),
   offsets: new PartitionMap(offsets.map((row) => [row, { offset: row.offset, metadata: row.metadata }])),
 })
 

@@ -42,8 +42,9 @@ interface SavedSurveyRequest {
 const toOffsetOrNull = (answer: OffsetResult | undefined): bigint | null =>
   answer?.offset.known === true ? answer.offset.value : null
 
-const toSavedGroup = ({ group, state, offsets }: GroupOffsets): SavedGroupState => ({
+const toSavedGroup = ({ group, state, protocolType, offsets }: GroupOffsets): SavedGroupState => ({
   group,
+  ...(protocolType === 'streams' && { isStreams: true }),
   hasMembers: isGroupRunning({ state }),
   offsets: offsets.map(({ topic, partition, offset }) => ({ topic, partition, offset })),
 })

@@ -50,8 +50,8 @@ const toStep = <T, Spec extends Pick<WriteStep<T>, 'id' | 'precaution'>>(spec: S
   ({
     aspects: [],
     ...spec,
-    preview: (target: T, commands: PlatformCommands) =>
-      completePreview(preview(target, commands), spec.precaution?.listWarnings(spec.id)),
+    preview: (target: T, commands: PlatformCommands, now: Survey | null = null) =>
+      completePreview(preview(target, commands, now), spec.precaution?.listWarnings(spec.id)),
     kind: 'step',
   }) as unknown as Step
 

@@ -66,7 +66,7 @@ export interface StepBasics<T> {
 /** What a step reads, what it announces, and what it expects. The builders in builders.ts supply defaults for these. */
 export interface StepOutlook<T> {
   readonly aspects: readonly SurveyAspect[]
-  readonly preview: (target: T, commands: PlatformCommands) => StepPreview<Message>
+  readonly preview: (target: T, commands: PlatformCommands, now?: Survey | null) => StepPreview<Message>
   /** Returns the survey as it should look after the step. A dry run continues with it. Must be pure. */
   readonly expect: (now: Survey, target: T) => Survey
 }

@@ -5,7 +5,7 @@
 
 import type { Message } from '../../model/advice.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
-import type { ProbeResults } from '../../model/survey.ts'
+import type { ProbeResults, Survey } from '../../model/survey.ts'
 import type { Coverage } from '../../model/verdict.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type {
@@ -25,11 +25,12 @@ import type { PreviewText, StepPreview, StepWarning } from './results.ts'
 
 /**
  * Returns the preview, which says what the step is about to do. It may be just a sentence, or also list changes and
- * commands.
+ * commands. `now` is the last survey, if there is one. It may only choose the tool in a command.
  */
 export type PreviewSpec<T> = (
   target: T,
   commands: PlatformCommands,
+  now: Survey | null,
 ) => Message | (PreviewText & Partial<Pick<StepPreview<Message>, 'commands'>>)
 
 /**

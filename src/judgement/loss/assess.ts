@@ -55,6 +55,7 @@ export interface GroupAssessment {
   readonly next: bigint | null
   /** Set if `next` is a known cut, to which kdr can set the group back. */
   readonly finding?: GroupFinding
+  readonly isStreams?: true
 }
 
 /**
@@ -126,7 +127,10 @@ const assessGroups = (
     return [{ ...row, state, next, finding }]
   })
 
-  if (against.kind !== 'survey') return misplaced
+  const streams = new Set(currentSurvey.groups.flatMap(({ group, isStreams }) => (isStreams ? group : [])))
+  const marked = misplaced.map((row): GroupAssessment => (streams.has(row.group) ? { ...row, isStreams: true } : row))
+
+  if (against.kind !== 'survey') return marked
   const compared = compareInventories(
     savedSurveyToInventory(against.survey),
     savedSurveyToInventory(currentSurvey),
@@ -135,7 +139,7 @@ const assessGroups = (
   const missing = selectMissing(compared.missing, 'group').flatMap(({ group, offsets }) =>
     offsets.map((row) => ({ group, ...row })),
   )
-  return [...misplaced, ...missing.map((row): GroupAssessment => ({ ...row, state: 'missing', next: null }))]
+  return [...marked, ...missing.map((row): GroupAssessment => ({ ...row, state: 'missing', next: null }))]
 }
 
 /** Topics that kdr creates to test brokers, and those in which it keeps the state of a pair. */

@@ -46,7 +46,7 @@ import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
 import { formatExactUtcTime, formatInstant, formatUtcTime, hours, type Instant, plural, seconds } from '../../units.ts'
-import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
+import { formatResetOffsetsCommand, listSurveyedStreamsGroups } from '../partitions/tool-commands.ts'
 import { getAccessPart } from '../restore/context.ts'
 import {
   DATA_REPORT_STEP_ID,
@@ -268,10 +268,13 @@ export const chooseOffsets = (options: DataRecoveryOptions, openStore: RecoveryS
     why: 'The newest backup may already have the reset offsets. An offset is valid only in the same topic, by its id.',
     budget: { expected: seconds(10), deadline: hours(1) },
     resolve: (world) => resolveOffsetPlan(world, options, openStore),
-    preview: ({ group, source }, commands) => ({
-      sentence: `take the offsets of group ${group} from ${source.name}`,
-      commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--group', group])],
-    }),
+    preview: ({ group, source }, commands, now) => {
+      const tool = listSurveyedStreamsGroups(now).includes(group) ? 'kafka-streams-groups' : 'kafka-consumer-groups'
+      return {
+        sentence: `take the offsets of group ${group} from ${source.name}`,
+        commands: [commands.kafka(tool, ['--describe', '--group', group])],
+      }
+    },
     summary: ({ source, because, warnings }) =>
       joinAdvice(
         [
@@ -356,11 +359,11 @@ export const setOffsets = (plan: Decision<OffsetPlan>, toTime: Instant | null): 
         ? { nothing: 'the group already has these offsets' }
         : { target: { group: plan.value().group, offsets } }
     },
-    preview: (target, commands) => ({
+    preview: (target, commands, now) => ({
       sentence: `set ${plural(target.offsets.length, 'offset')} of group ${target.group}${toTime === null ? '' : `, from before ${formatExactUtcTime(toTime)}`}`,
       changes: describeMoves(target.offsets),
       // Show no command for a share group: Kafka's tool can reset its offsets only to a time, not to given offsets.
-      commands: plan.value().isShareGroup ? [] : [formatResetOffsetsCommand(commands, target)],
+      commands: plan.value().isShareGroup ? [] : [formatResetOffsetsCommand(commands, target, now)],
     }),
     act: async (world, { group, offsets }, signal) => {
       const lines = offsets.flatMap(({ topic, partition, before }) =>

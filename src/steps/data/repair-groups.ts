@@ -114,7 +114,7 @@ export const setGroupsBack = (plan: RepairPlan): Step =>
         ? { target: { offsets } }
         : { nothing: 'the groups or their topics have changed since the plan' }
     },
-    preview: ({ offsets }, commands) => {
+    preview: ({ offsets }, commands, now) => {
       const unset = new Map(byGroup(selectUnset(offsets)))
       return {
         sentence: `set ${plural(unset.size, 'group')} back to where the logs were cut`,
@@ -122,7 +122,9 @@ export const setGroupsBack = (plan: RepairPlan): Step =>
           const own = unset.get(each.group)
           return own === undefined ? [] : describeRepair(each, own)
         }),
-        commands: Array.from(unset, ([group, own]) => formatResetOffsetsCommand(commands, { group, offsets: own })),
+        commands: Array.from(unset, ([group, own]) =>
+          formatResetOffsetsCommand(commands, { group, offsets: own }, now),
+        ),
       }
     },
     act: async (world, { offsets }, signal) => {

@@ -36,6 +36,7 @@ import { toMirrorGroupKey } from '../../survey/mirror/mirror-topics.ts'
 import { findGroupPositions, type GroupPosition, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
+import { formatDescribeGroupsCommands } from '../partitions/tool-commands.ts'
 import { isMoveProjected, type PairMove, resolveOnPair, startReadDeadline } from './context.ts'
 import { listWatchedCut, type MoveCut } from './cut.ts'
 import { listRereadLines } from './plan.ts'
@@ -294,12 +295,12 @@ export const setGroups = (move: PairMove, cut: Decision<MoveCut>, groupPositions
         move.kind === 'failback' && withMembers.length > 0 ? await waitForStaleMembers(world, withMembers) : withMembers
       return { target: { running, settle: computeSettleTime(move, now) } }
     }),
-    preview: (input, commands) => {
+    preview: (input, commands, now) => {
       const groups = summarizeGroupPositions(listPositions(input))
       return {
         sentence: `commit the offsets of ${plural(groups.length, 'group')}`,
         changes: listRereadLines(groups),
-        commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
+        commands: formatDescribeGroupsCommands(commands, now),
       }
     },
     act: async (world, input, signal) => {

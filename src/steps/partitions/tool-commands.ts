@@ -1,7 +1,8 @@
 // Formats the commands of Kafka's own tools that steps show to the operator, and Kafka's refusals for error messages.
 
 import { joinTruncatedBy } from '../../judgement/findings.ts'
-import { buildGroupResetCall } from '../../model/kafka-tools.ts'
+import { buildGroupResetCall, listGroupTools } from '../../model/kafka-tools.ts'
+import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 
@@ -46,15 +47,33 @@ export const formatResetOffsetsCommand = (
   }: Parameters<typeof buildGroupResetCall>[0] & {
     readonly offsets: readonly (TopicPartition & { readonly offset: bigint })[]
   },
+  now: Survey | null = null,
 ): string => {
+  const named = listSurveyedStreamsGroups(now).includes(group.group) ? ({ ...group, isStreams: true } as const) : group
   const calls = [...Map.groupBy(offsets, ({ topic, offset }) => `${topic} ${offset}`).values()].flatMap((alike) => {
     const [first] = alike
     if (first === undefined) return []
     const partitions = `${first.topic}:${alike.map(({ partition }) => partition).join(',')}`
-    return commands.kafka(...buildGroupResetCall(group, [partitions], '--to-offset', `${first.offset}`))
+    return commands.kafka(...buildGroupResetCall(named, [partitions], '--to-offset', `${first.offset}`))
   })
   return calls.join(' && ')
 }
+
+/** Lists the groups of the streams protocol, as far as the survey shows them. */
+export const listSurveyedStreamsGroups = (now: Survey | null): readonly string[] =>
+  now?.rights.known && now.rights.value.groups.known
+    ? [...now.rights.value.groups.value].flatMap(([group, { isStreams }]) => (isStreams ? group : []))
+    : []
+
+/** Returns the commands that describe all groups, with a tool for each protocol that the survey shows. */
+export const formatDescribeGroupsCommands = (
+  commands: PlatformCommands,
+  now: Survey | null,
+  ...flags: readonly string[]
+) =>
+  listGroupTools(listSurveyedStreamsGroups(now).length > 0).map((tool) =>
+    commands.kafka(tool, ['--describe', '--all-groups', ...flags]),
+  )
 
 /** Formats Kafka's errors, each with the name of the partition or topic that it has refused. */
 export const describeKafkaRefusals = (refused: Iterable<readonly [string, string]>, limit?: number): string =>

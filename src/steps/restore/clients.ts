@@ -23,6 +23,7 @@ import { valueOrSafeChoice } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { minutes, plural, seconds } from '../../units.ts'
+import { formatDescribeGroupsCommands } from '../partitions/tool-commands.ts'
 import {
   findTargetExtent,
   findTopicOverrides,
@@ -151,9 +152,9 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
         },
       }
     },
-    preview: (_, commands) => ({
+    preview: (_, commands, now) => ({
       sentence: 'list the running groups, and watch the topics for new records',
-      commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups', '--members'])],
+      commands: formatDescribeGroupsCommands(commands, now, '--members'),
     }),
     migrate: (journalled) => ({ isClear: false, ...journalled }),
     isRoutine: ({ isClear }) => isClear,

@@ -37,7 +37,7 @@ import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
-import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
+import { formatDescribeGroupsCommands, formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
 import { surveyUntil } from '../polling.ts'
 import { type ClientBaseline, findEarlyReaders, toCommitKey } from './clients.ts'
 import {
@@ -382,9 +382,9 @@ export const translateGroupOffsets = (
       return resolveGroupPlan(restore, clients.value(), world, world.clock.deadline(hours(12)))
     },
     migrate: (journalled) => ({ ...NO_GROUPS, ...journalled }),
-    preview: ({ groups }, commands) => ({
+    preview: ({ groups }, commands, now) => ({
       sentence: `${plural(groups.length, 'group')}: continue at the next unread record`,
-      commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
+      commands: formatDescribeGroupsCommands(commands, now),
     }),
     isRoutine: ({ notRestored }) => notRestored.length === 0,
     followUps: listUnsetFollowUps,
@@ -514,7 +514,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
       return { target: { groups: missing, late } }
     },
     followUps: (target) => listLateCommitFollowUps(getLateCommits(target)),
-    preview: ({ groups, ...rest }, commands) => ({
+    preview: ({ groups, ...rest }, commands, now) => ({
       changes: describeLateCommits(getLateCommits(rest)),
       sentence: `commit offsets of ${plural(groups.length, 'group')}: ${joinTruncated(groups, 10)}`,
       outcome: 'their consumers continue at the next unread record',
@@ -522,7 +522,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
         // Show no command for share groups: Kafka's tool can reset their offsets only to a time, not to given offsets.
         .filter(({ group }) => !groupPlan.value().shareGroups.includes(group))
         .slice(0, 5)
-        .map((each) => formatResetOffsetsCommand(commands, each)),
+        .map((each) => formatResetOffsetsCommand(commands, each, now)),
     }),
     act: async (world, { groups }, signal) => {
       refused.clear()
@@ -617,12 +617,12 @@ export const repairGroupOffsets = (): Step =>
         return { unknown: 'the offsets of consumer groups or partitions could not be read', hint: kdr('doctor') }
       return groups.length === 0 ? { nothing: 'no group is beyond a log end offset' } : { target: { groups } }
     },
-    preview: ({ groups }, commands) => ({
+    preview: ({ groups }, commands, now) => ({
       sentence:
         `reset ${plural(groups.length, 'group')} to the log end offset: ` +
         joinTruncated(groups.map(({ group }) => group)),
       changes: ['they continue with the next new record'],
-      commands: groups.slice(0, 5).map((each) => formatResetOffsetsCommand(commands, each)),
+      commands: groups.slice(0, 5).map((each) => formatResetOffsetsCommand(commands, each, now)),
     }),
     act: async (world, { groups }, signal) => {
       for (const { group, offsets } of groups) await world.change.restore.commitOffsets(group, offsets, signal)

@@ -65,6 +65,26 @@ it('does not advise a verification after the verification of a cut-off archive',
   expect(text).not.toContain('backup verify')
 })
 
+it('sets a group of the streams protocol with its own tool in kdr assess and in a preview', async () => {
+  const { kdr, deploy } = openCommandLine()
+  const { write, state, ports } = deploy()
+  const at = { topic: 'orders', partition: 0 }
+  const commit = async (offset: bigint) => {
+    await write.restore.commitOffsets('counter', [{ ...at, offset, leaderEpoch: -1, metadata: null }], NO_ABORT)
+    Object.assign(state.groups.get('counter') ?? {}, { protocolType: 'streams' })
+  }
+  await write.kafka.append(at, [{ key: null, value: Buffer.from('one') }], NO_ABORT)
+  await commit(1n)
+  await kdr('assess --save')
+  const before = new Date(ports.clock.now()).toISOString()
+  await commit(500n)
+  for (const line of [`assess --against ${before}`, 'recover offsets --group counter --dry-run -v']) {
+    const { text } = await kdr(line)
+    expect(text).toMatch(/kafka-streams-groups.* --reset-offsets --group counter --input-topic orders:0 /)
+    expect(text).not.toContain('kafka-consumer-groups')
+  }
+})
+
 it('shows the commands of a failed run whole in its ending, its journal, its handover and its report', async () => {
   const { kdr, write } = await openWithDeadBroker()
   const repair = "kubectl -n payments-eu-west-1 get pods -l 'app.kubernetes.io/name=kafka' -o wide | grep -v Running"

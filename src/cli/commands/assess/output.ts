@@ -10,6 +10,7 @@ import { advise, kdr, type Message, spellCommands } from '../../../model/advice.
 import { describeEvidence } from '../../../model/evidence.ts'
 import type { MissingItem } from '../../../model/inventory/compare.ts'
 import { describeMissing, describeUncompared } from '../../../model/inventory/describe.ts'
+import { buildGroupResetCall } from '../../../model/kafka-tools.ts'
 import type { CommandSelection } from '../../../model/kdr-command.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import { nameBaselineKind } from '../../../model/saved-survey.ts'
@@ -180,17 +181,8 @@ const adviseOnGroups = (
   const byHand =
     repair === null ? 'Stop the consumers of the group, then set its offset:' : 'Or set each offset by hand:'
 
-  const formatRepair = ({ group, topic, partition, next }: GroupAssessment): string =>
-    commands.kafka('kafka-consumer-groups', [
-      '--reset-offsets',
-      '--group',
-      group,
-      '--topic',
-      `${topic}:${partition}`,
-      '--to-offset',
-      `${next}`,
-      '--execute',
-    ])
+  const formatRepair = (at: GroupAssessment): string =>
+    commands.kafka(...buildGroupResetCall(at, [`${at.topic}:${at.partition}`], '--to-offset', `${at.next}`))
 
   return [
     ...adviseOnDeletedTopics(assessment),

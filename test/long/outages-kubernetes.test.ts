@@ -11,10 +11,10 @@ const INCIDENTS = [
   'kept-volumes-kraft',
   'deleted-claims',
   'zeroed-checkpoint',
-  'empty-epoch',
   'deleted-configmap',
   'liveness-probe',
   'wrong-setting',
+  'zookeeper-agent',
   'bad-image',
   'deleted-headless-service',
 ]

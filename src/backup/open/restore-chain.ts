@@ -114,6 +114,11 @@ const openWindow = async (
   return { ...copy, ...(retained?.deleted && { deleted: retained.deleted }) }
 }
 
+const LATE_RECORDS = {
+  what: 'possible late records of the window',
+  why: 'an older kdr has planned this copy, and could miss them: copy the window again, with another --topic-prefix',
+}
+
 /** Hides the records before --from-time as kdr 0.11.0 did, so that its open runs end with the plan in their journal. */
 const applyTimeWindow = async (
   archives: Archives,
@@ -155,5 +160,7 @@ export const openRestoreChain = async (
   if (retained.archives.some(({ manifest }) => manifest.encryption !== null))
     await tryKeys(listLoadedArchives(retained.archives, loaded), signal)
   const gaps = chain.gaps?.map((gap) => ({ ...gap, topics: gap.topics.filter((topic) => loaded.has(topic)) }))
-  return { ...chain, ...retained, ...(gaps && { gaps }) }
+  const moment = chain.moment ?? { missing: [], afterLastBackup: null, differences: [] }
+  const late = from !== undefined && { moment: { ...moment, missing: [...moment.missing, LATE_RECORDS] } }
+  return { ...chain, ...retained, ...(gaps && { gaps }), ...late }
 }

@@ -237,6 +237,7 @@ const refuseTopicSelection = (
     return {
       blocked: compact([
         `the backup has no topic ${unmatchedGlobs.join(' or ')}${chain.moment === undefined || options.fromTime !== undefined ? '' : ' at --to-time'}`,
+        options.fromTime !== undefined && options.retainedOnly && 'with --retained-only, a window has no deleted topic',
         metadata.excludedTopics &&
           `it leaves out the records of ${joinTruncated(metadata.excludedTopics.map(({ name }) => name))} on purpose`,
       ]).join('; '),

@@ -172,7 +172,9 @@ describe('the records of a window', () => {
     topic.purge()
     const values = topic.write([start + 1, start - 1])
     const name = await topic.backUp('full')
-    expect((await openCopy(topic, { name, fromTime: start }, true)).values).toEqual(values)
+    const copy = await openCopy(topic, { name, fromTime: start }, true)
+    expect(copy.values).toEqual(values)
+    expect(copy.missing).toEqual([expect.stringMatching(/^possible late records/)])
   })
 
   it.each([

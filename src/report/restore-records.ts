@@ -28,7 +28,7 @@ import type { BackupStoreReader, BackupStoreWriter } from '../ports/backup-store
 import type { RunStore } from '../ports/run-store.ts'
 import { parseInstant } from '../units.ts'
 import { type RunSummary, readRunSummary } from './history.ts'
-import { isLineType } from './journal-summary.ts'
+import { isLineType, RETENTION_RUNBOOK_ID } from './journal-summary.ts'
 
 const positiveSchema = v.pipe(v.number(), v.finite(), v.gtValue(0))
 
@@ -60,6 +60,8 @@ const recordSchema = v.object({
       settings: v.optional(v.record(v.string(), v.record(v.string(), v.nullable(v.string())))),
     }),
   ),
+  /** The ids of the topics whose retention this run has turned on again. */
+  returnedIds: v.optional(v.array(v.string())),
 })
 
 export type RestoreRecord = v.InferOutput<typeof recordSchema>
@@ -133,16 +135,22 @@ const findJournalledSuspension = (
 }
 
 /**
- * Builds the record of a run, or returns null if the run did not get as far as planning a restore. The speed is
+ * Builds the record of a run, or returns null if the run has neither planned a restore nor turned a retention on. The speed is
  * included only if the run loaded from the store at `where`. The recovery of a topic loads from memory.
  */
 export const toRestoreRecord = (summary: RunSummary, where: string | null): RestoreRecord | null => {
+  const returnedIds = listSettledTargets<{ topics: { id?: string | null }[] }>(
+    summary.lines,
+    'restore-retention',
+  ).flatMap(({ topics }) => compact(topics.map(({ id }) => id)))
+  const empty = { schema: 'kdr/restore-record/1', run: summary.run, load: null, heldRetention: null } as const
+  if (returnedIds.length > 0) return { ...empty, returnedIds }
+
   const restore = readRestoreRun(summary.lines)
   if (restore?.plan == null) return null
   const { kind, options, plan } = restore
   return {
-    schema: 'kdr/restore-record/1',
-    run: summary.run,
+    ...empty,
     load: kind !== 'topic' && options.store === where ? measureLoad(summary, options, plan) : null,
     heldRetention: findJournalledSuspension(summary, restore),
   }
@@ -157,10 +165,12 @@ const MAX_RECORDS = 10
 /** One incident may need a recovery for each topic. The store has only those that have left retention suspended. */
 const MAX_STORED_TOPIC_RECORDS = 200
 
-/** Selects the recent runs that load records from `names`, which has the newest first. */
+/** Selects the recent runs that load records or turn a retention on from `names`, which has the newest first. */
 const selectRecent = (names: readonly string[], ofTopics = MAX_RECORDS): readonly string[] =>
-  RESTORE_KINDS.flatMap((kind) =>
-    names.filter((name) => isRunOfScenario(name, kind)).slice(0, kind === 'topic' ? ofTopics : MAX_RECORDS),
+  [...RESTORE_KINDS, RETENTION_RUNBOOK_ID].flatMap((kind) =>
+    names
+      .filter((name) => isRunOfScenario(name, kind))
+      .slice(0, kind === 'topic' || kind === RETENTION_RUNBOOK_ID ? ofTopics : MAX_RECORDS),
   )
 
 export const listLocalRestoreRecords = (runs: RunStore, where: string | null): readonly RestoreRecord[] =>
@@ -209,7 +219,8 @@ export const listStoredRestoreRecords = async (
 
 /** Returns the record for the store, without the name of any topic, or null if other machines have no use for it. */
 export const toSharedRecord = (record: RestoreRecord): RestoreRecord | null => {
-  const { load, heldRetention: held } = record
+  const { load, heldRetention: held, returnedIds } = record
+  if (returnedIds !== undefined) return record
   if (held?.topicIds.length)
     return { ...record, heldRetention: { ...held, settings: pick(held.settings ?? {}, held.topicIds) } }
   return (load?.bytes ?? 0) >= MIN_TRIAL_BYTES ? { ...record, heldRetention: null } : null
@@ -228,6 +239,15 @@ export const storeRestoreRecord = (
     `${JSON.stringify(withChecksum(record))}\n`,
     signal,
   )
+
+/** Leaves out each retention that a later run has turned on. If it is off again, that is the operator's choice. */
+export const omitReturnedRetention = (records: readonly RestoreRecord[]): readonly RestoreRecord[] =>
+  records.map(({ heldRetention: held, ...record }) => {
+    const returned = new Set(records.flatMap(({ run, returnedIds = [] }) => (run > record.run ? returnedIds : [])))
+    const omit = (ids: readonly string[]) => ids.filter((id) => !returned.has(id))
+    const settings = held?.settings && { settings: pick(held.settings, omit(Object.keys(held.settings))) }
+    return { ...record, heldRetention: held && { ...held, topicIds: omit(held.topicIds), ...settings } }
+  })
 
 /** Lists the measured loads, newest first, one for each run. */
 export const listMeasuredLoads = (records: readonly RestoreRecord[]): readonly MeasuredLoad[] =>

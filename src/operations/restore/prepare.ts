@@ -1,6 +1,7 @@
 // Prepares the run of a restore, whether it is new or resumed. A restore writes only to Kafka, so it needs only the
 // permission to `look` at the platform, such as Kubernetes.
 import type { RestoreOptions } from '../../backup/restore/options.ts'
+import type { RunResult } from '../../engine/interaction.ts'
 import type { RunSummary } from '../../report/history.ts'
 import { buildRetentionRunbook } from '../../scenarios/restore/retention.ts'
 import { buildRestoreRunbook } from '../../scenarios/restore/runbook.ts'
@@ -8,6 +9,7 @@ import { openArchives, openRestoreSources } from '../backups.ts'
 import type { RestoreRunPlan } from '../requests.ts'
 import { type PreparedRun, type RunScope, recallRun } from '../run.ts'
 import { findDetachedRestore, findKilledRestore } from './interrupted.ts'
+import { shareRestoreRecord } from './records.ts'
 
 export const prepareRestore = async (scope: RunScope, plan: RestoreRunPlan): Promise<PreparedRun<RestoreOptions>> => {
   const { ports, dryRun, resumed } = scope
@@ -61,5 +63,9 @@ export const prepareRetention = async (scope: RunScope, plan: RestoreRunPlan): P
   const world = scope.keep(await scope.ports.openWorld(scope.access))
   const session = await scope.openSession(world, plan)
   const runbook = buildRetentionRunbook(openArchives(scope, scope.ports.stores.at(options.store)))
-  return { world, session, runbook, options, need: 'look' }
+  const conclude = async (result: RunResult) => {
+    await shareRestoreRecord(scope.ports, options.store, result.run)
+    return result
+  }
+  return { world, session, runbook, options, need: 'look', conclude }
 }

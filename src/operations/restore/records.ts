@@ -3,12 +3,14 @@
 // stops a restore.
 
 import type { RestoreOptions } from '../../backup/restore/options.ts'
+import { compact } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { readRunSummary } from '../../report/history.ts'
 import {
   listLocalRestoreRecords,
   listMeasuredLoads,
   listStoredRestoreRecords,
+  omitReturnedRetention,
   type RestoreRecord,
   storeRestoreRecord,
   toRestoreRecord,
@@ -33,9 +35,8 @@ export const readRestoreRecords = async (
       : chosen
           .withoutOutageWait()
           .use((store) => listStoredRestoreRecords(store, clock.deadline(RESTORE_RECORDS_TIMEOUT_MS, signal)))
-  return (
-    await Promise.all([readLocal(), readStored()].map((read) => read.catch(unlessAborted(signal, () => []))))
-  ).flat()
+  const read = [readLocal(), readStored()].map((each) => each.catch(unlessAborted(signal, () => [])))
+  return omitReturnedRetention((await Promise.all(read)).flat())
 }
 
 /** Returns what past restores tell the next one. Of two runs that have left off one retention, the later one counts. */
@@ -44,12 +45,12 @@ export const readPastRestoreOptions = async (
   chosen: StoreAccess,
 ): Promise<Pick<RestoreOptions, 'measuredLoads' | 'leftRetention'>> => {
   const records = await readRestoreRecords(localState, chosen, interrupt.signal)
-  const left = records
-    .toSorted((a, b) => a.run.localeCompare(b.run))
-    .flatMap(({ heldRetention }) => Object.entries(heldRetention?.settings ?? {}))
+  const left = compact(
+    records.toSorted((a, b) => a.run.localeCompare(b.run)).map((each) => each.heldRetention?.settings),
+  )
   return {
     measuredLoads: listMeasuredLoads(records),
-    ...(left.length > 0 && { leftRetention: Object.fromEntries(left) }),
+    ...(left.length > 0 && { leftRetention: Object.assign({}, ...left) }),
   }
 }
 

@@ -109,15 +109,15 @@ export const chooseRestoreOptions = async (
 const chooseRetentionOptions = async (request: RestoreRequest, ports: OperationPorts): Promise<RestoreOptions> => {
   const [{ backup, choices }, chosen] = [request, ports.stores.choose(request.backup)]
   const takesAll = toBackupName(backup) === 'latest' && choices.topicPrefix === null
-  const { leftRetention = {} } = takesAll ? await readPastRestoreOptions(ports, chosen) : {}
+  const { leftRetention } = takesAll ? await readPastRestoreOptions(ports, chosen) : {}
   const withoutBackup = (error: KdrError): RestoreOptions => {
-    if (Object.keys(leftRetention).length === 0) throw error
+    if (leftRetention === undefined) throw error
     return { ...choices, store: chosen.where, name: 'latest' }
   }
   const options = await chooseRestoreOptions(request, ports, true).catch(
     onKdrError(ports.interrupt.signal, withoutBackup),
   )
-  return { ...options, what: 'metadata', leftRetention }
+  return { ...options, what: 'metadata', ...(leftRetention && { leftRetention }) }
 }
 
 /** If the same restore was interrupted earlier, this resumes that run instead of starting one. */

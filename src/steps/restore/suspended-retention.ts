@@ -15,7 +15,7 @@ import { act, type Decision, decide, type Step, type StepResolution, verify } fr
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { findBrokerDefaults, hasLoadModeConfigs } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { listVisibleTopics } from '../../model/facts.ts'
+import { findTopicId, listVisibleTopics } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -32,6 +32,7 @@ import { applyTopicConfigChanges, checkConfigsChanged } from './topic-configs.ts
 
 interface SuspendedTopic {
   readonly topic: string
+  readonly id: string | null
   readonly partitions: number
   /** The topic's own retention settings. A missing key means the brokers' default. */
   readonly retention: Readonly<Record<string, string>>
@@ -74,7 +75,7 @@ const selectSuspended = (now: Survey, candidates: RetentionCandidates): readonly
     const limits = describeRetention(configs, findBrokerDefaults(now.contents))
     const partitions = now.contents.value.topics.get(topic)?.partitions.length ?? 0
     // A topic without limits had no retention before either.
-    return limits === '' ? [] : [{ topic, partitions, retention, limits }]
+    return limits === '' ? [] : [{ topic, id: findTopicId(now, topic), partitions, retention, limits }]
   })
 
 const resolveSuspendedTopics = async (
@@ -96,7 +97,7 @@ const resolveSuspendedTopics = async (
   const resolution = refuseUnreadable(left) ?? (stillLeft.length > 0 ? { target: { topics: stillLeft } } : null)
   if (resolution !== null) return resolution
   // Once runs have noted what they leave off, any other unlimited retention is the operator's own.
-  if (Object.keys(options.leftRetention ?? {}).length > 0)
+  if (options.leftRetention !== undefined)
     return {
       blocked: 'no topic is without a retention that a run has left off',
       hint: 'to give topics the retention that they have in a backup, name that backup instead of latest',
@@ -140,6 +141,7 @@ export const findSuspendedRetention = (source: RetentionSource): Decision<Suspen
     why: 'They keep every record, although they had a retention. Their disks fill up.',
     budget: { expected: seconds(10), deadline: hours(1) },
     resolve: (world) => resolveSuspendedTopics(world, source),
+    migrate: ({ topics }) => ({ topics: (topics as readonly object[]).map((each) => ({ id: null, ...each })) }),
     summary: (suspended) => `${plural(suspended.topics.length, 'topic')}: ${joinSuspendedTopicNames(suspended)}`,
   })
 

@@ -51,7 +51,9 @@ it('is a left change, and one command turns it on after several runs, a later ba
   expect(await findIssue()).toBeUndefined()
   expect((await kdr('diagnose')).text).not.toContain('retention of')
 
-  const hold = new Map([['orders', { 'retention.ms': '-1', 'retention.bytes': '-1' }]])
-  await cluster.write.restore.alterTopics(hold, NO_ABORT)
+  // A later hold is the operator's own, also on a topic whose retention a run had left off.
+  const hold = { 'retention.ms': '-1', 'retention.bytes': '-1' }
+  await cluster.write.restore.alterTopics(new Map(['orders', 'clicks'].map((topic) => [topic, hold])), NO_ABORT)
+  expect(await findIssue()).toBeUndefined()
   expect((await kdr(`${turnOn} --accept-loss all`)).text).toContain('a run has left off')
 })

@@ -101,6 +101,8 @@ export interface RestoreRun {
   readonly opened: OpenedNames
   /** Whether the run has passed the step that sets the groups of its main stage. */
   readonly hasSetGroups: boolean
+  /** Whether the run lets the lost ALLOW ACLs of its topics come back. Null for a whole restore, or if not decided. */
+  readonly mayGrant: boolean | null
   /** Whether the run has verified all its topics. It may still have other work, such as starting applications. */
   readonly isRestored: boolean
   /** When the run last worked on a topic, or else when it began. */
@@ -351,6 +353,7 @@ export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null
     hasSetGroups: lines.some(
       (line) => (line.type === 'step.settled' || line.type === 'step.nothing') && line.step === COMMIT_GROUPS_STEP_ID,
     ),
+    mayGrant: findDecision<{ mayGrant?: boolean }>(lines, ['plan-acls'], [])?.mayGrant ?? null,
     isRestored:
       lines.some((line) => line.type === 'step.settled' && line.step === 'verify-restore') &&
       all.every(({ state }) => state !== 'written'),

@@ -55,7 +55,7 @@ export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
       if (wider.length === 0) return null
       const acls = joinTruncatedBy(unique(wider.map(({ acl }) => acl)), describeAcl, 10)
       const doubts = wider.map(({ topic }) => {
-        if (goneTopics.has(topic)) return 'for records of a deleted topic, its last ACLs in the backups count'
+        if (goneTopics.has(topic)) return 'for records of a deleted topic, its last ACLs in the backups count too'
         const mayBeOpen = live('TOPIC', topic).length === 0 && mayAllowEveryone(now) !== false
         return mayBeOpen && `kdr cannot see whether ${ALLOW_EVERYONE_KEY} opens the original to all`
       })
@@ -64,7 +64,7 @@ export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
         'wider-copy',
         [because, ...unique(compact(doubts))].join('; '),
         unique(wider.map(({ target }) => target)),
-        'choose another --topic-prefix, or delete such an ACL if nothing needs it',
+        'choose another name with --topic-prefix, or delete such an ACL if nothing needs it',
         FORCEABLE,
       )
     },

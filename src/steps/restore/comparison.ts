@@ -6,6 +6,7 @@ import { compact, unique } from '../../collections.ts'
 import { type Decision, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
+import { parseAclKey } from '../../model/contents.ts'
 import { type MissingItem, type MissingKind, selectMissing } from '../../model/inventory/compare.ts'
 import {
   describeBrokerSetting,
@@ -114,10 +115,12 @@ const toResult = (
       missing: kind,
     }
   })
-  const granting = listGrantFollowUps(
-    platform.commands,
-    selectMissing(withheld, 'acl').map(({ acl }) => acl),
-  )
+  // With --to-time, a topic may be one whose ACLs only an older backup has, so the comparison does not miss them.
+  const lost =
+    facts.options.topicPrefix === null
+      ? Array.from(facts.withheldAcls, parseAclKey)
+      : selectMissing(withheld, 'acl').map(({ acl }) => acl)
+  const granting = listGrantFollowUps(platform.commands, lost)
   return {
     shortfalls: [
       ...groupByKind(missing).map(([, same]) =>

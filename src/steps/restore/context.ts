@@ -86,9 +86,11 @@ export interface AclPlan {
   readonly withheld: readonly string[]
   /** The topics that may be open to all clients until they get these ACLs. */
   readonly closed: readonly string[]
+  /** Whether lost ALLOW ACLs come back, as after a reset. */
+  readonly mayGrant: boolean
   /** The note to show if kdr could not read the cluster's ACLs, or null. */
   readonly unread: string | null
-  /** What the guard of a copy needs. It is null for other restores, and for a run that kdr 0.11.0 has begun. */
+  /** What the guard `wider-copy` needs. It is null if that has nothing to check, or kdr 0.11.0 has begun the run. */
   readonly copy: {
     readonly login: string | null
     /** The originals that no longer exist, and the ACLs of the backup for reading them. */

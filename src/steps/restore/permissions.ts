@@ -166,8 +166,9 @@ const warnOfBorrowedAcls = ({ chosen }: RestoreContext): readonly string[] =>
   )
 
 /** A closed topic under its own name has clients, and kdr gives them none of their ALLOW ACLs. */
-const warnOfClosedTopics = ({ acls }: RestoreContext): readonly string[] => {
-  const { withheld = [], closed = [], copy } = acls?.value() ?? {}
+const warnOfClosedTopics = ({ acls, options }: RestoreContext): readonly string[] => {
+  const { withheld = [], closed = [] } = acls?.value() ?? {}
+  const copy = options.topicPrefix !== null
   const lookUp = indexAcls(withheld.map(parseAclKey))
   const named = closed.filter((topic) => copy || lookUp('TOPIC', topic).length > 0)
   const until = copy ? 'you give them an ALLOW ACL' : 'you have run the kafka-acls commands that kdr names at the end'

@@ -26,29 +26,37 @@ import {
 import { listPastRestores } from './earlier-restores.ts'
 import { explainNoAcls, forecastAccess, mayAllowEveryone } from './permissions.ts'
 
-const NO_ACLS: AclPlan = { beforeLoad: [], afterLoad: [], withheld: [], closed: [], unread: null, copy: null }
+const NO_ACLS: AclPlan = {
+  beforeLoad: [],
+  afterLoad: [],
+  withheld: [],
+  closed: [],
+  mayGrant: false,
+  unread: null,
+  copy: null,
+}
 
 const listLiveIds = (now: Survey): ReadonlySet<string> => new Set(compact(listVisibleTopics(now).map(({ id }) => id)))
 
 /**
  * Whether the cluster has had the ACLs of the backup, and no reset since. One topic proves that, if it still has its id
- * from the backup or from a whole restore. So does a client's ACL that no restore of other topics creates. Where
- * topic ids can show no reset, the id of the cluster decides.
+ * from the backup, from a whole restore, or from a run that has seen no reset. So does a client's ACL, unless a run
+ * after a reset may have created it. Where topic ids can show no reset, the id of the cluster decides.
  */
 const hasHadAcls = async (restore: RestoreContext, world: ReadWorld, now: Survey, { topics, acls }: BackupMetadata) => {
-  const liveIds = listLiveIds(now)
-  const wholeRestores = listPastRestores(world, now).filter(
-    ({ isRestored, options }) => isRestored && options.topics.length === 0 && options.what !== 'data',
+  const [liveIds, past] = [listLiveIds(now), listPastRestores(world, now)]
+  const witnesses = past.filter(
+    ({ mayGrant, isRestored, options }) =>
+      mayGrant === false || (isRestored && options.topics.length === 0 && options.what !== 'data'),
   )
   const listIds = ({ name, id }: (typeof topics)[number]) =>
-    compact([id, ...wholeRestores.map((each) => each.topics.get(name)?.id)])
+    compact([id, ...witnesses.map((each) => each.topics.get(name)?.id)])
   if (topics.flatMap(listIds).some((id) => liveIds.has(id))) return true
 
   const [live, login] = [getAccessPart(now, 'acls'), await world.backup.principal()]
-  const planned = new Set(restore.plan.value().topics.map(({ topic }) => topic))
-  const others = new Set(topics.flatMap(({ name }) => (planned.has(name) ? [] : name)))
+  const granted = new Set(past.flatMap((each) => (each.mayGrant ? [...each.topics.keys()] : [])))
   const isOfClient = ({ principal, resourceType, patternType, resourceName }: AclBinding) =>
-    principal !== login && !(resourceType === 'TOPIC' && patternType === 'LITERAL' && others.has(resourceName))
+    principal !== login && !(resourceType === 'TOPIC' && patternType === 'LITERAL' && granted.has(resourceName))
   const hasOldAcl = live.known && acls.some((acl) => isOfClient(acl) && live.value.has(toAclKey(acl)))
   const canShowReset =
     !hasOldAcl && restore.chosen.value().scope === 'cluster' && now.partitions.known && topics.some(({ id }) => id)
@@ -93,18 +101,25 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
   const existing = new Set(metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) ? [name] : [])))
   const living = existing.difference(former)
   const login = await world.backup.principal()
+  const mayGrant = !(await mayBeRevoked(restore, world, now, metadata))
   const topics = chooseTopicAcls(restore.plan.value().topics, {
     backedUp,
     live: omitOwnAcls(live.known ? [...live.value].map(parseAclKey) : assumed, names),
     living,
     former,
     mayAllowEveryone: live.known && mayAllowEveryone(now) !== false,
-    mayBeRevoked: await mayBeRevoked(restore, world, now, metadata),
+    mayBeRevoked: !mayGrant,
     login,
   })
   const [create, withheld] = [topics.flatMap((each) => each.create), unique(topics.flatMap((each) => each.withheld))]
 
-  const gone = restore.plan.value().topics.flatMap(({ topic }) => (living.has(topic) ? [] : [topic]))
+  // Under its own name, a topic's clients keep their access. But a later topic of that name may have other clients.
+  const isCopy = restore.options.topicPrefix !== null
+  const isGone = (topic: string) => (isCopy ? !living.has(topic) : former.has(topic) && live.known)
+  const gone = restore.plan
+    .value()
+    .topics.map(({ topic }) => topic)
+    .filter(isGone)
   const lookUp = indexAcls(backedUp)
   const lookUpLive = indexAcls(live.known ? [...live.value].map(parseAclKey) : [])
   // A window may have records of several topics of one name. Only a reader of them all may read it.
@@ -116,8 +131,7 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
     (former.get(topic) ?? lookUp('TOPIC', topic))
       .filter((acl) => isAboutReading(acl) && readsAll(topic, acl))
       .map((acl) => toAclKey(narrowAcl(acl, topic)))
-  const copy =
-    restore.options.topicPrefix === null ? null : { login, gone, backedUp: unique(gone.flatMap(listLastAcls)) }
+  const copy = isCopy || gone.length > 0 ? { login, gone, backedUp: unique(gone.flatMap(listLastAcls)) } : null
 
   // A login that may not read ACLs may not create them either, and some authorizers keep their rules outside Kafka.
   if (!live.known) {
@@ -135,7 +149,7 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
     }
   }
 
-  const forecast = restore.options.topicPrefix === null ? null : await forecastAccess(world, { acls: create })
+  const forecast = isCopy ? await forecastAccess(world, { acls: create }) : null
   const removed = forecast?.removed.flatMap(({ acls }) => acls) ?? []
   if (removed.length > 0)
     return {
@@ -151,6 +165,7 @@ const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<S
       afterLoad: create.filter(stopsLoad).map(toAclKey),
       withheld: withheld.map(toAclKey),
       closed: topics.flatMap(({ target, closes }) => (closes ? [target] : [])),
+      mayGrant,
       unread: null,
       copy,
     },
@@ -171,7 +186,7 @@ export const decideTopicAcls = (restore: RestoreContext): Decision<AclPlan> =>
     why: 'A restore must give no client access that it does not have now.',
     budget: { expected: seconds(2), deadline: minutes(10) },
     resolve: (world) => resolveAcls(restore, world),
-    migrate: (journalled) => ({ copy: null, ...journalled }),
+    migrate: (journalled) => ({ copy: null, mayGrant: false, ...journalled }),
     isRoutine: ({ withheld, unread }) => withheld.length === 0 && unread === null,
     summary: describeAclPlan,
   })

@@ -74,6 +74,9 @@ const copyTopic = async (
   const backedUp = isGone ? access.listReaders(topic, stage.newest.acls) : last
   // kdr cannot count on allow.everyone.if.no.acl.found, so it may refuse the copy of an open topic too.
   const admitted = [last, backedUp, access.listAdmitted(topic, isGone ? stage.newest.acls : access.acls)]
+  // kdr cannot tell a revoked ACL from one that was deleted with its topic, so the remaining ACLs count too.
+  if (isGone && access.acls.some(({ resourceName }) => resourceName !== '*' && topic.startsWith(resourceName)))
+    admitted.push(access.listAdmitted(topic))
   // A window may have records of each deleted topic of this name, whose last backed-up ACLs count too.
   const lives = new Map(stage.backups.map((backup) => [backup.topicIds.get(topic), backup.acls]))
   lives.delete(undefined)

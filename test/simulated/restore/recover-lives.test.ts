@@ -241,3 +241,29 @@ it('takes two restores of some topics for no reset, and revives no revoked ACL',
   expect(text).not.toContain('reset')
   expect(cluster.state.security.acls?.has(toAclKey(ACL))).toBe(false)
 })
+
+it.each(['recover topic orders payments', 'backup restore latest all --topic orders --topic payments'])(
+  'revives no revoked ACL after %s, although the cluster has no other ACL',
+  async (first) => {
+    const { run, cluster, backUp } = await stageCluster(openCommandLine())
+    const revoked = parseAcl('ALLOW User:vendor READ TOPIC people')
+    await cluster.write.restore.createAcls([revoked], NO_ABORT)
+    const backup = await backUp()
+    cluster.state.security.acls?.clear()
+    await cluster.write.restore.deleteTopics(['orders', 'payments'], NO_ABORT)
+    await run(0, `${first} ${GRANTS}`)
+    await cluster.write.restore.deleteTopics(['people'], NO_ABORT)
+    await run(0, `backup restore ${backup} all --topic people ${GRANTS}`)
+    expect(cluster.state.security.acls?.has(toAclKey(revoked))).toBe(false)
+  },
+)
+
+it('brings back the ALLOW ACLs of each topic that is restored by itself after a reset', async () => {
+  const { run, cluster, backUp, deploy } = await stageCluster(openCommandLine())
+  const acls = ['orders', 'people'].map((topic) => parseAcl(`ALLOW User:vendor READ TOPIC ${topic}`))
+  await cluster.write.restore.createAcls(acls, NO_ABORT)
+  const backup = await backUp()
+  const { state } = deploy({ seed: 2 })
+  for (const { resourceName } of acls) await run(0, `backup restore ${backup} all --topic ${resourceName} ${GRANTS}`)
+  expect(acls.map((acl) => state.security.acls?.has(toAclKey(acl)))).toEqual([true, true])
+})

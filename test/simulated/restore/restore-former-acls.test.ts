@@ -48,7 +48,7 @@ it.each(SOURCES)('closes a copy of a deleted topic (%s)', async (source) => {
 
 it('closes a deleted topic that comes back under its own name', async () => {
   const { cluster, restore, listAcls } = await stage(false)
-  await restore('--to-time TIME')
+  expect((await restore('--to-time TIME')).text).toMatch(/kafka-acls .*User:shop --operation Read --topic orders/)
   expect(readValues(cluster, 'orders')).toEqual([...'abc'])
   expect(listAcls('orders').map(({ principal }) => principal)).toEqual(['KdrClosed:nobody'])
 })
@@ -60,6 +60,20 @@ it.each(SOURCES)('refuses a copy for a client that may read only the later topic
     text: expect.stringContaining('wider-copy'),
   })
   expect(readValues(cluster, 'sandbox.orders')).toEqual([])
+})
+
+it('refuses to give a deleted topic to the readers of a later one under its own name', async () => {
+  const { cluster, restore } = await stage(true)
+  const flags = '--to-time TIME --existing recreate --allow change,delete,lose-data --confirm prod --accept-loss all'
+  expect(await restore(flags)).toMatchObject({ code: 5, text: expect.stringMatching(/wider-copy.*User:vendor/) })
+  expect(readValues(cluster, 'orders')).toEqual(['d'])
+  await restore(`${flags} --force wider-copy`)
+  expect(readValues(cluster, 'orders')).toEqual([...'abc'])
+})
+
+it('says that a window with --retained-only has no deleted topic', async () => {
+  const { text } = await (await stage(false)).restore(`${SOURCES[1]} --retained-only --topic-prefix copy.`)
+  expect(text).toContain('with --retained-only, a window has no deleted topic')
 })
 
 it('gives a window with --retained-only no record of a deleted topic', async () => {

@@ -24,7 +24,7 @@ import {
   type TopicsReport,
   toTopicNames,
   UNWRITTEN_TOPICS_STEP_ID,
-} from '../steps/data/context.ts'
+} from '../steps/data-context.ts'
 import { runAbandon } from './abandon/abandon.ts'
 import { runPlan } from './plans.ts'
 import type { FoundRun, OperationPorts } from './ports.ts'

@@ -1,7 +1,7 @@
 // The episode in which a topic is purged, deleted or filled with bad records, and `kdr recover topic` repairs it. That
 // happens up to three times in a row, so that the later recoveries find a topic which no backup has yet.
 import { deleteSimTopic } from '../../src/adapters/simulated/controller.ts'
-import type { DataRecoveryOptions } from '../../src/steps/data/context.ts'
+import type { DataRecoveryOptions } from '../../src/steps/data-context.ts'
 import { minutes } from '../../src/units.ts'
 import type { EpisodeStage } from './cluster.ts'
 import type { StoryGroups } from './groups.ts'

@@ -1,6 +1,6 @@
 // The simulated incidents in which 0.10.0 wrote the journals of `kdr recover topic`.
 import { addSimAcls } from '../../src/adapters/simulated/cluster.ts'
-import type { DataRecoveryOptions } from '../../src/steps/data/context.ts'
+import type { DataRecoveryOptions } from '../../src/steps/data-context.ts'
 import { parseAcl } from '../simulated/authorizer.ts'
 import { numbered, Shop } from '../simulated/data-recovery-setup.ts'
 

@@ -11,7 +11,7 @@ import {
   type RecoveryOptions,
   type Scenario,
 } from '../../src/scenarios/shared/scenario.ts'
-import { DATA_REPORT_STEP_ID, type DataRecoveryOptions } from '../../src/steps/data/context.ts'
+import { DATA_REPORT_STEP_ID, type DataRecoveryOptions } from '../../src/steps/data-context.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'

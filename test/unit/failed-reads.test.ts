@@ -18,7 +18,7 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
   'The result says which answers are missing.': [
     'backup/create/consumer-groups.ts',
     'steps/checks/affected-groups.ts',
-    'steps/partitions/log-starts.ts',
+    'steps/replicas/log-starts.ts',
     'steps/quorum/evidence.ts',
   ],
   'The empty answer means "not proven", and kdr then takes the careful way.': [
@@ -31,9 +31,9 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
     ...Array(3).fill('backup/create/watch-logs.ts'),
     ...Array(3).fill('operations/resets/compare.ts'),
     'operations/recover/choose-backup.ts',
-    'steps/checks/election-records.ts',
-    'steps/partitions/replica-disks.ts',
-    'steps/partitions/saved-replicas.ts',
+    'steps/partitions/election-records.ts',
+    'steps/replicas/replica-disks.ts',
+    'steps/replicas/saved-replicas.ts',
     'steps/partitions/start-empty.ts',
     'survey/aborted-tails.ts',
     'survey/mirror/mirror-topics.ts',

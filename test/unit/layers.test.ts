@@ -40,12 +40,18 @@ const ALSO: Readonly<Record<string, readonly string[]>> = {
   operations: ['config'],
 }
 
-/** The folders of `src/backup`: each imports only those after it. */
-const BACKUP_FOLDERS = [
-  ...['protect', 'open', 'prune', 'shards', 'merge', 'create'],
-  ...['window', 'recover', 'choose', 'resets', 'moment', 'restore', 'legacy', 'continuation', 'verify', 'runs'],
-  ...['history', 'write', 'read', 'store', 'format'],
-]
+/** The folders of these layers: each imports only those after it. `.` stands for the files beside the folders. */
+const FOLDERS = {
+  backup: [
+    ...['protect', 'open', 'prune', 'shards', 'merge', 'create'],
+    ...['window', 'recover', 'choose', 'resets', 'moment', 'restore', 'legacy', 'continuation', 'verify', 'runs'],
+    ...['history', 'write', 'read', 'store', 'format'],
+  ],
+  steps: [
+    ...['abandon', 'pair', 'rebuild', 'data', 'restore', 'applications', 'registry', 'checks'],
+    ...['quorum', 'revive', 'disks', 'partitions', 'brokers', 'replicas', 'outage', '.'],
+  ],
+}
 
 /** Packages, and the parts of Node that touch the machine, by the layers that may load them. */
 const LOADS: readonly (readonly [RegExp, readonly string[]])[] = [
@@ -94,11 +100,11 @@ describe('the source', () => {
     expect(wrong.map(({ file, what }) => `${file} imports ${what}`)).toEqual([])
   })
 
-  it('imports only from lower folders within src/backup', () => {
-    const isInBackup = (file: string) => layerOf(file) === 'backup'
-    const rank = (file: string) => BACKUP_FOLDERS.indexOf(file.split('/')[1] ?? '')
-    expect(files.filter((file) => isInBackup(file) && rank(file) < 0)).toEqual([])
-    const wrong = own.filter(({ file, what }) => isInBackup(file) && isInBackup(what) && rank(what) < rank(file))
+  it.each(Object.entries(FOLDERS))('imports only from lower folders within src/%s', (layer, folders) => {
+    const isInside = (file: string) => layerOf(file) === layer
+    const rank = (file: string) => folders.indexOf(path.dirname(file).split('/')[1] ?? '.')
+    expect(files.filter((file) => isInside(file) && rank(file) < 0)).toEqual([])
+    const wrong = own.filter(({ file, what }) => isInside(file) && isInside(what) && rank(what) < rank(file))
     expect(wrong.map(({ file, what }) => `${file} imports ${what}`)).toEqual([])
   })
 

@@ -1,6 +1,6 @@
 // The write lease of a sharded restore. The lease ensures that two workers never write one partition at the same time.
 // The workers coordinate through small marker files in the backup store (shard-markers.ts). The header of
-// src/steps/shards/coordinator.ts describes the whole protocol.
+// src/steps/restore/shards/coordinator.ts describes the whole protocol.
 //
 // A worker renews its lease by reading the marker files every few seconds, and stops writing when the lease has
 // expired. So another worker can take over from one that seems dead: a process that was only suspended finds out before

@@ -2,7 +2,7 @@
 // written once and never changed, and nothing depends on its removal, so a store that keeps every object works too.
 //
 // A load is one attempt to write the records. The coordinator is the kdr that plans it and asks the operator. The
-// header of src/steps/shards/coordinator.ts describes the protocol.
+// header of src/steps/restore/shards/coordinator.ts describes the protocol.
 import * as v from 'valibot'
 import { KdrError, onKdrError, usageError } from '../../errors.ts'
 import { withChecksum } from '../../model/formats/checksum.ts'

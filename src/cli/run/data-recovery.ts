@@ -14,6 +14,7 @@ import { listSetSwitches, SCENARIO_FLAG_ROWS } from '../../model/scenario-flags.
 import { toBackupName } from '../../operations/backup-names.ts'
 import type { BackupStores } from '../../operations/ports.ts'
 import type { Scenario } from '../../scenarios/shared/scenario.ts'
+import { describeUnsavedPeriod, migrateTopicsReport } from '../../steps/data/report-topics.ts'
 import {
   DATA_REPORT_STEP_ID,
   type DataRecoveryOptions,
@@ -22,8 +23,7 @@ import {
   type TopicReport,
   type TopicsReport,
   toTopicNames,
-} from '../../steps/data/context.ts'
-import { describeUnsavedPeriod, migrateTopicsReport } from '../../steps/data/report-topics.ts'
+} from '../../steps/data-context.ts'
 import { formatExactUtcTime, formatUtcTime, plural } from '../../units.ts'
 import type { ScenarioFlagTable } from '../commands/recover/spec.ts'
 import { type CommonOptions, type OptionsOf, toFlagName } from '../flags.ts'

@@ -13,22 +13,23 @@ import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import type { Survey } from '../../model/survey.ts'
 import {
+  discoverApplications,
+  findApplicationSkipReason,
+  startApplications,
+  stopApplications,
+} from '../../steps/applications/applications.ts'
+import { planOtherApplications } from '../../steps/applications/other-applications.ts'
+import {
   type ApplicationProblems,
   checkApplicationHealth,
   findSwitchedOffAt,
   listExpectedApplications,
   requireApplicationsBack,
   sendTestEvent,
-} from '../../steps/checks/applications.ts'
-import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+} from '../../steps/applications/verify-applications.ts'
+import { sendCanaryRecords } from '../../steps/canary.ts'
 import { createUnknownLossMeter, type LossMeter } from '../../steps/checks/loss-meter.ts'
 import { checkStability, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
-import {
-  discoverApplications,
-  findApplicationSkipReason,
-  startApplications,
-  stopApplications,
-} from '../../steps/rebuild/applications.ts'
 import { findNewerFolders } from '../../steps/rebuild/backups.ts'
 import {
   acceptLossSinceBackup,
@@ -40,7 +41,6 @@ import {
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
 import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
-import { planOtherApplications } from '../../steps/rebuild/other-applications.ts'
 import { startOtherServices } from '../../steps/rebuild/other-services.ts'
 import { checkRebuiltProtection } from '../../steps/rebuild/protection.ts'
 import { planRegistryRebuild } from '../../steps/rebuild/registry.ts'
@@ -76,6 +76,7 @@ import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.
 import { restoreQuotas } from '../../steps/restore/quotas.ts'
 import { replaceWrittenTopics, saveWrittenTopics } from '../../steps/restore/replace-written.ts'
 import { planSchemaIdSkip, type SchemaIdSkip } from '../../steps/restore/schema-ids.ts'
+import { stopEarlierLoadsFirst } from '../../steps/restore/shards/coordinator.ts'
 import type { WatchedStage } from '../../steps/restore/stage.ts'
 import { forEachFirstStage, planWatchedStages } from '../../steps/restore/stages.ts'
 import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
@@ -83,7 +84,6 @@ import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../../steps/restore/topics-without-records.ts'
 import { restoreUnknownConfigs } from '../../steps/restore/unknown-configs.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
-import { stopEarlierLoadsFirst } from '../../steps/shards/coordinator.ts'
 import { parseInstant } from '../../units.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 

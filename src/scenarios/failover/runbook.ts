@@ -17,7 +17,8 @@ import { getPairRecord } from '../../judgement/pair.ts'
 import { DEFAULT_PAIR_SETTINGS, type PairRunKind, type PairSettings } from '../../model/pair/pair.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { PairSide } from '../../ports/pair.ts'
-import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+import { type FoundApplications, startApplications, stopApplications } from '../../steps/applications/applications.ts'
+import { sendCanaryRecords } from '../../steps/canary.ts'
 import { compareWithSource } from '../../steps/pair/comparison.ts'
 import { asPartOfMove, beforeSwitch, onSource, PAIR_ASPECTS, type PairMove } from '../../steps/pair/context.ts'
 import { recordCut, waitForConsumers, waitUntilCaughtUp, waitUntilDrained } from '../../steps/pair/cut.ts'
@@ -44,7 +45,6 @@ import {
   blockTargetWrites,
   holdBrokersDown,
 } from '../../steps/pair/write-block.ts'
-import { type FoundApplications, startApplications, stopApplications } from '../../steps/rebuild/applications.ts'
 import { hours } from '../../units.ts'
 import { NO_SCENARIO_SOURCES } from '../shared/scenario.ts'
 import { listPairSteps, type PairTasks } from './steps.ts'

@@ -7,17 +7,14 @@
 
 import { watchArrivals } from '../../steps/brokers/arrivals.ts'
 import { createCutOffSets } from '../../steps/brokers/cut-off-sets.ts'
-import { takeOutageSnapshot } from '../../steps/brokers/evidence.ts'
-import { holdBrokersForCopy } from '../../steps/brokers/hold-for-copy.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
-import { filterDeadBrokers, identifyOutage, listRecoveredBrokers } from '../../steps/brokers/outage.ts'
+import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/brokers/operator.ts'
 import {
   allowParallelPodStart,
   checkPodOrder,
   restoreOrderedPodStart,
   unblockPod,
 } from '../../steps/brokers/pod-order.ts'
-import { planBrokerStarts, requireBrokersBack, reviveEachBroker } from '../../steps/brokers/revive.ts'
 import {
   checkNoLogTruncated,
   completeBaseline,
@@ -28,7 +25,8 @@ import {
 import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { repairFullDisks } from '../../steps/disks/several-disks.ts'
-import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
+import { filterDeadBrokers, identifyOutage, listRecoveredBrokers } from '../../steps/outage/dead-brokers.ts'
+import { takeOutageSnapshot } from '../../steps/outage/evidence.ts'
 import { electUncleanLeaders } from '../../steps/partitions/elect-unclean.ts'
 import { moveReplicasOfGoneBrokers } from '../../steps/partitions/gone-replicas.ts'
 import {
@@ -37,16 +35,18 @@ import {
   requirePartitionLeaders,
 } from '../../steps/partitions/leaderless.ts'
 import { excludeGoneBrokers, planReplicaMoves } from '../../steps/partitions/reassign.ts'
-import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { removeReplicationThrottle } from '../../steps/partitions/throttle.ts'
+import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
+import { holdBrokersForCopy } from '../../steps/quorum/hold-for-copy.ts'
+import { createMissingSets } from '../../steps/rebuild/missing-sets.ts'
+import { checkProtectionAfterLostSets } from '../../steps/rebuild/protection.ts'
+import { createReplicaDisks } from '../../steps/replicas/replica-disks.ts'
 import {
   disableUncleanElection,
   recordUncleanElectionTopics,
   reportRemainingOverrides,
-} from '../../steps/partitions/unclean-election.ts'
-import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
-import { createMissingSets } from '../../steps/rebuild/missing-sets.ts'
-import { checkProtectionAfterLostSets } from '../../steps/rebuild/protection.ts'
+} from '../../steps/replicas/unclean-election.ts'
+import { planBrokerStarts, requireBrokersBack, reviveEachBroker } from '../../steps/revive/revive.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 import { watchNodes, wireVerification } from '../shared/tasks.ts'
 

@@ -2,9 +2,9 @@
 // chooses the offsets, and the others read its result.
 
 import { chooseRepairs } from '../../steps/data/choose-repairs.ts'
-import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
 import { chooseOffsets, reportOffsets, setOffsets, verifyOffsets } from '../../steps/data/offsets.ts'
 import { reportRepairs, setGroupsBack, verifyRepairs } from '../../steps/data/repair-groups.ts'
+import { NO_DATA_OPTIONS } from '../../steps/data-context.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 
 export type OffsetsTasks = ReturnType<typeof wireOffsets>

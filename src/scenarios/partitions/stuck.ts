@@ -22,8 +22,8 @@ import { adviseOnUnknown } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
-import { findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
 import { describeUnclear } from '../../steps/checks/hanging-transactions.ts'
+import { findCoordinationProblem } from '../../steps/outage/failed-broker.ts'
 import { plural } from '../../units.ts'
 
 /** The brokers that are up, and a description of what is stuck. */

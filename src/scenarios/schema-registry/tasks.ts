@@ -11,10 +11,9 @@ import { subtractSchemas } from '../../judgement/schema-registry.ts'
 import type { StoreComparer } from '../../judgement/store-evidence.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { WriteTest } from '../../model/write-test.ts'
-import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+import { sendCanaryRecords } from '../../steps/canary.ts'
 import { createLossMeter, requireFullBaseline } from '../../steps/checks/loss-meter.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
-import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import {
   captureRegistryEvidence,
   checkSchemaLoss,
@@ -36,6 +35,7 @@ import {
   waitForRegistry,
 } from '../../steps/registry/restart.ts'
 import { restartUnwritableInstances, testWritesFirst } from '../../steps/registry/unwritable.ts'
+import { createReplicaDisks } from '../../steps/replicas/replica-disks.ts'
 import type { RecoveryOptions } from '../shared/scenario.ts'
 import { watchNodes } from '../shared/tasks.ts'
 

@@ -2,11 +2,8 @@
 
 import { compact } from '../../collections.ts'
 import type { Tasks } from '../../engine/outline.ts'
-import { captureBrokerEvidence } from '../../steps/brokers/evidence.ts'
-import type { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
-import { type RunSubjects, watchForNodeFailures } from '../../steps/brokers/second-failure.ts'
+import { sendCanaryRecords } from '../../steps/canary.ts'
 import { checkAffectedGroups } from '../../steps/checks/affected-groups.ts'
-import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { checkHangingTransactions } from '../../steps/checks/hanging-transactions.ts'
 import { createLossMeter, requireFullBaseline } from '../../steps/checks/loss-meter.ts'
 import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
@@ -17,9 +14,12 @@ import {
   recordPriorProblems,
   verifyRecovery,
 } from '../../steps/checks/verify-recovery.ts'
+import { captureBrokerEvidence } from '../../steps/outage/evidence.ts'
+import type { identifyFailedBroker } from '../../steps/outage/failed-broker.ts'
+import { type RunSubjects, watchForNodeFailures } from '../../steps/outage/second-failure.ts'
 import { electPreferredLeaders } from '../../steps/partitions/preferred-leaders.ts'
-import { createReplicaDisks, type ReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { skipSchemaIdsAfterLoss } from '../../steps/registry/cut-topic.ts'
+import { createReplicaDisks, type ReplicaDisks } from '../../steps/replicas/replica-disks.ts'
 import type { Millis } from '../../units.ts'
 import type { RecoveryOptions, ScenarioSources } from './scenario.ts'
 

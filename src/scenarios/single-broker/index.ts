@@ -27,7 +27,7 @@ import { isDataProvenLost, isLostLastLeader } from '../../judgement/plans/unclea
 import { adviseOnMissingLeader } from '../../judgement/starts/quorum-address.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
-import { resolveFailedBroker } from '../../steps/brokers/failed-broker.ts'
+import { resolveFailedBroker } from '../../steps/outage/failed-broker.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes, plural } from '../../units.ts'
 import type { DrilledScenario } from '../shared/scenario.ts'

@@ -7,12 +7,6 @@ import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { createReceipt } from '../../engine/step.ts'
 import { cacheTopicCombiner, combineTopicRecords, type RecoveredTopic } from '../../steps/data/combine-records.ts'
-import {
-  type DataRecoveryOptions,
-  listNamedTopics,
-  NO_DATA_OPTIONS,
-  type TopicObstacle,
-} from '../../steps/data/context.ts'
 import { omitObstructed } from '../../steps/data/each-topic.ts'
 import { findTopicIncidents } from '../../steps/data/find-topic.ts'
 import { findJumpedGroups } from '../../steps/data/jumped-groups.ts'
@@ -22,9 +16,14 @@ import {
   replaceLiveTopics,
   saveLiveTopics,
 } from '../../steps/data/replace-live-topics.ts'
-import { listReplaceObstacles, type ReplaceResult, type SaveResult } from '../../steps/data/replace-topic.ts'
 import { reportTopicRecovery } from '../../steps/data/report-topics.ts'
 import { findTakenTopics, stopForWrittenTopics } from '../../steps/data/unfinished-topics.ts'
+import {
+  type DataRecoveryOptions,
+  listNamedTopics,
+  NO_DATA_OPTIONS,
+  type TopicObstacle,
+} from '../../steps/data-context.ts'
 import { tryAclsOnKdr } from '../../steps/restore/check-acls.ts'
 import { watchClientWrites } from '../../steps/restore/client-writes.ts'
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
@@ -40,6 +39,7 @@ import { noteLoadedRecords, noteTopicRestore } from '../../steps/restore/note-to
 import { checkRestorePermissions, restoreAcls, restoreAclsAfterLoad } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
 import { deriveDecision, listPlannedTopics, narrowPlan } from '../../steps/restore/plan-views.ts'
+import { listReplaceObstacles, type ReplaceResult, type SaveResult } from '../../steps/restore/replace-topic.ts'
 import { planSchemaIdSkip } from '../../steps/restore/schema-ids.ts'
 import { checkSchemasOfRestore } from '../../steps/restore/schemas.ts'
 import { decideTopicAcls } from '../../steps/restore/topic-acls.ts'

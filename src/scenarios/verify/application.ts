@@ -42,7 +42,7 @@ import { isNamedBy, isSwitchedOffInPattern, type KafkaApplication } from '../../
 import type { Survey } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { type ApplicationProblems, TEST_EVENT_KEY } from '../../steps/checks/applications.ts'
+import { type ApplicationProblems, TEST_EVENT_KEY } from '../../steps/applications/verify-applications.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { findAbortedTails } from '../../survey/aborted-tails.ts'
 import { minutes, plural, seconds } from '../../units.ts'

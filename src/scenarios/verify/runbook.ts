@@ -11,8 +11,12 @@ import { advise, kdrNext, type Message } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { VERIFY_RUNBOOK_ID } from '../../model/run-id.ts'
 import type { MetricsReader } from '../../ports/services.ts'
-import { type ApplicationProblems, checkApplicationHealth, sendTestEvent } from '../../steps/checks/applications.ts'
-import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+import {
+  type ApplicationProblems,
+  checkApplicationHealth,
+  sendTestEvent,
+} from '../../steps/applications/verify-applications.ts'
+import { sendCanaryRecords } from '../../steps/canary.ts'
 import { type ProbeFailures, reportInsteadOfFailing, runLoadTest } from '../../steps/checks/verify-probes.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
 import { hours, seconds } from '../../units.ts'

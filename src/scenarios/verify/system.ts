@@ -31,7 +31,7 @@ import { isQuorumHidden, STANDARD_ASPECTS, type Survey } from '../../model/surve
 import type { KafkaReader } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { didCanaryPassBroker } from '../../steps/checks/canary.ts'
+import { didCanaryPassBroker } from '../../steps/canary.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { loadSchemaManifest } from '../../steps/registry/assess.ts'
 import { seconds } from '../../units.ts'

@@ -7,7 +7,7 @@ import { kdr } from '../../model/advice.ts'
 import type { TemporaryChange } from '../../model/left-changes.ts'
 import { isAboutAffectedGroups } from '../../model/verdict.ts'
 import { seconds } from '../../units.ts'
-import type { ApplicationHealthUrls } from '../rebuild/applications.ts'
+import type { ApplicationHealthUrls } from '../applications/applications.ts'
 
 export interface AbandonedRun {
   readonly id: string

@@ -23,7 +23,7 @@ import {
   projectDeletion,
   readExtentsBeforeDeletion,
   saveCopy,
-} from '../data/replace-topic.ts'
+} from '../restore/replace-topic.ts'
 import {
   type CopySources,
   type DeletableTopic,

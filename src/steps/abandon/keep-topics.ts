@@ -24,7 +24,6 @@ import type { FollowUp } from '../../model/verdict.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { asProjected, projectTopics } from '../../survey/projection.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
-import { isInLoadMode } from '../data/find-topic.ts'
 import { readFirstOffsetsSince } from '../restore/client-writes.ts'
 import {
   findDeclaredTopic,
@@ -34,6 +33,7 @@ import {
   TOPICS_UNREADABLE,
   toTargetPartition,
 } from '../restore/context.ts'
+import { isInLoadMode } from '../restore/live-topic.ts'
 import { formatBackupCommand } from '../restore/note-restore.ts'
 import { applyTopicConfigChanges, checkConfigsChanged } from '../restore/topic-configs.ts'
 import { listPlannedExtents } from './copies.ts'

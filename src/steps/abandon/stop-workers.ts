@@ -5,7 +5,7 @@ import { buildRunLoadPrefix, listShardedLoads, type ShardedLoadSetup } from '../
 import { perform, type Step } from '../../engine/step.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildSharedLoadPorts, readClusterId } from '../shards/coordinator.ts'
+import { buildSharedLoadPorts, readClusterId } from '../restore/shards/coordinator.ts'
 import type { AbandonedRestore } from './restore.ts'
 
 const BUDGET = { expected: seconds(10), deadline: minutes(15) }

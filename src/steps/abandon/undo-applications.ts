@@ -10,7 +10,7 @@ import { explainUnread, hasFacts, listAllPartitions } from '../../model/facts.ts
 import { mayStillCome } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
-import { type FoundApplications, startApplications } from '../rebuild/applications.ts'
+import { type FoundApplications, startApplications } from '../applications/applications.ts'
 import type { AbandonedRun } from './close-run.ts'
 import { needsTopicChoice, readAbandonedRestore } from './restore.ts'
 import { type Obstacle, type UndoContext, undoIfSafe } from './undo.ts'

@@ -29,6 +29,7 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import { createCutOffSets } from '../brokers/cut-off-sets.ts'
+import { unpauseOperator } from '../brokers/operator.ts'
 import { type RecreateSetsTarget, restoreOrderedPodStart } from '../brokers/pod-order.ts'
 import { checkBrokerRejoined, REJOIN_TIMEOUT_MS } from '../brokers/start.ts'
 import { checkRegistrationGone } from '../brokers/stop.ts'
@@ -41,9 +42,8 @@ import {
   unknownNodeState,
   withNodeRunning,
 } from '../nodes.ts'
-import { unpauseOperator } from '../operator.ts'
-import { createReplicaDisks, type ReplicaDisks } from '../partitions/replica-disks.ts'
 import { surveyUntil } from '../polling.ts'
+import { createReplicaDisks, type ReplicaDisks } from '../replicas/replica-disks.ts'
 import { type UndoContext, undoIfSafe } from './undo.ts'
 
 type RestartedRole = 'broker' | 'quorum' | 'registry'

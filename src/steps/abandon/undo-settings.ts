@@ -17,8 +17,8 @@ import { seconds } from '../../units.ts'
 import { noReassignmentGuard } from '../partitions/reassign.ts'
 import { assignReplicas, type ReplicaAssignment } from '../partitions/repair-replicas.ts'
 import { removeReplicationThrottle } from '../partitions/throttle.ts'
-import { formatReassignCommand } from '../partitions/tool-commands.ts'
 import { buildLeaveImportStep } from '../registry/import.ts'
+import { formatReassignCommand } from '../tool-commands.ts'
 import { type Obstacle, type UndoContext, undoIfSafe } from './undo.ts'
 
 const removeThrottles = (context: UndoContext): readonly Step[] => {

@@ -9,12 +9,12 @@ import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { seconds } from '../../units.ts'
-import { buildDiskInspection } from '../disks/inspection.ts'
 import { isAutoRestarting } from '../nodes.ts'
-import { selectDisksToList } from '../partitions/replica-disks.ts'
+import { OUTAGE_ASPECTS } from '../outage/dead-brokers.ts'
+import type { FailedBroker, FailedBrokerInputs } from '../outage/failed-broker.ts'
 import { surveyUntil } from '../polling.ts'
-import type { FailedBroker, FailedBrokerInputs } from './failed-broker.ts'
-import { OUTAGE_ASPECTS } from './outage.ts'
+import { buildDiskInspection } from '../replicas/disk-inspection.ts'
+import { selectDisksToList } from '../replicas/replica-disks.ts'
 
 /** Whether some broker is down, and its node or its disk is not known. */
 const hasUninspectedDeadBroker = (now: Survey): boolean =>

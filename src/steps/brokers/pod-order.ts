@@ -46,10 +46,10 @@ import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.
 import { formatKubectl } from '../../ports/platform.ts'
 import { projectNode, projectPodOrdering } from '../../survey/projection.ts'
 import { type Instant, minutes, seconds } from '../../units.ts'
-import type { ReplicaDisks } from '../partitions/replica-disks.ts'
-import { canDisableUncleanElection } from '../partitions/unclean-election.ts'
+import type { BrokerOutage } from '../outage/dead-brokers.ts'
 import { surveyUntil } from '../polling.ts'
-import type { BrokerOutage } from './outage.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
+import { canDisableUncleanElection } from '../replicas/unclean-election.ts'
 
 interface BlockedStatefulSet {
   readonly set: string

@@ -14,7 +14,7 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Instant } from '../../units.ts'
 import { getNodeState } from '../nodes.ts'
-import { type FailedBroker, isBrokerRegistered } from './failed-broker.ts'
+import { type FailedBroker, isBrokerRegistered } from '../outage/failed-broker.ts'
 
 /** Returns for how long the surveys of one wait have shown the same state of a start. */
 const createQuietTimer = () => {

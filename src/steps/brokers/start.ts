@@ -56,7 +56,7 @@ import {
   type FailedBrokerInputs,
   hasNewIncarnation,
   isBrokerRegistered,
-} from './failed-broker.ts'
+} from '../outage/failed-broker.ts'
 import { type BrokerStartInputs, checkRegistrationGone } from './stop.ts'
 
 /** Returns the log line that says why the node has exited, or else the last line that kdr recognises. */

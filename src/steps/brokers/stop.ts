@@ -45,11 +45,16 @@ import {
   withNodeRunning,
   withNodeStopped,
 } from '../nodes.ts'
-import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import {
+  describeBrokerMove,
+  type FailedBrokerInputs,
+  hasNewIncarnation,
+  isBrokerRegistered,
+} from '../outage/failed-broker.ts'
+import { checkQuorumRoute } from '../outage/no-quorum-route.ts'
+import { isBrokerSilent, surveyAfterSilence, watchForRelapse } from '../outage/relapse.ts'
 import { createRejoinWait } from '../polling.ts'
-import { checkQuorumRoute } from '../quorum/no-route.ts'
-import { describeBrokerMove, type FailedBrokerInputs, hasNewIncarnation, isBrokerRegistered } from './failed-broker.ts'
-import { isBrokerSilent, surveyAfterSilence, watchForRelapse } from './relapse.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
 
 /** The inputs of a step that may start the broker. */
 export interface BrokerStartInputs extends FailedBrokerInputs {

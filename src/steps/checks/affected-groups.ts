@@ -26,10 +26,10 @@ import type { GroupOffsets } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
-import { adviseOnRepairs, FIND_AFFECTED_STEP_ID } from '../data/repair-records.ts'
-import { readLeaderEpochEndOffsets } from '../partitions/replica-disks.ts'
-import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
+import { readLeaderEpochEndOffsets } from '../replicas/replica-disks.ts'
+import { formatResetOffsetsCommand } from '../tool-commands.ts'
 import type { LossMeter } from './loss-meter.ts'
+import { adviseOnRepairs, FIND_AFFECTED_STEP_ID } from './repair-records.ts'
 
 /** The timeout for reading the groups before kdr asks the operator. It is short, because coordinators may be down. */
 const QUESTION_TIMEOUT_MS = seconds(5)

@@ -27,21 +27,21 @@ import type { Coverage } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { plural } from '../../units.ts'
-import type { OutageSnapshot } from '../brokers/evidence.ts'
+import { isCanaryTopic } from '../canary.ts'
+import type { OutageSnapshot } from '../outage/evidence.ts'
+import {
+  type JournalledElection,
+  listJournalledElections,
+  listReturnedReplicas,
+  sumElectionLosses,
+} from '../partitions/election-records.ts'
 import type { LeaderlessVerdicts } from '../partitions/leaderless.ts'
 import {
   listEarlierBaselines,
   type ReplicaDisks,
   readLeaderEpochEndOffsets,
   surveyWithPartitions,
-} from '../partitions/replica-disks.ts'
-import { isCanaryTopic } from './canary.ts'
-import {
-  type JournalledElection,
-  listJournalledElections,
-  listReturnedReplicas,
-  sumElectionLosses,
-} from './election-records.ts'
+} from '../replicas/replica-disks.ts'
 
 export interface LossMeter {
   /** Reads from the brokers what `judge` needs. */

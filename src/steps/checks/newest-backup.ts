@@ -27,7 +27,7 @@ import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
-import { listEarlierBaselines, type ReplicaDisks, surveyWithPartitions } from '../partitions/replica-disks.ts'
+import { listEarlierBaselines, type ReplicaDisks, surveyWithPartitions } from '../replicas/replica-disks.ts'
 import { type LossMeter, markAsLossy } from './loss-meter.ts'
 
 /** The timeout for the store. A store that does not answer must not delay the recovery of brokers. */

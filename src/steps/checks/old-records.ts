@@ -22,9 +22,9 @@ import type { FollowUp } from '../../model/verdict.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { type BrokerReplica, createLeaderStarts, type LogStartReader } from '../partitions/log-starts.ts'
-import { listEarlierBaselines, type ReplicaDisks } from '../partitions/replica-disks.ts'
-import { formatReassignCommand } from '../partitions/tool-commands.ts'
+import { type BrokerReplica, createLeaderStarts, type LogStartReader } from '../replicas/log-starts.ts'
+import { listEarlierBaselines, type ReplicaDisks } from '../replicas/replica-disks.ts'
+import { formatReassignCommand } from '../tool-commands.ts'
 
 interface OldRecordsCheck {
   readonly lost: LostRecords

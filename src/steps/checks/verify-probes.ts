@@ -17,7 +17,7 @@ import {
   computeP99,
   createProbeTopic,
   generateCanaryTopicName,
-} from './canary.ts'
+} from '../canary.ts'
 
 /** The limits of the load test, which ends at whichever comes first. */
 export interface LoadTestLimits {

@@ -25,9 +25,9 @@ import { findBrokerById, findNodeByName, type Survey, type SurveyAspect } from '
 import { FLAP_WINDOW_MS } from '../../survey/flapping.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural, seconds } from '../../units.ts'
+import { didCanaryPassBroker } from '../canary.ts'
 import { type NodeTarget, observeNode } from '../nodes.ts'
-import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
-import { didCanaryPassBroker } from './canary.ts'
+import { formatUnderReplicatedCommand } from '../tool-commands.ts'
 import type { LossMeter } from './loss-meter.ts'
 
 /** The checks whose failure is only a warning and does not fail the recovery, each with the text of that warning. */

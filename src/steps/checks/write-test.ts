@@ -13,7 +13,7 @@ import { hasFailedWrite, type RegistryWriteOutcome, type WriteTest } from '../..
 import { poll, retry } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { type CanaryTarget, planCanary, testBrokerWrites } from './canary.ts'
+import { type CanaryTarget, planCanary, testBrokerWrites } from '../canary.ts'
 
 /** Every test uses the same subject, so that the next one removes a setting that a failed one has left. */
 const TEST_SUBJECT = `${CANARY_SUBJECT_PREFIX}writes`

@@ -17,9 +17,9 @@ import { advise, joinAdvice, kdr, kdrNext } from '../../model/advice.ts'
 import { formatPartition, PartitionMap, parsePartition } from '../../model/partitions.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { hours, plural, seconds } from '../../units.ts'
-import { readLeaderEpochEndOffsets } from '../partitions/replica-disks.ts'
+import { formatRepairCommand, type GroupFindingsReader } from '../checks/repair-records.ts'
+import { readLeaderEpochEndOffsets } from '../replicas/replica-disks.ts'
 import { readTopicIds } from './offsets.ts'
-import { formatRepairCommand, type GroupFindingsReader } from './repair-records.ts'
 
 export interface PlannedRepair extends GroupRepair {
   /** The number of offsets that the group goes back and that the logs have. */

@@ -25,10 +25,11 @@ import { formatPartition } from '../../model/partitions.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { hours, type Instant, parseInstant, plural, seconds } from '../../units.ts'
-import type { DataRecoveryOptions, RecoveryStoreOpener } from './context.ts'
+import type { DataRecoveryOptions, RecoveryStoreOpener } from '../data-context.ts'
+import { countOffsets } from '../restore/live-topic.ts'
+import type { SaveResult } from '../restore/replace-topic.ts'
 import { describeTopicObstacle, type ResolvedTopics, resolveEachTopic, type TopicResolution } from './each-topic.ts'
-import { countOffsets, type TopicIncident, type TopicIncidents } from './find-topic.ts'
-import type { SaveResult } from './replace-topic.ts'
+import type { TopicIncident, TopicIncidents } from './find-topic.ts'
 
 /** The copy of the live topic that this run has saved. */
 export interface SavedCopy {

@@ -8,10 +8,10 @@ import { adviseOnUnknown } from '../../model/advice.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes } from '../../units.ts'
+import type { RecoveryStoreOpener } from '../data-context.ts'
 import { getAccessPart, openStoredPartitions, type RestoreContext, surveyAccess } from '../restore/context.ts'
 import type { LateCommit } from '../restore/late-commits.ts'
 import { readCopyMetadata, type SavedCopy } from './combine-records.ts'
-import type { RecoveryStoreOpener } from './context.ts'
 
 interface ComparedCopy {
   readonly topic: string

@@ -6,7 +6,7 @@ import { advise, spellCommands } from '../../model/advice.ts'
 import { onRefusal } from '../../model/missed-answers.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import type { TopicObstacle } from './context.ts'
+import type { TopicObstacle } from '../data-context.ts'
 
 /** With `isIntact`, the topic needs no recovery. */
 export type TopicResolution<T> = StepResolution<T> & { readonly isIntact?: boolean }

@@ -6,7 +6,7 @@ import { isSameCluster, type TargetIdentity } from '../../model/node.ts'
 import { formatRunId, isRunOfScenario } from '../../model/run-id.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import type { Instant } from '../../units.ts'
-import { DATA_REPORT_STEP_ID, type DataRecoveryOptions, listNamedTopics, type TopicsReport } from './context.ts'
+import { DATA_REPORT_STEP_ID, type DataRecoveryOptions, listNamedTopics, type TopicsReport } from '../data-context.ts'
 
 /** Returns their ids, oldest first. `own` is the run that is resumed. */
 export const findEarlierRecoveries = (

@@ -3,7 +3,6 @@
 // "live topic" is the topic of that name which the cluster has now. kdr backs it up before replacing it; that backup is
 // the "saved copy".
 
-import type { TopicBackup } from '../../backup/format/manifest.ts'
 import { type OpenedStore, withSharedReads } from '../../backup/read/opened-store.ts'
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
 import { listLifeLines } from '../../backup/recover/describe-lives.ts'
@@ -28,7 +27,7 @@ import { KdrError } from '../../errors.ts'
 import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
-import { findBrokerDefaults, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
+import { findBrokerDefaults } from '../../model/contents.ts'
 import { known, listKnownValues, valueForDisplay } from '../../model/known.ts'
 import { KAFKA_STATE_TOPICS, type SavedGroup } from '../../model/saved-survey.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -46,48 +45,17 @@ import {
   plural,
   seconds,
 } from '../../units.ts'
-import { getAccessPart, surveyWithDefaults, TOPICS_UNREADABLE } from '../restore/context.ts'
+import {
+  type DataRecoveryOptions,
+  listNamedTopics,
+  type RecoveryStoreOpener,
+  type UnsavedPeriod,
+} from '../data-context.ts'
+import { getAccessPart, surveyWithDefaults } from '../restore/context.ts'
 import { listPastRestores, toFoundTopic } from '../restore/earlier-restores.ts'
+import { countOffsets, findLiveTopic, isInLoadMode, type LiveTopic } from '../restore/live-topic.ts'
 import { refuseRegistryTopic } from '../restore/schemas.ts'
-import { type DataRecoveryOptions, listNamedTopics, type RecoveryStoreOpener, type UnsavedPeriod } from './context.ts'
 import { describeTopicObstacle, type ResolvedTopics, resolveEachTopic, type TopicResolution } from './each-topic.ts'
-
-/** A topic as it is in the cluster now: its definition, and the offset range of each partition. */
-export interface LiveTopic {
-  readonly shape: TopicBackup
-  readonly extents: readonly OffsetExtent[]
-}
-
-/**
- * Finds a topic in a survey, which must include the aspects `partitions` and `contents`. The result's `target` is null
- * if the topic does not exist.
- */
-export const findLiveTopic = ({ contents, partitions }: Survey, name: string): StepResolution<LiveTopic | null> => {
-  if (!contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${contents.why}`, hint: kdr('diagnose') }
-  const topic = contents.value.topics.get(name)
-  if (topic === undefined) return { target: null }
-
-  const extents = listKnownValues(topic.partitions)
-  const row = partitions.known ? partitions.value.topic(name) : topic
-  if (extents.length < topic.partitions.length || !topic.overrides.known || row?.id === undefined)
-    return { unknown: `the id, the offsets or the settings of ${name} could not be read`, hint: kdr('diagnose') }
-
-  const { replicationFactor } = topic
-  const configs = Object.fromEntries(topic.overrides.value)
-  return {
-    target: {
-      shape: { name, id: row.id, internal: false, partitions: extents.length, replicationFactor, configs },
-      extents,
-    },
-  }
-}
-
-export const countOffsets = (extents: readonly OffsetExtent[]): number =>
-  sumBy(extents, ({ start, end }) => Number(end - start))
-
-/** Whether the topic has the temporary settings that kdr gives a topic while it loads records. */
-export const isInLoadMode = ({ shape }: LiveTopic): boolean =>
-  hasLoadModeConfigs(new Map(Object.entries(shape.configs ?? {})))
 
 /** What happened to the topic, and the sources from which kdr can recover it. */
 export interface TopicIncident {

@@ -17,10 +17,10 @@ import type { FollowUp } from '../../model/verdict.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatExactUtcTime, hours, plural, seconds } from '../../units.ts'
+import type { RecoveryStoreOpener } from '../data-context.ts'
 import type { GroupRestorePlan } from '../restore/consumer-groups.ts'
 import { getStoredPartition, openChosenChain, openStoredPartitions, type RestoreContext } from '../restore/context.ts'
 import type { RecoveredTopic } from './combine-records.ts'
-import type { RecoveryStoreOpener } from './context.ts'
 
 /** A jump in the offsets of the recovered topic. The group has skipped `offset` up to `to`, and is at `present`. */
 interface JumpedOffset extends GroupOffset, Pick<PurgeJump, 'to' | 'seenAt' | 'isCertain'> {

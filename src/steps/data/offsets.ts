@@ -46,14 +46,14 @@ import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
 import { formatExactUtcTime, formatInstant, formatUtcTime, hours, type Instant, plural, seconds } from '../../units.ts'
-import { formatResetOffsetsCommand, listSurveyedStreamsGroups } from '../partitions/tool-commands.ts'
-import { getAccessPart } from '../restore/context.ts'
 import {
   DATA_REPORT_STEP_ID,
   type DataRecoveryOptions,
   type OffsetsReport,
   type RecoveryStoreOpener,
-} from './context.ts'
+} from '../data-context.ts'
+import { getAccessPart } from '../restore/context.ts'
+import { formatResetOffsetsCommand, listSurveyedStreamsGroups } from '../tool-commands.ts'
 
 interface OffsetChange extends GroupOffset {
   /** The group's current offset in this partition, or null if it has none. */

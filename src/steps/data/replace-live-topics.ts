@@ -25,15 +25,10 @@ import { nameCommand } from '../../model/kdr-command.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatExactUtcTime, hours, type Instant, minutes, plural, seconds } from '../../units.ts'
+import type { RecoveryStoreOpener, TopicObstacle } from '../data-context.ts'
 import { getAccessPart, type RestoreContext } from '../restore/context.ts'
+import { countOffsets, findLiveTopic } from '../restore/live-topic.ts'
 import { migrateRestorePlan, resolveRestorePlan } from '../restore/plan.ts'
-import type { TargetTrial } from '../restore/trial.ts'
-import { validateReplacements } from '../restore/try-replacement.ts'
-import { findSavedCopy, type RecoveredTopic, type SavedCopy } from './combine-records.ts'
-import { listCommitsSinceCopy } from './commits-since-copy.ts'
-import type { RecoveryStoreOpener, TopicObstacle } from './context.ts'
-import { describeTopicObstacle, omitObstructed, resolveEachTopic } from './each-topic.ts'
-import { countOffsets, findLiveTopic, type TopicIncident, type TopicIncidents } from './find-topic.ts'
 import {
   countUnsaved,
   describeRecordsNotInCopy,
@@ -45,7 +40,13 @@ import {
   type SaveResult,
   saveTopicsInOneCopy,
   withoutTopics,
-} from './replace-topic.ts'
+} from '../restore/replace-topic.ts'
+import type { TargetTrial } from '../restore/trial.ts'
+import { validateReplacements } from '../try-replacement.ts'
+import { findSavedCopy, type RecoveredTopic, type SavedCopy } from './combine-records.ts'
+import { listCommitsSinceCopy } from './commits-since-copy.ts'
+import { describeTopicObstacle, omitObstructed, resolveEachTopic } from './each-topic.ts'
+import type { TopicIncident, TopicIncidents } from './find-topic.ts'
 
 /** Builds the step that saves the live topics, except those of which this run already has a complete copy. */
 export const saveLiveTopics = (

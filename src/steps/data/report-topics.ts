@@ -9,7 +9,6 @@ import { formatRestoreFlag } from '../../model/restore-flags.ts'
 import { listSetSwitches } from '../../model/scenario-flags.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import { formatUtcTime, plural, seconds } from '../../units.ts'
-import { listPurgeShortfalls, type RecoveredTopic } from './combine-records.ts'
 import {
   DATA_REPORT_STEP_ID,
   type DataRecoveryOptions,
@@ -18,7 +17,8 @@ import {
   type TopicReport,
   type TopicsReport,
   type UnsavedPeriod,
-} from './context.ts'
+} from '../data-context.ts'
+import { listPurgeShortfalls, type RecoveredTopic } from './combine-records.ts'
 import { describeTopicObstacle } from './each-topic.ts'
 
 export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPeriod): string =>

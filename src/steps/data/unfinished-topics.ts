@@ -7,10 +7,10 @@ import { joinTruncated, unique } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { advise, formatKdrCommand } from '../../model/advice.ts'
 import { minutes, plural, seconds } from '../../units.ts'
+import { type DataRecoveryOptions, type TopicObstacle, UNWRITTEN_TOPICS_STEP_ID } from '../data-context.ts'
 import type { RestoreContext } from '../restore/context.ts'
 import { listPastRestores } from '../restore/earlier-restores.ts'
 import { listPlannedTopics } from '../restore/plan-views.ts'
-import { type DataRecoveryOptions, type TopicObstacle, UNWRITTEN_TOPICS_STEP_ID } from './context.ts'
 import { formatRecovery, type RecoveryProgress } from './report-topics.ts'
 
 const BUDGET = { expected: seconds(1), deadline: minutes(10) }

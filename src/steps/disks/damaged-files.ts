@@ -86,9 +86,9 @@ import {
   withNodeStopped,
   withVolumesChanged,
 } from '../nodes.ts'
-import { SILENT_LISTING_TIMEOUT_MS } from '../partitions/disk-listings.ts'
-import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { CRASH_WATCH_TIMEOUT_MS, reportCrashWatch, surveyUntil } from '../polling.ts'
+import { SILENT_LISTING_TIMEOUT_MS } from '../replicas/disk-listings.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
 import { checkNodeStopped, listCrashLoopGuards, stopCurrentIncarnation } from './delete-leftovers.ts'
 import { checkRoomForRefetch, findTrimmedReplicas } from './trimmed-replicas.ts'
 

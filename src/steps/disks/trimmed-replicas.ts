@@ -22,8 +22,8 @@ import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
-import type { LeaderStarts } from '../partitions/log-starts.ts'
 import { surveyUntil } from '../polling.ts'
+import type { LeaderStarts } from '../replicas/log-starts.ts'
 
 /** How long a replica that has just come up may need to be elected. */
 const REPLICA_ELECTION_TIMEOUT_MS = seconds(15)

@@ -33,7 +33,7 @@ import { toPairRecordKey } from '../../survey/pair/record.ts'
 import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
-import type { RecoveryStoreOpener } from '../data/context.ts'
+import type { RecoveryStoreOpener } from '../data-context.ts'
 import type { ScramPasswordLookup } from '../rebuild/users-and-configs.ts'
 
 /** What the configuration says about one cluster. */

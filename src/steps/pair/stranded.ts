@@ -39,8 +39,8 @@ import { readSourceOffsets } from '../../survey/mirror/mirror-topics.ts'
 import { findStranded, type StrandedRecords } from '../../survey/mirror/stranded.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { hours, plural, seconds } from '../../units.ts'
-import { saveCopy } from '../data/replace-topic.ts'
 import { surveyUntil } from '../polling.ts'
+import { saveCopy } from '../restore/replace-topic.ts'
 import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET } from './context.ts'
 import {
   adviseOnOpenTransaction,

@@ -33,7 +33,7 @@ import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { ReplicaCopyRequest } from '../../ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { formatBytes, minutes, plural } from '../../units.ts'
-import type { ReplicaDisks } from './replica-disks.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
 
 /** All folders that go from one broker to another. */
 interface CopyRoute extends Readonly<Record<'from' | 'to', { readonly broker: number; readonly member: string }>> {

@@ -14,9 +14,9 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
 import { buildElectionStep, findPartitionRow, restoreReplicaOrder } from './elect-replica.ts'
 import { cancelMovesBeforeElection } from './reassign.ts'
-import type { ReplicaDisks } from './replica-disks.ts'
 
 /** A partition without a leader. `assigned` is its replica order before the election. */
 export interface LeaderlessPartition extends TopicPartition {

@@ -44,9 +44,9 @@ import { projectElectedLeaders, projectReplicaOrders } from '../../survey/projec
 import { minutes, plural, seconds } from '../../units.ts'
 import type { BrokerStartInputs } from '../brokers/stop.ts'
 import { surveyUntil } from '../polling.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
+import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from '../tool-commands.ts'
 import { cancelMovesBeforeElection, MAX_PARTITIONS_PER_REQUEST, noReassignmentGuard } from './reassign.ts'
-import type { ReplicaDisks } from './replica-disks.ts'
-import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
 import { formatLossTable, MAX_EXAMPLES } from './unclean-question.ts'
 
 interface ChosenLeader extends TopicPartition {

@@ -41,8 +41,8 @@ import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectElectedLeaders } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { ELECT_UNCLEAN_STEP } from '../checks/election-records.ts'
 import { electChosenLeaders, findPartitionRow, formatElectionCommands, restoreReplicaOrder } from './elect-replica.ts'
+import { ELECT_UNCLEAN_STEP } from './election-records.ts'
 import {
   getVerdictName,
   LEADERLESS_ASPECTS,

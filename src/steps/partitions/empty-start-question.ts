@@ -18,7 +18,7 @@ import { askForRecordLoss } from '../../model/typed-answers.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { plural } from '../../units.ts'
-import { formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
+import { formatElectionCommand, formatReassignCommand } from '../tool-commands.ts'
 import { formatLossTable, MAX_EXAMPLES, namePartitions } from './unclean-question.ts'
 
 /** An empty start as the operator approves it. */

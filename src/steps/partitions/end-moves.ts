@@ -13,6 +13,7 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { projectEndedMoves } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
+import { formatReassignCommand } from '../tool-commands.ts'
 import {
   describeRefusedMoves,
   MAX_PARTITIONS_PER_REQUEST,
@@ -20,7 +21,6 @@ import {
   RUNNING_MOVE_ASPECTS,
   toPlannedAssignment,
 } from './reassign.ts'
-import { formatReassignCommand } from './tool-commands.ts'
 
 /** Lists the reassignments away from gone brokers that are open, although all their new replicas are in sync. */
 const listCaughtUpMoves = (now: SurveyWith<'partitions' | 'reassigning'>, { gone }: GoneBrokers) =>

@@ -13,7 +13,7 @@ import type { ReplicaMove } from '../../judgement/plans/reassignment.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import type { BrokerOutage } from '../brokers/outage.ts'
+import type { BrokerOutage } from '../outage/dead-brokers.ts'
 import { endCaughtUpMoves } from './end-moves.ts'
 import {
   cancelStuckMoves,

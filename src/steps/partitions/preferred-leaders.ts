@@ -21,8 +21,8 @@ import { isAnyPingLate } from '../../survey/broker-latency.ts'
 import { isProjected, projectPreferredLeaders } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
 import { timeBrokers } from '../polling.ts'
-import type { LeaderStarts } from './log-starts.ts'
-import { formatElectionCommand } from './tool-commands.ts'
+import type { LeaderStarts } from '../replicas/log-starts.ts'
+import { formatElectionCommand } from '../tool-commands.ts'
 
 /** The number of partitions in a batch. On a disk that needs 4 ms for each file, clients wait about a second for it. */
 const ELECTIONS_PER_BATCH = 250

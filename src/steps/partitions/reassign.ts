@@ -56,9 +56,9 @@ import { isProjected, projectCancelledMoves, projectReassigned } from '../../sur
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
 import type { Millis } from '../../units.ts'
 import { minutes, seconds } from '../../units.ts'
-import type { BrokerOutage } from '../brokers/outage.ts'
+import type { BrokerOutage } from '../outage/dead-brokers.ts'
+import { describeKafkaRefusals, formatReassignCommand } from '../tool-commands.ts'
 import { type PlannedThrottle, planThrottles } from './throttle.ts'
-import { describeKafkaRefusals, formatReassignCommand } from './tool-commands.ts'
 
 export interface ReplicaMovePlan {
   readonly moves: readonly ReplicaMove[]

@@ -66,12 +66,12 @@ import {
 import { checkLeaderRecords } from '../../survey/stalls.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
+import { createLeaderStarts } from '../replicas/log-starts.ts'
+import { readLeaderEpochEndOffsets } from '../replicas/replica-disks.ts'
+import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from '../tool-commands.ts'
 import { reorderReplicas } from './elect-replica.ts'
-import { createLeaderStarts } from './log-starts.ts'
 import { electInBatches } from './preferred-leaders.ts'
 import { noReassignmentGuard } from './reassign.ts'
-import { readLeaderEpochEndOffsets } from './replica-disks.ts'
-import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
 
 /** How long brokers may take to act on a change of the controller. */
 const PROPAGATION = { every: seconds(0.2), timeout: seconds(30) }

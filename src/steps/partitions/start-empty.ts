@@ -38,8 +38,9 @@ import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectElectedLeaders, projectEndedMoves } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { START_EMPTY_STEP } from '../checks/election-records.ts'
+import type { SavedStateFinder } from '../replicas/saved-replicas.ts'
 import { electChosenLeaders, findPartitionRow } from './elect-replica.ts'
+import { START_EMPTY_STEP } from './election-records.ts'
 import {
   describeEmptyStartLosses,
   type EmptyStartTarget,
@@ -50,7 +51,6 @@ import {
 } from './empty-start-question.ts'
 import { requestMovesAgain } from './end-moves.ts'
 import { LOST_PARTITION_ASPECTS } from './leaderless.ts'
-import type { SavedStateFinder } from './saved-replicas.ts'
 import { namePartitions } from './unclean-question.ts'
 
 export interface EmptyStartSources {

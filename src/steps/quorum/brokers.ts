@@ -54,17 +54,6 @@ import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.
 import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import { type BrokerArrivals, watchArrivals } from '../brokers/arrivals.ts'
-import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
-import { type BrokerOutage, filterDeadBrokers, migrateOutage } from '../brokers/outage.ts'
-import {
-  adviseAfterStarts,
-  type BrokerRevival,
-  describeMissingBrokers,
-  listMissingBrokers,
-  planBrokerStarts,
-  type RevivalInputs,
-  reviveEachBroker,
-} from '../brokers/revive.ts'
 import { findLogRecoveryActivity } from '../brokers/start.ts'
 import {
   buildStartStep,
@@ -75,9 +64,20 @@ import {
   unknownNodeState,
   withNodeRunning,
 } from '../nodes.ts'
-import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import { type BrokerOutage, filterDeadBrokers, migrateOutage } from '../outage/dead-brokers.ts'
+import { type FailedBroker, toFailedBrokers } from '../outage/failed-broker.ts'
 import { waitForLiveReplicas } from '../partitions/wait-for-isr.ts'
 import { recordCutOffBrokers, surveyUntil } from '../polling.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
+import {
+  adviseAfterStarts,
+  type BrokerRevival,
+  describeMissingBrokers,
+  listMissingBrokers,
+  planBrokerStarts,
+  type RevivalInputs,
+  reviveEachBroker,
+} from '../revive/revive.ts'
 import type { QuorumStepInputs } from './failed-quorum.ts'
 
 interface BrokerWait {

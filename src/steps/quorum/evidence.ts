@@ -10,8 +10,8 @@ import { findNodeByName } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildEvidenceStep, type SavedEvidence, saveNodeEvidence } from '../brokers/evidence.ts'
 import { getNodeState } from '../nodes.ts'
+import { buildEvidenceStep, type SavedEvidence, saveNodeEvidence } from '../outage/evidence.ts'
 import { listFailedNodesWithData, type QuorumStepInputs } from './failed-quorum.ts'
 
 const FOUR_LETTER_WORDS = ['srvr', 'mntr'] as const

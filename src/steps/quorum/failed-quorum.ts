@@ -28,7 +28,7 @@ import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
-import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
 import { readControllerCopies } from './metadata-copies.ts'
 
 interface BrokenQuorumNode {

@@ -27,8 +27,8 @@ import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { buildDiskInspection, PARALLEL_METADATA_READS } from '../disks/inspection.ts'
 import { canHoldDown, getNodeState } from '../nodes.ts'
+import { buildDiskInspection, PARALLEL_METADATA_READS } from '../replicas/disk-inspection.ts'
 
 const METADATA_COPY_TIMEOUT_MS = minutes(10)
 

@@ -45,6 +45,7 @@ import {
   projectQuorumNodeUp,
 } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
+import { ensureOperatorCreatesPods, pauseOperatorToHold } from '../brokers/operator.ts'
 import {
   describeClaimReplacement,
   holdNodeDown,
@@ -58,7 +59,7 @@ import {
   withNodeStopped,
   withVolumesChanged,
 } from '../nodes.ts'
-import { ensureOperatorCreatesPods, pauseOperatorToHold } from '../operator.ts'
+import { checkQuorumRoute } from '../outage/no-quorum-route.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs } from './failed-quorum.ts'
 import {
   type CopyComparison,
@@ -71,7 +72,6 @@ import {
   mountMetadataCopies,
   type PreparedRebuild,
 } from './metadata-copies.ts'
-import { checkQuorumRoute } from './no-route.ts'
 import { SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
 
 interface NodesTarget {

@@ -63,10 +63,10 @@ import {
   unknownNodeState,
   withNodeStopped,
 } from '../nodes.ts'
+import { checkQuorumRoute } from '../outage/no-quorum-route.ts'
 import { createRejoinWait } from '../polling.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey, sortNodesForStart } from './failed-quorum.ts'
 import { listForgetfulControllers } from './metadata-copies.ts'
-import { checkQuorumRoute } from './no-route.ts'
 import { findVoters } from './votes.ts'
 
 export type QuorumNodeInputs = QuorumStepInputs & { readonly member: string }

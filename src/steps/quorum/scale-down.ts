@@ -17,8 +17,8 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl } from '../../ports/platform.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { minutes } from '../../units.ts'
-import { buildDiskInspection } from '../disks/inspection.ts'
 import { isAutoRestarting, listNodesToStop, observeNode, unknownNodeState, warnOfPodRemoval } from '../nodes.ts'
+import { buildDiskInspection } from '../replicas/disk-inspection.ts'
 import { resolveFromQuorumSurvey } from './failed-quorum.ts'
 import {
   type ClusterStopPlan,

@@ -19,8 +19,8 @@ import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildDiskInspection } from '../disks/inspection.ts'
 import { isAutoRestarting } from '../nodes.ts'
+import { buildDiskInspection } from '../replicas/disk-inspection.ts'
 import {
   checkControllerLogs,
   type FailedQuorum,

@@ -7,7 +7,7 @@ import { type Decision, decide } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { seconds } from '../../units.ts'
-import type { RecoveryStoreOpener } from '../data/context.ts'
+import type { RecoveryStoreOpener } from '../data-context.ts'
 import { useStoreBriefly } from '../restore/note-restore.ts'
 
 export interface NewerFolders {

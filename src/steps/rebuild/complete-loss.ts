@@ -44,6 +44,7 @@ import {
   plural,
   seconds,
 } from '../../units.ts'
+import type { StillLostCheck } from '../applications/applications.ts'
 import { surveyUntil } from '../polling.ts'
 import { listMissingRecords } from '../restore/consistency.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
@@ -51,7 +52,6 @@ import { getChainChoices, listPastRestores } from '../restore/earlier-restores.t
 import { listLeftOutFacts } from '../restore/left-out-records.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { selectTopicsWithoutRecords } from '../restore/topics-without-records.ts'
-import type { StillLostCheck } from './applications.ts'
 import { describeNewerFolders, type NewerFolders } from './backups.ts'
 import { type OldDiskInputs, resolveOldDisks, resolveServingCluster } from './old-disks.ts'
 

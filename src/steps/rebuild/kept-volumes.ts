@@ -14,7 +14,7 @@ import { buildLossFinding } from '../../model/loss.ts'
 import { isToolTopic, listReporterTopics } from '../../model/tool-topics.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { LossMeter } from '../checks/loss-meter.ts'
-import type { RecoveryStoreOpener } from '../data/context.ts'
+import type { RecoveryStoreOpener } from '../data-context.ts'
 import { findTargetExtent } from '../restore/context.ts'
 import { buildDeployStep } from './deploy.ts'
 

@@ -35,9 +35,9 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { hours, minutes, seconds } from '../../units.ts'
 import { readNewestBackup } from '../checks/newest-backup.ts'
-import type { RecoveryStoreOpener } from '../data/context.ts'
-import { buildDiskInspection } from '../disks/inspection.ts'
+import type { RecoveryStoreOpener } from '../data-context.ts'
 import { listNodesToStop, listNodeVolumes, withVolumesChanged } from '../nodes.ts'
+import { buildDiskInspection } from '../replicas/disk-inspection.ts'
 import { findTargetExtent } from '../restore/context.ts'
 
 export interface OldDiskInputs {

@@ -14,6 +14,13 @@ import {
 import { isKnownTrue } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { WriteTest } from '../../model/write-test.ts'
+import {
+  type ApplicationHealthUrls,
+  type ApplicationsDecision,
+  restartsRegistry,
+  startApplications,
+} from '../applications/applications.ts'
+import { omitSwitchedOffInstances } from '../applications/switched-off.ts'
 import { testWrites } from '../checks/write-test.ts'
 import { probeSchemaRegistry } from '../registry/probe.ts'
 import type { SavedSchemasLoader } from '../registry/replay.ts'
@@ -21,13 +28,6 @@ import { reportRegistryState } from '../registry/report-state.ts'
 import { saveRegistryMemory } from '../registry/save-memory.ts'
 import type { RestoreContext } from '../restore/context.ts'
 import { checkSchemasOfRestore, loadBackupSchemas, restoreSchemas } from '../restore/schemas.ts'
-import {
-  type ApplicationHealthUrls,
-  type ApplicationsDecision,
-  restartsRegistry,
-  startApplications,
-} from './applications.ts'
-import { omitSwitchedOffInstances } from './switched-off.ts'
 
 export const planRegistryRebuild = (
   restore: RestoreContext,

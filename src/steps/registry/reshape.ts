@@ -28,7 +28,7 @@ import { PROJECTED_SOURCE, projectRegistry } from '../../survey/projection.ts'
 import { readEveryPartition } from '../../survey/read-schemas.ts'
 import { minutes, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
-import { validateReplacements } from '../restore/try-replacement.ts'
+import { validateReplacements } from '../try-replacement.ts'
 import { loadSchemaManifest, type RegistryDecision } from './assess.ts'
 
 const COMPACT = { 'cleanup.policy': 'compact' } as const

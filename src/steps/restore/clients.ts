@@ -23,7 +23,7 @@ import { valueOrSafeChoice } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { formatDescribeGroupsCommands } from '../partitions/tool-commands.ts'
+import { formatDescribeGroupsCommands } from '../tool-commands.ts'
 import {
   findTargetExtent,
   findTopicOverrides,

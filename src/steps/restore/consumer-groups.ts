@@ -37,8 +37,8 @@ import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
-import { formatDescribeGroupsCommands, formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
 import { surveyUntil } from '../polling.ts'
+import { formatDescribeGroupsCommands, formatResetOffsetsCommand } from '../tool-commands.ts'
 import { type ClientBaseline, findEarlyReaders, toCommitKey } from './clients.ts'
 import {
   getAccessPart,

@@ -15,7 +15,7 @@ import {
 import { advise, asNext, getNextCommand } from '../../model/advice.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes } from '../../units.ts'
-import type { RecoveryStoreOpener } from '../data/context.ts'
+import type { RecoveryStoreOpener } from '../data-context.ts'
 
 const listDeletedTopics = async ({ clock, backup }: ReadWorld, openStore: RecoveryStoreOpener, signal: AbortSignal) => {
   const [{ store }, { complete, ...present }] = await Promise.all([openStore(), backup.topics(null, signal)])

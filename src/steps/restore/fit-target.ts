@@ -41,6 +41,7 @@ import type { Survey } from '../../model/survey.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { days, formatBytes, MIB, plural } from '../../units.ts'
+import { toTopicAlias } from '../try-replacement.ts'
 import { findTopicOverrides, restoresData } from './context.ts'
 import {
   isRefusedByRule,
@@ -49,7 +50,6 @@ import {
   type TargetTrial,
   type TrialFindings,
 } from './trial.ts'
-import { toTopicAlias } from './try-replacement.ts'
 
 interface FitRequest {
   readonly options: RestoreOptions

@@ -24,7 +24,6 @@ import { mapConcurrently } from '../../ports/async.ts'
 import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { formatBytes, formatExactUtcTime, minutes, plural } from '../../units.ts'
-import { coordinateLoaderPods, coordinateShards } from '../shards/coordinator.ts'
 import { createClientWriteFinder } from './client-writes.ts'
 import {
   checkLoadProgress,
@@ -61,6 +60,7 @@ import {
   waitForHighWatermarks,
 } from './loader.ts'
 import { waitForOffsets } from './readable-offsets.ts'
+import { coordinateLoaderPods, coordinateShards } from './shards/coordinator.ts'
 
 const PARALLEL_FILLER_CHECKS = 8
 

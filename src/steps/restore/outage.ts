@@ -10,8 +10,8 @@ import { isScaleDownLeftover } from '../../model/node.ts'
 import { formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
-import { describeDownNode, mayPlatformRetry, staysDown } from '../brokers/second-failure.ts'
 import { getNodeState } from '../nodes.ts'
+import { describeDownNode, mayPlatformRetry, staysDown } from '../outage/second-failure.ts'
 
 /** How long a node may stay stopped. A load outlasts a restart by hand. */
 const GRACE_MS = { load: minutes(1), wait: seconds(10) } as const

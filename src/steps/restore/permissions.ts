@@ -50,6 +50,7 @@ import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
+import { validateReplacements } from '../try-replacement.ts'
 import {
   type AclPlan,
   countUnloadedRecords,
@@ -68,7 +69,6 @@ import {
 } from './context.ts'
 import { listPlannedTopics } from './plan-views.ts'
 import { getInitialTopicConfigs, toNewTopics } from './topics.ts'
-import { validateReplacements } from './try-replacement.ts'
 
 export interface MissingNamesTarget {
   /** The keys of the missing items, in the form that a survey uses. */

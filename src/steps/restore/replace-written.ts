@@ -24,8 +24,15 @@ import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
-import type { TopicObstacle } from '../data/context.ts'
-import { countOffsets, findLiveTopic } from '../data/find-topic.ts'
+import type { TopicObstacle } from '../data-context.ts'
+import { watchClientWrites } from './client-writes.ts'
+import { openChosenChain, type RestoreContext, TOPICS_UNREADABLE } from './context.ts'
+import { getChainChoices, listPastRestores, listTopicIds, type TopicIds } from './earlier-restores.ts'
+import { countOffsets, findLiveTopic } from './live-topic.ts'
+import { type LiveClients, readTopicCopies } from './order.ts'
+import { migrateRestorePlan, resolveRestorePlan } from './plan.ts'
+import { deriveDecision, narrowPlan } from './plan-views.ts'
+import { createReadReporter } from './precheck.ts'
 import {
   isReplaced,
   LIVE_TOPIC_ASPECTS,
@@ -37,14 +44,7 @@ import {
   saveTopicsInOneCopy,
   type TopicList,
   withoutTopics,
-} from '../data/replace-topic.ts'
-import { watchClientWrites } from './client-writes.ts'
-import { openChosenChain, type RestoreContext, TOPICS_UNREADABLE } from './context.ts'
-import { getChainChoices, listPastRestores, listTopicIds, type TopicIds } from './earlier-restores.ts'
-import { type LiveClients, readTopicCopies } from './order.ts'
-import { migrateRestorePlan, resolveRestorePlan } from './plan.ts'
-import { deriveDecision, narrowPlan } from './plan-views.ts'
-import { createReadReporter } from './precheck.ts'
+} from './replace-topic.ts'
 import { createStage, listStageTransitions, type StageSources, type WatchedStage } from './stage.ts'
 import type { TopicTransition } from './topic-states.ts'
 

@@ -25,7 +25,7 @@ import type { Survey } from '../../model/survey.ts'
 import { askForRecordLoss } from '../../model/typed-answers.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { minutes, plural } from '../../units.ts'
-import { describeKafkaRefusals } from '../partitions/tool-commands.ts'
+import { describeKafkaRefusals } from '../tool-commands.ts'
 import {
   checkLoadProgress,
   findDeclaredTopic,

@@ -37,7 +37,7 @@ import {
   createProbeTopic,
   deleteAbandonedCanaries,
   generateCanaryTopicName,
-} from '../checks/canary.ts'
+} from '../canary.ts'
 import { type RestoreContext, readChosenMetadata } from './context.ts'
 
 /**

@@ -12,9 +12,9 @@ import { advise, kdr } from '../../model/advice.ts'
 import { explainUnread } from '../../model/facts.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { hours, minutes, plural } from '../../units.ts'
-import type { RecoveryStoreOpener } from '../data/context.ts'
-import { countUnsaved, readExtentsBeforeDeletion, saveCopy } from '../data/replace-topic.ts'
+import type { RecoveryStoreOpener } from '../data-context.ts'
 import { protectStep, type RestoreContext } from './context.ts'
+import { countUnsaved, readExtentsBeforeDeletion, saveCopy } from './replace-topic.ts'
 
 interface SavedRecords {
   readonly name: string

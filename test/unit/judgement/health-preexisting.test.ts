@@ -10,8 +10,8 @@ import type { Survey } from '../../../src/model/survey.ts'
 import type { ReadWorld } from '../../../src/ports/world.ts'
 import { createUnknownLossMeter } from '../../../src/steps/checks/loss-meter.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../../src/steps/checks/verify-recovery.ts'
-import { createReplicaDisks } from '../../../src/steps/partitions/replica-disks.ts'
 import { waitForIsr } from '../../../src/steps/partitions/wait-for-isr.ts'
+import { createReplicaDisks } from '../../../src/steps/replicas/replica-disks.ts'
 import {
   asKnown,
   changeBroker,

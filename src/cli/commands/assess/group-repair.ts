@@ -5,7 +5,7 @@ import type { LossAssessment } from '../../../judgement/loss/assess.ts'
 import { indexPastRepairs } from '../../../judgement/loss/group-repairs.ts'
 import type { Message } from '../../../model/advice.ts'
 import { listRunsOf } from '../../../report/history.ts'
-import { formatRepairCommand, listPastRepairs } from '../../../steps/data/repair-records.ts'
+import { formatRepairCommand, listPastRepairs } from '../../../steps/checks/repair-records.ts'
 import { openRunHistory } from '../../run/team-history.ts'
 import { isArchiveFileName, parseAgainstFlag } from './baseline.ts'
 

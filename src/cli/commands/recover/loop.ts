@@ -37,8 +37,8 @@ import {
   type RecoveryRequest,
   recoverUntilHealthy,
 } from '../../../scenarios/shared/recovery-loop.ts'
+import { formatRepairCommand } from '../../../steps/checks/repair-records.ts'
 import { describeWriteTest } from '../../../steps/checks/write-test.ts'
-import { formatRepairCommand } from '../../../steps/data/repair-records.ts'
 import type { InvocationOf } from '../../invocation.ts'
 import { createJunitReport, formatJunitXml, writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'
 import { openBusyLine } from '../../output/progress.ts'

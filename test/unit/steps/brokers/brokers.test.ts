@@ -8,7 +8,6 @@ import type { Diagnosis, Survey } from '../../../../src/model/survey.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
 import { watchArrivals } from '../../../../src/steps/brokers/arrivals.ts'
-import { type FailedBroker, resolveFailedBroker } from '../../../../src/steps/brokers/failed-broker.ts'
 import {
   checkBrokerRejoined,
   findRepairQuestion,
@@ -16,7 +15,8 @@ import {
   waitForBrokerRejoin,
 } from '../../../../src/steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../../../src/steps/brokers/stop.ts'
-import { createReplicaDisks } from '../../../../src/steps/partitions/replica-disks.ts'
+import { type FailedBroker, resolveFailedBroker } from '../../../../src/steps/outage/failed-broker.ts'
+import { createReplicaDisks } from '../../../../src/steps/replicas/replica-disks.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import {
   asKnown,

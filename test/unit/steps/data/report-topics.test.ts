@@ -2,8 +2,8 @@
 import { expect, it } from 'vitest'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { RecoveredTopic } from '../../../../src/steps/data/combine-records.ts'
-import { NO_DATA_OPTIONS } from '../../../../src/steps/data/context.ts'
 import { reportTopicRecovery } from '../../../../src/steps/data/report-topics.ts'
+import { NO_DATA_OPTIONS } from '../../../../src/steps/data-context.ts'
 
 it.each([
   [false, 29],

@@ -16,7 +16,7 @@ import {
   removeReplicationThrottle,
   setReplicationThrottle,
 } from '../../../../src/steps/partitions/throttle.ts'
-import { disableUncleanElection } from '../../../../src/steps/partitions/unclean-election.ts'
+import { disableUncleanElection } from '../../../../src/steps/replicas/unclean-election.ts'
 import { withFacts } from '../../../helpers/facts.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import {

@@ -2,9 +2,9 @@
 import { expect, it } from 'vitest'
 import type { Decision, Step } from '../../../../src/engine/step.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { createReplicaDisks } from '../../../../src/steps/partitions/replica-disks.ts'
 import { checkQuorumClusterId, waitForReregistration } from '../../../../src/steps/quorum/brokers.ts'
 import type { FailedQuorum } from '../../../../src/steps/quorum/failed-quorum.ts'
+import { createReplicaDisks } from '../../../../src/steps/replicas/replica-disks.ts'
 import {
   asKnown,
   changeBroker,

@@ -5,7 +5,6 @@ import { findMetadataLossProof } from '../../../../src/judgement/quorum/identity
 import { classifyQuorumFailure } from '../../../../src/judgement/quorum/status.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { ReadWorld } from '../../../../src/ports/world.ts'
-import { createReplicaDisks } from '../../../../src/steps/partitions/replica-disks.ts'
 import { checkQuorumClusterId, startBrokersInOrder } from '../../../../src/steps/quorum/brokers.ts'
 import type { FailedQuorum } from '../../../../src/steps/quorum/failed-quorum.ts'
 import { rebuildKraftQuorum } from '../../../../src/steps/quorum/rebuild-quorum.ts'
@@ -13,6 +12,7 @@ import { replaceStalledController } from '../../../../src/steps/quorum/replace-c
 import { scaleDownStatefulSets } from '../../../../src/steps/quorum/scale-down.ts'
 import { repairExitedNodes } from '../../../../src/steps/quorum/unusable-data.ts'
 import { replaceVotersOfLostDisks } from '../../../../src/steps/quorum/votes.ts'
+import { createReplicaDisks } from '../../../../src/steps/replicas/replica-disks.ts'
 import {
   changeNode,
   changeQuorum,

@@ -11,7 +11,7 @@ import { advise, kdr, type Message } from '../../../../model/advice.ts'
 import type { World } from '../../../../operations/world.ts'
 import { raceAbort } from '../../../../ports/async.ts'
 import type { RestoreWorkerPods } from '../../../../ports/workers.ts'
-import { isNoCoordinatorError } from '../../../../steps/shards/monitors.ts'
+import { isNoCoordinatorError } from '../../../../steps/restore/shards/monitors.ts'
 import { plural } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import {

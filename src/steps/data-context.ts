@@ -1,11 +1,11 @@
 // Types that `kdr recover topic` and `kdr recover offsets` share: their options, their backup store and their reports.
-import type { CreateBackupOptions } from '../../backup/create/options.ts'
-import type { BackupStatus } from '../../backup/format/manifest.ts'
-import type { OpenedStore } from '../../backup/read/opened-store.ts'
-import type { PurgeSummary } from '../../backup/recover/purged-records.ts'
-import type { RestoreOptions } from '../../backup/restore/options.ts'
-import type { BackupStore } from '../../ports/backup-store.ts'
-import type { Instant } from '../../units.ts'
+import type { CreateBackupOptions } from '../backup/create/options.ts'
+import type { BackupStatus } from '../backup/format/manifest.ts'
+import type { OpenedStore } from '../backup/read/opened-store.ts'
+import type { PurgeSummary } from '../backup/recover/purged-records.ts'
+import type { RestoreOptions } from '../backup/restore/options.ts'
+import type { BackupStore } from '../ports/backup-store.ts'
+import type { Instant } from '../units.ts'
 
 /** The options of a recovery. They are written to the journal, so they must contain no secrets. */
 export interface DataRecoveryOptions {

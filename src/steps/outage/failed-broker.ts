@@ -33,9 +33,9 @@ import { hasUninspectedDisks } from '../../model/node.ts'
 import { type Diagnosis, findBrokerById, findBrokerNode, nameVerdict, type Survey } from '../../model/survey.ts'
 import { seconds } from '../../units.ts'
 import { getNodeState, isAutoRestarting, observeNode } from '../nodes.ts'
-import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
-import { checkQuorumRoute } from '../quorum/no-route.ts'
+import { formatUnderReplicatedCommand } from '../tool-commands.ts'
+import { checkQuorumRoute } from './no-quorum-route.ts'
 import { surveyAfterSilence } from './relapse.ts'
 
 export interface FailedBroker {

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import type { KafkaApplication } from '../../../../src/model/rebuild.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { findApplicationProblem } from '../../../../src/steps/rebuild/applications.ts'
+import { findApplicationProblem } from '../../../../src/steps/applications/applications.ts'
 import { asKnown, makeHealthySurvey, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
 const registry = (name: string, change: Partial<KafkaApplication> = {}): KafkaApplication => ({

@@ -1,12 +1,12 @@
 // What the leading kdr of a restore says of the others, and when it takes over a shard.
 import { expect, it } from 'vitest'
-import type { PartitionRestorePlan } from '../../../../src/backup/restore/plan.ts'
-import type { ShardedLoad } from '../../../../src/backup/restore/shard-markers.ts'
-import { spellCommands } from '../../../../src/model/advice.ts'
-import { known, unknown } from '../../../../src/model/known.ts'
-import type { Survey } from '../../../../src/model/survey.ts'
-import { WorkerShardMonitor } from '../../../../src/steps/shards/monitors.ts'
-import { minutes } from '../../../../src/units.ts'
+import type { PartitionRestorePlan } from '../../../../../src/backup/restore/plan.ts'
+import type { ShardedLoad } from '../../../../../src/backup/restore/shard-markers.ts'
+import { spellCommands } from '../../../../../src/model/advice.ts'
+import { known, unknown } from '../../../../../src/model/known.ts'
+import type { Survey } from '../../../../../src/model/survey.ts'
+import { WorkerShardMonitor } from '../../../../../src/steps/restore/shards/monitors.ts'
+import { minutes } from '../../../../../src/units.ts'
 
 const plan = (partition: number): PartitionRestorePlan => ({
   topic: 'orders',

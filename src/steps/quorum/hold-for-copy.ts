@@ -26,12 +26,12 @@ import { hasUninspectedDisks } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildDiskInspection } from '../disks/inspection.ts'
+import { pauseOperatorToHold } from '../brokers/operator.ts'
 import { canHoldDown, listNodesToStop, warnOfPodRemoval, withNodeStopped } from '../nodes.ts'
-import { pauseOperatorToHold } from '../operator.ts'
-import type { ReplicaDisks } from '../partitions/replica-disks.ts'
-import { checkNodesHeld, findScaledSets, formatHoldCommands, stopNodes } from '../quorum/rebuild-quorum.ts'
-import { projectScaledDown } from '../quorum/scale-down.ts'
+import { buildDiskInspection } from '../replicas/disk-inspection.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
+import { checkNodesHeld, findScaledSets, formatHoldCommands, stopNodes } from './rebuild-quorum.ts'
+import { projectScaledDown } from './scale-down.ts'
 
 interface BrokerHoldTarget {
   readonly members: readonly string[]

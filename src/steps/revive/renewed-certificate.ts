@@ -10,9 +10,9 @@ import { valueOrSafeChoice } from '../../model/known.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { projectBrokerBack } from '../../survey/projection.ts'
 import { formatDuration, type Instant, minutes } from '../../units.ts'
+import { awaitBroker, checkBrokerRejoined } from '../brokers/start.ts'
+import type { FailedBroker, FailedBrokerInputs } from '../outage/failed-broker.ts'
 import { checkBrokerInSync } from '../partitions/wait-for-isr.ts'
-import type { FailedBroker, FailedBrokerInputs } from './failed-broker.ts'
-import { awaitBroker, checkBrokerRejoined } from './start.ts'
 
 /** A registered broker that has copied nothing for this long cannot connect to its leaders. */
 const STANDSTILL_TIMEOUT_MS = minutes(1)

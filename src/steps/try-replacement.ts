@@ -1,9 +1,9 @@
 // Before kdr deletes a topic, it asks whether the cluster would create it again. Kafka applies its policies and limits
 // only to a name that is free, so kdr asks for the same topic under other names. Nothing is created.
 
-import { CANARY_TOPIC_PREFIX } from '../../model/partitions.ts'
-import type { NewTopic } from '../../ports/kafka-backup.ts'
-import type { ReadWorld } from '../../ports/world.ts'
+import { CANARY_TOPIC_PREFIX } from '../model/partitions.ts'
+import type { NewTopic } from '../ports/kafka-backup.ts'
+import type { ReadWorld } from '../ports/world.ts'
 
 const MAX_TOPIC_NAME_CHARS = 249
 const ALIAS_SUFFIX = '.kdr'

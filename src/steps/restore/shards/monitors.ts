@@ -3,26 +3,26 @@
 // while it waits for work.
 //
 // A parameter `at` is the present time on the monotonic clock.
-import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
-import { LEASE_POLL_INTERVAL_MS } from '../../backup/restore/shard-lease.ts'
-import type { ShardedLoad } from '../../backup/restore/shard-markers.ts'
-import { sumBy } from '../../collections.ts'
-import { errorMessage, hasCode, KdrError } from '../../errors.ts'
-import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
-import type { TargetIdentity } from '../../model/node.ts'
-import type { Survey } from '../../model/survey.ts'
-import { raceAbort, suppressUnhandledRejection } from '../../ports/async.ts'
-import type { Clock } from '../../ports/clock.ts'
-import type { RunLock } from '../../ports/run-store.ts'
-import type { ProgressUpdate, ReadWorld } from '../../ports/world.ts'
-import { formatBytes, formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
+import type { PartitionRestorePlan } from '../../../backup/restore/plan.ts'
+import { LEASE_POLL_INTERVAL_MS } from '../../../backup/restore/shard-lease.ts'
+import type { ShardedLoad } from '../../../backup/restore/shard-markers.ts'
+import { sumBy } from '../../../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
+import { advise, joinAdvice, kdr, type Message } from '../../../model/advice.ts'
+import type { TargetIdentity } from '../../../model/node.ts'
+import type { Survey } from '../../../model/survey.ts'
+import { raceAbort, suppressUnhandledRejection } from '../../../ports/async.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import type { RunLock } from '../../../ports/run-store.ts'
+import type { ProgressUpdate, ReadWorld } from '../../../ports/world.ts'
+import { formatBytes, formatDuration, type Millis, minutes, plural, seconds } from '../../../units.ts'
 import {
   countUnloadedRecords,
   findTargetExtent,
   formatTargetPartition,
   sumPlannedRecords,
   sumUnloadedRecords,
-} from '../restore/context.ts'
+} from '../context.ts'
 
 const STALL_WARNING_MS: Millis = minutes(1)
 

@@ -2,40 +2,35 @@
 // Kubernetes pod. It waits until the coordinator has published a plan in the backup store, claims its shard, and loads
 // that shard's partitions. These are steps 4 to 7 of the protocol in coordinator.ts.
 
-import { openRestoreChain } from '../../backup/open/restore-chain.ts'
-import type { RestoreChain } from '../../backup/restore/options.ts'
-import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import { openRestoreChain } from '../../../backup/open/restore-chain.ts'
+import type { RestoreChain } from '../../../backup/restore/options.ts'
+import type { PartitionRestorePlan } from '../../../backup/restore/plan.ts'
 import {
   acquireRestoreShard,
   isLoadEndedError,
   LEASE_POLL_INTERVAL_MS,
   LoadWriteLease,
   type ShardedLoadPorts,
-} from '../../backup/restore/shard-lease.ts'
+} from '../../../backup/restore/shard-lease.ts'
 import {
   hasShardedLoadBegun,
   listShardedLoads,
   readLoadPlan,
   type ShardedLoad,
   type ShardedLoadPlan,
-} from '../../backup/restore/shard-markers.ts'
-import { createBacklogFinder } from '../../backup/restore/share-backlog.ts'
-import { unique } from '../../collections.ts'
-import { KdrError, onCode, usageError } from '../../errors.ts'
-import { advise, kdr } from '../../model/advice.ts'
-import { hasLoadModeConfigs } from '../../model/contents.ts'
-import { DEFAULT_STALL_TIMEOUT_MS, poll } from '../../ports/retry.ts'
-import type { ProgressUpdate } from '../../ports/world.ts'
-import { formatDuration, type Millis } from '../../units.ts'
-import { findTopicOverrides, hasSameArchives, indexStoredPartitions, isFullyLoaded } from '../restore/context.ts'
-import { watchRecordSpace } from '../restore/load-space.ts'
-import {
-  assignPartitionsToShards,
-  type LoadWorld,
-  loadPlannedPartitions,
-  samplePartitionPlans,
-} from '../restore/loader.ts'
-import { compareBoundaryRecords } from '../restore/verify.ts'
+} from '../../../backup/restore/shard-markers.ts'
+import { createBacklogFinder } from '../../../backup/restore/share-backlog.ts'
+import { unique } from '../../../collections.ts'
+import { KdrError, onCode, usageError } from '../../../errors.ts'
+import { advise, kdr } from '../../../model/advice.ts'
+import { hasLoadModeConfigs } from '../../../model/contents.ts'
+import { DEFAULT_STALL_TIMEOUT_MS, poll } from '../../../ports/retry.ts'
+import type { ProgressUpdate } from '../../../ports/world.ts'
+import { formatDuration, type Millis } from '../../../units.ts'
+import { findTopicOverrides, hasSameArchives, indexStoredPartitions, isFullyLoaded } from '../context.ts'
+import { watchRecordSpace } from '../load-space.ts'
+import { assignPartitionsToShards, type LoadWorld, loadPlannedPartitions, samplePartitionPlans } from '../loader.ts'
+import { compareBoundaryRecords } from '../verify.ts'
 import { createCoordinatorCheck } from './monitors.ts'
 
 export interface RestoreWorkerOptions {

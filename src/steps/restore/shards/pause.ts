@@ -1,9 +1,9 @@
 // Pauses the workers of a sharded load while the run's lock is expired. The engine holds back only the requests of its
 // own process, so the coordinator passes the pause on through the store.
-import type { ClaimedRestoreShard, LoadWriteLease } from '../../backup/restore/shard-lease.ts'
-import { suppressUnhandledRejection } from '../../ports/async.ts'
-import type { WriteWorld } from '../../ports/world.ts'
-import { seconds } from '../../units.ts'
+import type { ClaimedRestoreShard, LoadWriteLease } from '../../../backup/restore/shard-lease.ts'
+import { suppressUnhandledRejection } from '../../../ports/async.ts'
+import type { WriteWorld } from '../../../ports/world.ts'
+import { seconds } from '../../../units.ts'
 
 const PAUSE_CHECK_INTERVAL_MS = seconds(1)
 

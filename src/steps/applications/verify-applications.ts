@@ -23,8 +23,8 @@ import {
   type FoundApplications,
   findApplicationProblem,
   surveyApplications,
-} from '../rebuild/applications.ts'
-import { adviseOnSwitchedOff, isRegistrySwitchedOff, STOPPED_REGISTRY_ADVICE } from '../rebuild/switched-off.ts'
+} from './applications.ts'
+import { adviseOnSwitchedOff, isRegistrySwitchedOff, STOPPED_REGISTRY_ADVICE } from './switched-off.ts'
 
 /** The problems found so far, by the name of the application, or under `TEST_EVENT_KEY` for the test event. */
 export type ApplicationProblems = Map<string, Message>

@@ -23,16 +23,11 @@ import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { asProjected, projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
-import { protectStep, type RestoreContext, requireReadableChain } from '../restore/context.ts'
-import {
-  describeLateCommits,
-  getLateCommits,
-  type LateCommit,
-  listLateCommitFollowUps,
-} from '../restore/late-commits.ts'
-import { getTopicPlans, toNewTopics, withTopicOverrides } from '../restore/topics.ts'
-import type { RecoveryStoreOpener, TopicObstacle } from './context.ts'
-import { countOffsets, findLiveTopic, isInLoadMode, type LiveTopic } from './find-topic.ts'
+import type { RecoveryStoreOpener, TopicObstacle } from '../data-context.ts'
+import { protectStep, type RestoreContext, requireReadableChain } from './context.ts'
+import { describeLateCommits, getLateCommits, type LateCommit, listLateCommitFollowUps } from './late-commits.ts'
+import { countOffsets, findLiveTopic, isInLoadMode, type LiveTopic } from './live-topic.ts'
+import { getTopicPlans, toNewTopics, withTopicOverrides } from './topics.ts'
 
 export const LIVE_TOPIC_ASPECTS = ['partitions', 'contents'] as const
 

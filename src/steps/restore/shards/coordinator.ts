@@ -41,7 +41,7 @@ import {
   LoadWriteLease,
   type ShardedLoadPorts,
   stopShardedLoads,
-} from '../../backup/restore/shard-lease.ts'
+} from '../../../backup/restore/shard-lease.ts'
 import {
   buildRunLoadPrefix,
   listShardedLoads,
@@ -52,31 +52,25 @@ import {
   type ShardedLoad,
   type ShardedLoadPlan,
   type ShardedLoadSetup,
-} from '../../backup/restore/shard-markers.ts'
-import { isSameTarget } from '../../engine/journal-values.ts'
-import { isFatalRunError } from '../../engine/outcome.ts'
-import { type Precaution, perform, type Step } from '../../engine/step.ts'
-import { hasCode, KdrError, onCode } from '../../errors.ts'
-import { poll } from '../../ports/retry.ts'
-import type { RestoreWorkerPods } from '../../ports/workers.ts'
-import type { WriteWorld } from '../../ports/world.ts'
-import { hours, minutes, plural } from '../../units.ts'
-import {
-  isFullyLoaded,
-  needsReplacement,
-  openChosenChain,
-  type RestoreContext,
-  restoresData,
-} from '../restore/context.ts'
-import { hasDeletedTopics } from '../restore/load-space.ts'
+} from '../../../backup/restore/shard-markers.ts'
+import { isSameTarget } from '../../../engine/journal-values.ts'
+import { isFatalRunError } from '../../../engine/outcome.ts'
+import { type Precaution, perform, type Step } from '../../../engine/step.ts'
+import { hasCode, KdrError, onCode } from '../../../errors.ts'
+import { poll } from '../../../ports/retry.ts'
+import type { RestoreWorkerPods } from '../../../ports/workers.ts'
+import type { WriteWorld } from '../../../ports/world.ts'
+import { hours, minutes, plural } from '../../../units.ts'
+import { isFullyLoaded, needsReplacement, openChosenChain, type RestoreContext, restoresData } from '../context.ts'
+import { hasDeletedTopics } from '../load-space.ts'
 import {
   assignPartitionsToShards,
   isSchemasPartition,
   type LoadSource,
   type LoadWorld,
   loadPlannedPartitions,
-} from '../restore/loader.ts'
-import { buildPrecheckRequest } from '../restore/precheck.ts'
+} from '../loader.ts'
+import { buildPrecheckRequest } from '../precheck.ts'
 import { LoaderPodMonitor, monitorWhile, WorkerShardMonitor } from './monitors.ts'
 import { pauseWorkersWithLock } from './pause.ts'
 

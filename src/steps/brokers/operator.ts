@@ -8,10 +8,10 @@
 // A run on a cluster without such an operator has none of these steps.
 //
 // `disks` has what the run has read of the replicas on the brokers' disks, which the safety checks of a start need.
-import { act, doneWith, forEach, nothingUnless, type RunbookPart, type Step, waitFor } from '../engine/step.ts'
-import { errorMessage, hasCode, onCode } from '../errors.ts'
-import { joinTruncated, listNames } from '../judgement/findings.ts'
-import { recordLossOnNodesGuard } from '../judgement/guards/replicas.ts'
+import { act, doneWith, forEach, nothingUnless, type RunbookPart, type Step, waitFor } from '../../engine/step.ts'
+import { errorMessage, hasCode, onCode } from '../../errors.ts'
+import { joinTruncated, listNames } from '../../judgement/findings.ts'
+import { recordLossOnNodesGuard } from '../../judgement/guards/replicas.ts'
 import {
   adviseOnUnappliedChanges,
   describePause,
@@ -22,18 +22,18 @@ import {
   listUncreatedNodes,
   type OperatorNeed,
   uncreatedNodesFitGuard,
-} from '../judgement/operator.ts'
-import { listBrokersOnNodes } from '../judgement/survey-views.ts'
-import { findUnread } from '../judgement/unread-facts.ts'
-import { advise, type Message, shellLine } from '../model/advice.ts'
-import { explainUnread, hasFacts, type SurveyWith } from '../model/facts.ts'
-import { isKnownFalse } from '../model/known.ts'
-import type { Survey } from '../model/survey.ts'
-import { asProjected, projectNode, projectOperator } from '../survey/projection.ts'
-import { minutes, seconds } from '../units.ts'
-import { getOperatorWriter, holdNodeDown } from './nodes.ts'
-import type { ReplicaDisks } from './partitions/replica-disks.ts'
-import { surveyUntil } from './polling.ts'
+} from '../../judgement/operator.ts'
+import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { findUnread } from '../../judgement/unread-facts.ts'
+import { advise, type Message, shellLine } from '../../model/advice.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { isKnownFalse } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import { asProjected, projectNode, projectOperator } from '../../survey/projection.ts'
+import { minutes, seconds } from '../../units.ts'
+import { getOperatorWriter, holdNodeDown } from '../nodes.ts'
+import { surveyUntil } from '../polling.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
 
 /** How long to wait before calling the operator stuck. A working one confirms a pause or creates a pod in seconds. */
 const REACTION_TIMEOUT_MS = seconds(30)

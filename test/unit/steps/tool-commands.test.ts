@@ -3,11 +3,11 @@ import { execFileSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
-import { withCommandConfig, withInputFiles } from '../../../../src/cli/wiring/compose-world.ts'
-import { completeToolArgs, type KafkaToolInput, pipeToolInput } from '../../../../src/model/kafka-tools.ts'
-import type { PlatformCommands } from '../../../../src/ports/platform.ts'
-import { formatReassignCommand, formatResetOffsetsCommand } from '../../../../src/steps/partitions/tool-commands.ts'
-import { createSuiteFolder } from '../../../helpers/temp-folder.ts'
+import { withCommandConfig, withInputFiles } from '../../../src/cli/wiring/compose-world.ts'
+import { completeToolArgs, type KafkaToolInput, pipeToolInput } from '../../../src/model/kafka-tools.ts'
+import type { PlatformCommands } from '../../../src/ports/platform.ts'
+import { formatReassignCommand, formatResetOffsetsCommand } from '../../../src/steps/tool-commands.ts'
+import { createSuiteFolder } from '../../helpers/temp-folder.ts'
 
 const folder = createSuiteFolder('typed')
 

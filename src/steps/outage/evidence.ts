@@ -20,8 +20,8 @@ import type { LogEndOffsets, Survey } from '../../model/survey.ts'
 import { mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { plural, seconds } from '../../units.ts'
+import type { BrokerOutage } from './dead-brokers.ts'
 import type { FailedBrokerInputs } from './failed-broker.ts'
-import type { BrokerOutage } from './outage.ts'
 import { surveyAfterSilence } from './relapse.ts'
 
 export interface SavedEvidence {

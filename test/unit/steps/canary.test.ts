@@ -1,17 +1,17 @@
 // A recovery is proven by records that come back: also by slow ones, and also where the brokers then keep the topic of
 // those records.
 import { expect, it } from 'vitest'
-import { isWriteStep } from '../../../../src/engine/step.ts'
-import type { ErrorCode } from '../../../../src/error-codes.ts'
-import { KdrError } from '../../../../src/errors.ts'
-import { DEFAULT_HEALTH_THRESHOLDS } from '../../../../src/judgement/findings.ts'
-import type { KafkaProbe, KafkaReader } from '../../../../src/ports/kafka.ts'
-import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { sendCanaryRecords } from '../../../../src/steps/checks/canary.ts'
-import { type Millis, seconds } from '../../../../src/units.ts'
-import { NO_ABORT } from '../../../helpers/no-abort.ts'
-import { makeHealthySurvey } from '../../../helpers/survey.ts'
-import { createSimulation } from '../../../simulated/simulation.ts'
+import { isWriteStep } from '../../../src/engine/step.ts'
+import type { ErrorCode } from '../../../src/error-codes.ts'
+import { KdrError } from '../../../src/errors.ts'
+import { DEFAULT_HEALTH_THRESHOLDS } from '../../../src/judgement/findings.ts'
+import type { KafkaProbe, KafkaReader } from '../../../src/ports/kafka.ts'
+import type { WriteWorld } from '../../../src/ports/world.ts'
+import { sendCanaryRecords } from '../../../src/steps/canary.ts'
+import { type Millis, seconds } from '../../../src/units.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { makeHealthySurvey } from '../../helpers/survey.ts'
+import { createSimulation } from '../../simulated/simulation.ts'
 
 const TARGET = {
   topic: '__kdr_canary_000000000001',

@@ -3,21 +3,21 @@
 // Right after a recovery brokers are busy: if all records come back, but late, kdr sends new rounds for a while.
 // An acknowledged record counts as lost only if it is still missing after one more round.
 
-import { compact, sumBy, unique } from '../../collections.ts'
-import { type ActWorld, act, type Step, type StepResolution } from '../../engine/step.ts'
-import { errorMessage, hasCode, isAuthorizationError, unlessAborted } from '../../errors.ts'
-import type { HealthThresholds } from '../../judgement/findings.ts'
-import { nameBrokers } from '../../model/broker-names.ts'
-import { isKnownFalse, isKnownTrue, known, toUnknownCode } from '../../model/known.ts'
-import { CANARY_TOPIC_PREFIX } from '../../model/partitions.ts'
-import type { CanaryResult, Survey, SurveyedBroker } from '../../model/survey.ts'
-import type { WriteOutcome } from '../../model/write-test.ts'
-import { mapConcurrently } from '../../ports/async.ts'
-import type { Clock } from '../../ports/clock.ts'
-import type { TopicPartition } from '../../ports/kafka.ts'
-import { poll, retry } from '../../ports/retry.ts'
-import type { WriteWorld } from '../../ports/world.ts'
-import { formatDuration, hours, MIB, type Millis, plural, seconds } from '../../units.ts'
+import { compact, sumBy, unique } from '../collections.ts'
+import { type ActWorld, act, type Step, type StepResolution } from '../engine/step.ts'
+import { errorMessage, hasCode, isAuthorizationError, unlessAborted } from '../errors.ts'
+import type { HealthThresholds } from '../judgement/findings.ts'
+import { nameBrokers } from '../model/broker-names.ts'
+import { isKnownFalse, isKnownTrue, known, toUnknownCode } from '../model/known.ts'
+import { CANARY_TOPIC_PREFIX } from '../model/partitions.ts'
+import type { CanaryResult, Survey, SurveyedBroker } from '../model/survey.ts'
+import type { WriteOutcome } from '../model/write-test.ts'
+import { mapConcurrently } from '../ports/async.ts'
+import type { Clock } from '../ports/clock.ts'
+import type { TopicPartition } from '../ports/kafka.ts'
+import { poll, retry } from '../ports/retry.ts'
+import type { WriteWorld } from '../ports/world.ts'
+import { formatDuration, hours, MIB, type Millis, plural, seconds } from '../units.ts'
 
 export interface CanaryTarget {
   readonly topic: string

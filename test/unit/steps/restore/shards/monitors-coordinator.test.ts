@@ -1,9 +1,9 @@
 // Pods that wait for the kdr that leads them: it is gone only if that was seen for 10 min.
 import { expect, it } from 'vitest'
-import { spellCommands } from '../../../../src/model/advice.ts'
-import { createCoordinatorCheck, monitorWhile } from '../../../../src/steps/shards/monitors.ts'
-import { minutes } from '../../../../src/units.ts'
-import { createSimulation } from '../../../simulated/simulation.ts'
+import { spellCommands } from '../../../../../src/model/advice.ts'
+import { createCoordinatorCheck, monitorWhile } from '../../../../../src/steps/restore/shards/monitors.ts'
+import { minutes } from '../../../../../src/units.ts'
+import { createSimulation } from '../../../../simulated/simulation.ts'
 
 const watched = async (led: () => Promise<boolean>, length: number) => {
   const { clock } = createSimulation({ seed: 1, mode: 'kraft' })

@@ -62,24 +62,24 @@ import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectBrokerBack } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
+import { type BrokerArrivals, noRaceGuard, waitForRivals } from '../brokers/arrivals.ts'
+import { getLastLogSignal, reconnectBroker, startFailedBroker, waitForBrokerRejoin } from '../brokers/start.ts'
+import { stopFailedBroker, waitForRegistrationExpiry } from '../brokers/stop.ts'
 import { repairBrokerFiles } from '../disks/repair-and-start.ts'
+import { type BrokerOutage, selectDeadBroker } from '../outage/dead-brokers.ts'
+import { describeBrokerMove, type FailedBroker, toFailedBrokers } from '../outage/failed-broker.ts'
 import { copyBeforeBrokerStart } from '../partitions/copy-replicas.ts'
 import { buildElections, electBeforeBrokerStart, findPartitionRow } from '../partitions/elect-replica.ts'
-import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import { surveyUntil } from '../polling.ts'
+import type { ReplicaDisks } from '../replicas/replica-disks.ts'
 import {
   disableUncleanElection,
   recordUncleanElectionTopics,
   type UncleanElectionTopics,
-} from '../partitions/unclean-election.ts'
-import { surveyUntil } from '../polling.ts'
+} from '../replicas/unclean-election.ts'
 import { formatContinuation } from '../resume-advice.ts'
-import { type BrokerArrivals, noRaceGuard, waitForRivals } from './arrivals.ts'
-import { describeBrokerMove, type FailedBroker, toFailedBrokers } from './failed-broker.ts'
-import { type BrokerOutage, selectDeadBroker } from './outage.ts'
 import { waitForRenewedBroker } from './renewed-certificate.ts'
-import { getLastLogSignal, reconnectBroker, startFailedBroker, waitForBrokerRejoin } from './start.ts'
 import { createStartQueue } from './start-queue.ts'
-import { stopFailedBroker, waitForRegistrationExpiry } from './stop.ts'
 
 const describeStart = ({ broker, because }: PlannedBrokerStart): Message => advise`broker ${broker}: ${because}`
 

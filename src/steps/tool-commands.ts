@@ -1,10 +1,10 @@
 // Formats the commands of Kafka's own tools that steps show to the operator, and Kafka's refusals for error messages.
 
-import { joinTruncatedBy } from '../../judgement/findings.ts'
-import { buildGroupResetCall, listGroupTools } from '../../model/kafka-tools.ts'
-import type { Survey } from '../../model/survey.ts'
-import type { TopicPartition } from '../../ports/kafka.ts'
-import type { PlatformCommands } from '../../ports/platform.ts'
+import { joinTruncatedBy } from '../judgement/findings.ts'
+import { buildGroupResetCall, listGroupTools } from '../model/kafka-tools.ts'
+import type { Survey } from '../model/survey.ts'
+import type { TopicPartition } from '../ports/kafka.ts'
+import type { PlatformCommands } from '../ports/platform.ts'
 
 type ToolPartitions = readonly (TopicPartition & { readonly replicas?: readonly number[] })[]
 

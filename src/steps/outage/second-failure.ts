@@ -33,7 +33,7 @@ import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { nameDeletion } from '../../model/volume-deletion.ts'
 import { seconds } from '../../units.ts'
 import { getNodeState, isAutoRestarting } from '../nodes.ts'
-import { findQuorumDeadEnd } from '../quorum/dead-ends.ts'
+import { findQuorumDeadEnd } from './quorum-dead-ends.ts'
 
 /** The nodes that a run is recovering. A failure of any other node is a second failure. */
 export interface RunSubjects {

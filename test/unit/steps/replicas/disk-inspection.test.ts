@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { KdrError } from '../../../../src/errors.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { inspectVolumeClaims } from '../../../../src/steps/disks/inspection.ts'
+import { inspectVolumeClaims } from '../../../../src/steps/replicas/disk-inspection.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 
 const NODES = Array.from({ length: 30 }, (_, at) => ({ name: `kafka-${at}`, replicas: false }))

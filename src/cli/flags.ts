@@ -2,7 +2,7 @@
 // flags and value parsers that several commands share. `kdr --help` loads it, so it must import no large module.
 
 import { InvalidArgumentError } from 'commander'
-import { EFFECTS } from '../engine/step.ts'
+import { EFFECTS } from '../engine/task.ts'
 import { advise, kdr, type Message } from '../model/advice.ts'
 import type { BrokerReference } from '../model/broker-reference.ts'
 import { OWN_STEP_ANSWERS, type OwnStepAnswer } from '../model/own-steps.ts'

@@ -7,7 +7,7 @@ import { kdr, type Message } from '../model/advice.ts'
 import { ABANDON_RUNBOOK_ID, isRunOfScenario } from '../model/run-id.ts'
 import type { RunStore } from '../ports/run-store.ts'
 import { type JournalLine, readJournal } from './journal.ts'
-import { isHarmlessEffect } from './step.ts'
+import { isHarmlessEffect } from './task.ts'
 
 export const KEEP_TOPICS_ID = 'abandon-keep-topics'
 export const TOPIC_CHOICES = ['keep', 'delete'] as const

@@ -2,7 +2,7 @@
 // loss of records. A value names partitions, or is `all` if the loss affects every partition of a backup.
 import { unique } from '../collections.ts'
 import type { Gate } from './events.ts'
-import { type Effect, isHarmlessEffect } from './step/effects.ts'
+import { type Effect, isHarmlessEffect } from './task/effects.ts'
 
 /** This value of `--accept-loss` stands for every partition of the backup. */
 export const ALL_PARTITIONS = 'all'
@@ -96,7 +96,7 @@ export const formatIdRanges = (ids: readonly number[]): readonly string[] => {
 export class AcceptedLosses {
   /** Partitions such as `orders-3`, or `all`. */
   readonly partitions: Set<string>
-  /** The partitions of approved elections that have not begun, by the key of their step. */
+  /** The partitions of approved elections that have not begun, by the key of their task. */
   readonly #approved = new Map<string, readonly string[]>()
 
   constructor(partitions: Iterable<string> = []) {

@@ -1,6 +1,6 @@
 // Decides what kdr advises the operator to do after a run. The advice is called the run's hint.
 //
-// 1. The step that ended the run may give a hint of its own.
+// 1. The task that ended the run may give a hint of its own.
 // 2. If that hint names no repair, or the run was refused, kdr diagnoses the cluster again and advises the command that
 //    the diagnosis names (`adviseAfterRun`).
 // 3. Otherwise kdr advises a resume. A plain resume is advised only if it can end differently: after an interruption, a
@@ -96,7 +96,7 @@ const overruleRefusalHint = async (deps: AdviceDeps, hint: Message | null): Prom
   return isThisRun ? afterRepair(kdr('diagnose')) : (byHand ?? kdr('diagnose'))
 }
 
-/** Returns the hint for a refused run or dry run that has changed nothing. `hint` comes from the step that refused. */
+/** Returns the hint for a refused run or dry run that has changed nothing. `hint` comes from the task that refused. */
 export const adviseAfterRefusal = async (deps: AdviceDeps, hint: Message | null): Promise<Message | null> =>
   (await overruleRefusalHint(deps, hint)) ?? hint
 
@@ -131,14 +131,14 @@ const adviseWaitingRestore = ({ deps, surveyMemory: { last } }: RunContext, end:
 }
 
 /**
- * Returns the advice if a broker that this run has failed to start is still down. Otherwise returns null. The step that
+ * Returns the advice if a broker that this run has failed to start is still down. Otherwise returns null. The task that
  * has ended the run may be about another broker, and may only have run into the absence of this one.
  */
 const adviseOnFailedStarts = async (context: RunContext, end: JudgedRun): Promise<Message | null> => {
   const { deps, world, failure, failedStarts } = context
   const { adviseOnFailedNodes } = deps.scenario
   if (failure === null || failedStarts.size === 0 || !adviseOnFailedNodes || !canAskDiagnosis(deps)) return null
-  // Guards know nothing of this run. Other steps with a repair of their own check for missing brokers, or have an
+  // Guards know nothing of this run. Other tasks with a repair of their own check for missing brokers, or have an
   // error.
   const hasOwnRepair = namesRepair(end.hint) && getReferral(end.hint) !== 'doctor'
   if (hasOwnRepair && failure.kind !== 'refused') return null
@@ -170,15 +170,15 @@ export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promi
   const isSecondFailure = failure?.isSecondFailure === true
   if (end.outcome === 'refused' && !isSecondFailure) {
     const advice = await overruleRefusalHint(deps, end.hint)
-    // The refusal came from the dry run that precedes an unattended run, which shows no steps. Print the refusing
-    // step's own advice too, because the operator may know that it fits better than the diagnosis.
+    // The refusal came from the dry run that precedes an unattended run, which shows no tasks. Print the refusing
+    // task's own advice too, because the operator may know that it fits better than the diagnosis.
     if (failure === null && namesRepair(end.hint) && advice !== null)
       context.journal.tryRecord({ type: 'note', text: advise`the step that refused advises: ${end.hint}` })
     return advice ?? end.hint
   }
 
   const fallback = end.hint ?? adviseResume(context, end)
-  // A step that could not read something only refers to `kdr doctor`, and does not know why. The cause may be a second
+  // A task that could not read something only refers to `kdr doctor`, and does not know why. The cause may be a second
   // failure.
   const lacksData = failure !== null && getReferral(end.hint) === 'doctor'
   if (!canAskDiagnosis(deps) || deps.scenario.restoresData === true || (namesRepair(end.hint) && !lacksData))
@@ -187,10 +187,10 @@ export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promi
   const isRecovered = end.exit === 'ok' || end.exit === 'breached' || isIncomplete(end.verdict)
   if (!isRecovered && failure === null) return fallback
 
-  // If the step asks for a repair, it may have stopped waiting for replicas that do not catch up. Only the full survey
+  // If the task asks for a repair, it may have stopped waiting for replicas that do not catch up. Only the full survey
   // of a diagnosis reads their lag.
   const needsCauses = isSecondFailure || lacksData || failure?.repair != null
-  // The last step of a recovery has just surveyed the cluster.
+  // The last task of a recovery has just surveyed the cluster.
   const now = isRecovered
     ? surveyMemory.last
     : await world.survey(needsCauses ? DIAGNOSIS_ASPECTS : undefined).catch(() => null)
@@ -234,7 +234,7 @@ const isOwnCommand = ({ scenario, options, typed }: AdviceDeps, command: Advised
 }
 
 /**
- * Rewrites a hint that would advise the very command that has just been refused. Such hints arise because steps and
+ * Rewrites a hint that would advise the very command that has just been refused. Such hints arise because tasks and
  * guards are shared, and do not know which command runs them. If the run has acted, the result advises the diagnosis,
  * which may find something new. Otherwise it asks for a repair first.
  */

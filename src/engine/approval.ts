@@ -1,8 +1,8 @@
-// Gets the permission for a step that changes something. `approveStep` proceeds in this order:
+// Gets the permission for a task that changes something. `approveTask` proceeds in this order:
 //
-// 1. Run the guards on a fresh survey. A refusal stops the step, unless the operator has forced that guard.
+// 1. Run the guards on a fresh survey. A refusal stops the task, unless the operator has forced that guard.
 // 2. Show the preview, and ask at the gate.
-// 3. If the step starts a node, wait for stale DNS answers to expire (stale-dns.ts). Then let the step find its target
+// 3. If the task starts a node, wait for stale DNS answers to expire (stale-dns.ts). Then let the task find its target
 //    again, and run the guards again, because time has passed.
 // 4. If the target or the possible loss has changed, start over. An approval is valid only for the facts that it was
 //    given for.
@@ -32,7 +32,7 @@ import { findUnmetRequirements, formatRequirements, requireEffect, toGateFields 
 import type { ApprovalGrants, Approver, PlannedChange } from './interaction.ts'
 import { isSameTarget } from './journal-values.ts'
 import { addLossWarning } from './loss-warning.ts'
-import { RunHalt, StepFailure } from './outcome.ts'
+import { RunHalt, TaskFailure } from './outcome.ts'
 import { buildPreview, buildWarnedPreview } from './preview.ts'
 import { waitForStaleDns } from './stale-dns.ts'
 import {
@@ -41,22 +41,22 @@ import {
   type GuardRefusal,
   isDestructiveEffect,
   isHarmlessEffect,
-  isWriteStep,
+  isWriteTask,
   type PossibleLosses,
-  type Step,
-  type StepPreview,
-  type WriteStep,
-} from './step.ts'
+  type Task,
+  type TaskPreview,
+  type WriteTask,
+} from './task.ts'
 
 interface GuardResults {
-  /** Why the step must not act, or null if every refusal is forced. */
+  /** Why the task must not act, or null if every refusal is forced. */
   readonly refused: GuardRefusal | null
   /** Refusals that the operator has forced by name. */
   readonly forced: readonly GuardRefusal[]
 }
 
 /**
- * Chooses what to report of the refusals that stop a step. It offers no `--force` that another refusal makes useless,
+ * Chooses what to report of the refusals that stop a task. It offers no `--force` that another refusal makes useless,
  * and an offer names everything that the flag would override.
  */
 const summarizeRefusals = (open: readonly GuardRefusal[]): GuardRefusal | null => {
@@ -86,9 +86,9 @@ const listForcedPartitions = (refusals: readonly GuardRefusal[]): readonly strin
 const raiseByForce = (effect: Effect, refusals: readonly GuardRefusal[]): Effect =>
   listForces(refusals).reduce((highest, force) => maxEffect(highest, force.as), effect)
 
-/** Runs the guards of a step on one survey. Naming a guard in `force` overrides only its refusals that allow it. */
+/** Runs the guards of a task on one survey. Naming a guard in `force` overrides only its refusals that allow it. */
 export const runGuards = (
-  step: Pick<WriteStep<unknown>, 'guards'>,
+  step: Pick<WriteTask<unknown>, 'guards'>,
   now: Survey,
   target: unknown,
   force: readonly string[],
@@ -96,7 +96,7 @@ export const runGuards = (
   const refusals: GuardRefusal[] = []
   for (const guard of step.guards) {
     refusals.push(...guard.check(now, target))
-    // The step cannot act any more, and a later guard may rely on what this one has found missing.
+    // The task cannot act any more, and a later guard may rely on what this one has found missing.
     if (refusals.some((refusal) => refusal.force === null)) break
   }
   const isForced = (refusal: GuardRefusal) => refusal.force !== null && force.includes(refusal.guard)
@@ -125,7 +125,7 @@ const describeForce = (force: Force): string => {
 
 /**
  * Builds the hint for a refusal: what to do instead, or how to make missing information readable, and what a forced
- * step would risk.
+ * task would risk.
  */
 export const formatRefusalHint = ({
   guard,
@@ -139,7 +139,7 @@ export const formatRefusalHint = ({
   return hints.length === 0 ? null : joinAdvice(hints, '; ')
 }
 
-class GuardFailure extends StepFailure {
+class GuardFailure extends TaskFailure {
   override readonly forceOffer: string | null
 
   constructor(refusal: GuardRefusal) {
@@ -148,20 +148,20 @@ class GuardFailure extends StepFailure {
   }
 }
 
-export const toRefusalFailure = (refusal: GuardRefusal): StepFailure => new GuardFailure(refusal)
+export const toRefusalFailure = (refusal: GuardRefusal): TaskFailure => new GuardFailure(refusal)
 
-// The following functions build a gate according to the step's risk: the question, the text to type, and the flags that
+// The following functions build a gate according to the task's risk: the question, the text to type, and the flags that
 // grant it when there is no terminal. A missing terminal never means yes.
 
 /** Returns the riskier of two effects. */
 const maxEffect = (a: Effect, b: Effect): Effect => (EFFECTS.indexOf(a) >= EFFECTS.indexOf(b) ? a : b)
 
 /**
- * Returns the step's effect for this target. The step itself or a forced guard can raise the effect, but never lower
+ * Returns the task's effect for this target. The task itself or a forced guard can raise the effect, but never lower
  * it.
  */
-export const computeStepEffect = (
-  step: WriteStep<unknown>,
+export const computeTaskEffect = (
+  step: WriteTask<unknown>,
   target: unknown,
   forced: readonly GuardRefusal[],
 ): Effect => {
@@ -170,9 +170,9 @@ export const computeStepEffect = (
 }
 
 interface GateRequest {
-  readonly step: WriteStep<unknown>
+  readonly step: WriteTask<unknown>
   readonly target: unknown
-  readonly preview: StepPreview
+  readonly preview: TaskPreview
   readonly selection?: CommandSelection | undefined
   /** Refusals that `--force` overrides. Each one may lose what it names. */
   readonly forced: readonly GuardRefusal[]
@@ -186,9 +186,9 @@ const describeLossToAccept = (stepLosses: PossibleLosses | undefined, refusals: 
   return compact([stepLosses?.headline, forced]).join(' ') || 'This step may lose records.'
 }
 
-/** Builds the question that must be answered before the step acts. Returns null if the step needs none. */
+/** Builds the question that must be answered before the task acts. Returns null if the task needs none. */
 export const buildGate = ({ step, target, preview, forced, cluster, selection }: GateRequest): AskedGate | null => {
-  const effect = computeStepEffect(step, target, forced)
+  const effect = computeTaskEffect(step, target, forced)
   // A team's own step (`own`) needs no question if it is only shown and not run (`withheld`). If it is an instruction,
   // the operator types `done` after carrying it out.
   if (step.own?.withheld !== undefined) return null
@@ -338,12 +338,12 @@ export const createDrillApprover = (allowLoss = false): Approver => ({
 })
 
 /**
- * Returns the part of the target whose loss `--accept-loss` names, if the step can work in parts and no other flag is
+ * Returns the part of the target whose loss `--accept-loss` names, if the task can work in parts and no other flag is
  * missing. Otherwise returns the whole target.
  */
 export const limitToGrantedLoss = (
   { deps, cluster }: RunContext,
-  step: WriteStep<unknown> & Step,
+  step: WriteTask<unknown> & Task,
   target: unknown,
 ): unknown => {
   if (step.inParts === undefined || deps.approver.missingFlags === undefined) return target
@@ -353,26 +353,26 @@ export const limitToGrantedLoss = (
   return isPartlyGranted && isMet(otherFlags) ? step.inParts.postpone(target, ungranted) : target
 }
 
-/** How often a step's target may change while kdr waits for the approval. After that, the step fails. */
+/** How often a task's target may change while kdr waits for the approval. After that, the task fails. */
 const MAX_TARGET_CHANGES = 3
 
 export interface ApprovedAction {
   readonly target: unknown
-  readonly preview: StepPreview
-  readonly effect: WriteStep<unknown>['effect']
+  readonly preview: TaskPreview
+  readonly effect: WriteTask<unknown>['effect']
 }
 
 /**
  * Runs the guards and asks for approval, as the top of this file describes. Returns the approved action, or undefined
- * if the step has nothing left to do or was left out. Throws `StepFailure` if a guard refuses, and `RunHalt` if the
- * operator declines a required step.
+ * if the task has nothing left to do or was left out. Throws `TaskFailure` if a guard refuses, and `RunHalt` if the
+ * operator declines a required task.
  *
- * `first` is the target that the step has resolved. `resolveAgain` resolves it on a new survey, and returns undefined
+ * `first` is the target that the task has resolved. `resolveAgain` resolves it on a new survey, and returns undefined
  * if there is nothing left to do.
  */
-export const approveStep = async (
+export const approveTask = async (
   context: RunContext,
-  step: WriteStep<unknown> & Step,
+  step: WriteTask<unknown> & Task,
   key: string,
   first: unknown,
   resolveAgain: () => Promise<{ readonly value: unknown } | undefined>,
@@ -385,7 +385,7 @@ export const approveStep = async (
     if (forced === undefined) return undefined
 
     const preview = buildWarnedPreview(context.deps, step, target, context.surveyMemory.last)
-    const effect = computeStepEffect(step, target, forced) as ApprovedAction['effect']
+    const effect = computeTaskEffect(step, target, forced) as ApprovedAction['effect']
     context.journal.show({ type: 'step.preview', step: step.id, key, preview, effect, projected: false })
     const gate = buildGate({
       step,
@@ -404,7 +404,7 @@ export const approveStep = async (
     // Some approvals also confirm a fact that only a person can know. If that is not confirmed, the run goes on.
     if (step.needsConfirmation?.(target) === true) {
       if (!(await askForConfirmation(context, step, change))) return undefined
-    } else if (!(await askAtGate(context, step, change))) return skipDeclinedStep(context, step, key, preview)
+    } else if (!(await askAtGate(context, step, change))) return skipDeclinedTask(context, step, key, preview)
 
     let fresh = await resolveAgain()
     if (fresh !== undefined && (await waitForStaleDns(context, step, fresh.value))) fresh = await resolveAgain()
@@ -435,16 +435,16 @@ export const approveStep = async (
     context.journal.note(`${step.title}: the facts changed during the approval; checking again`)
     target = fresh.value
   }
-  throw new StepFailure('unknown', `${step.title}: the target changed ${MAX_TARGET_CHANGES} times during the approval`)
+  throw new TaskFailure('unknown', `${step.title}: the target changed ${MAX_TARGET_CHANGES} times during the approval`)
 }
 
 /**
  * Runs the guards, and repeats that on fresh surveys while one of them only lacks information. Returns the refusals
- * that the operator has forced, or undefined if the step has nothing left to do.
+ * that the operator has forced, or undefined if the task has nothing left to do.
  */
 const runGuardsWithRetry = async (
   context: RunContext,
-  step: WriteStep<unknown>,
+  step: WriteTask<unknown>,
   key: string,
   target: unknown,
   resolveAgain: () => Promise<unknown>,
@@ -452,8 +452,8 @@ const runGuardsWithRetry = async (
 ): Promise<readonly GuardRefusal[] | undefined> => {
   const { force } = context.deps
   // Without guards, only the identity of the cluster matters, so a quick survey will do. However, a quick survey keeps
-  // the previous identity if the platform does not answer, which is not enough for a destructive step.
-  const isQuickSurveyEnough = step.guards.length === 0 && !isDestructiveEffect(computeStepEffect(step, target, []))
+  // the previous identity if the platform does not answer, which is not enough for a destructive task.
+  const isQuickSurveyEnough = step.guards.length === 0 && !isDestructiveEffect(computeTaskEffect(step, target, []))
   const check = async (attempt: number) => {
     await waitForLockRenewal(context)
     const now = await survey(isQuickSurveyEnough ? [] : undefined)
@@ -470,7 +470,7 @@ const runGuardsWithRetry = async (
   const pollGuards = () => askAgain(context, check, findOpenQuestion, noteOnce(context), step.guardTimeout)
 
   let result = await pollGuards()
-  // The cluster may have healed since the step was resolved. A step that it no longer needs must neither act after a
+  // The cluster may have healed since the task was resolved. A task that it no longer needs must neither act after a
   // wait, nor end the run by a refusal.
   const mayBeOutdated = result.refused === null ? result.attempt > 1 : result.refused.lacksData !== true
   if (result.identityFailure === null && mayBeOutdated) {
@@ -489,20 +489,20 @@ const runGuardsWithRetry = async (
  * different kubectl context or a recreated namespace counts as another cluster, and so does another cluster id after a
  * resume. Returns a failure, so that the caller can retry, if the identity could not be read.
  */
-const checkTargetIdentity = ({ past }: RunContext, { target, clusterId }: Survey): StepFailure | null => {
+const checkTargetIdentity = ({ past }: RunContext, { target, clusterId }: Survey): TaskFailure | null => {
   const replaced = explainChangedClusterId(past, clusterId.known ? clusterId.value : null)
-  if (replaced !== null) throw new StepFailure('refused', replaced.why, replaced.hint)
+  if (replaced !== null) throw new TaskFailure('refused', replaced.why, replaced.hint)
   if (target.identity === past.identity) return null
   if (target.identity === '')
-    return new StepFailure('unknown', `kdr cannot tell whether this is still the target of the run, ${past.identity}`)
+    return new TaskFailure('unknown', `kdr cannot tell whether this is still the target of the run, ${past.identity}`)
   const { why, hint } = explainChangedTarget(past, target)
-  throw new StepFailure('refused', why, hint)
+  throw new TaskFailure('refused', why, hint)
 }
 
 /** Journals every refusal, and throws for one that is not forced. Returns the forced refusals. */
 const enforceGuards = (
   context: RunContext,
-  step: WriteStep<unknown>,
+  step: WriteTask<unknown>,
   key: string,
   { refused, forced }: GuardResults,
 ): readonly GuardRefusal[] => {
@@ -522,10 +522,10 @@ const enforceGuards = (
   return forced
 }
 
-/** Records that the operator declined an optional step. The end of the run names it, and says how to do it later. */
-const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview: StepPreview): undefined => {
-  // Such a step is of no use later.
-  if (isWriteStep(step) && step.needsOperator) {
+/** Records that the operator declined an optional task. The end of the run names it, and says how to do it later. */
+const skipDeclinedTask = (context: RunContext, step: Task, key: string, preview: TaskPreview): undefined => {
+  // Such a task is of no use later.
+  if (isWriteTask(step) && step.needsOperator) {
     const why = 'left out: only an answer with its name at a terminal approves it'
     context.journal.record({ type: 'step.nothing', step: step.id, key, why, warning: true })
     return
@@ -542,9 +542,9 @@ const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview:
 
 /**
  * Asks the operator to confirm a fact that only a person can know (`needsConfirmation` in step/fields.ts). Returns
- * false if the fact is not confirmed. The run then goes on, and a resume can do the step later.
+ * false if the fact is not confirmed. The run then goes on, and a resume can do the task later.
  */
-const askForConfirmation = async (context: RunContext, step: WriteStep<unknown> & Step, change: PlannedChange) => {
+const askForConfirmation = async (context: RunContext, step: WriteTask<unknown> & Task, change: PlannedChange) => {
   const { isResumed, stoppedAt } = context.past
   const { confirmationRequestedBy: requestingStep } = step
   const isConfirmedByResume = isResumed && (requestingStep === undefined || stoppedAt.has(requestingStep))
@@ -559,11 +559,11 @@ const askForConfirmation = async (context: RunContext, step: WriteStep<unknown> 
 
 /**
  * Asks the question of a gate, and journals it with its answer. Returns true if the change is approved, and false if an
- * optional step is declined. Throws `RunHalt` if a required step is declined.
+ * optional task is declined. Throws `RunHalt` if a required task is declined.
  */
 export const askAtGate = async (
   context: RunContext,
-  step: WriteStep<unknown> & Step,
+  step: WriteTask<unknown> & Task,
   change: PlannedChange,
   signal = context.deps.interrupt.signal,
 ): Promise<boolean> => {
@@ -584,7 +584,7 @@ export const askAtGate = async (
     return true
   }
 
-  // The declined step may be one that undoes an earlier change. Keep the end of the run from running it unasked.
+  // The declined task may be one that undoes an earlier change. Keep the end of the run from running it unasked.
   context.undoSteps.delete(step.id)
   if (step.optional === true || step.needsOperator) return false
   context.hasDeclinedStart = step.effect === 'restart'

@@ -10,7 +10,7 @@ import { poll } from '../ports/retry.ts'
 import type { ProgressUpdate, ReadWorld } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
-import type { StepFailure } from './outcome.ts'
+import type { TaskFailure } from './outcome.ts'
 import { createProgressDetector } from './timeouts.ts'
 
 /**
@@ -109,7 +109,7 @@ export const createRepeatRule = (context: RunContext) => {
   context.onTaskProgress = (update) => {
     if (hasAdvanced(update)) [firstFailureAt, failures] = [null, 0]
   }
-  return (failure: StepFailure, attemptBeganAt: Millis): boolean => {
+  return (failure: TaskFailure, attemptBeganAt: Millis): boolean => {
     const { read, change } = answers.missedAt
     if (read < attemptBeganAt || change >= attemptBeganAt || failure.isSecondFailure || hasLoginFailed(context))
       return false

@@ -5,7 +5,7 @@
 // - its pod cannot be created or started, or is held behind a pod that needs a repair,
 // - it has started, but cannot be reached.
 //
-// The step names its nodes, and says what a survey shows of each (`awaits` in step/fields.ts). This file counts the
+// The task names its nodes, and says what a survey shows of each (`awaits` in step/fields.ts). This file counts the
 // exits, and lets the time pass that tells a lasting obstacle from a passing one.
 
 import { compact, unique } from '../collections.ts'
@@ -14,12 +14,12 @@ import { isKnownAs } from '../model/known.ts'
 import { type ClusterNode, countNodeExits, MAX_NODE_EXITS } from '../model/node.ts'
 import { findNodeByName, type Survey } from '../model/survey.ts'
 import { type Millis, seconds } from '../units.ts'
-import type { AwaitedNodes, NodeOutlook, Step, WriteStep } from './step.ts'
+import type { AwaitedNodes, NodeOutlook, Task, WriteTask } from './task.ts'
 import { createFailureTimer } from './watch.ts'
 
 /** How long an obstacle must last. An image pull may fail once, and an autoscaler needs some seconds to react. */
 const OBSTACLE_GRACE_MS = seconds(30)
-/** How long a node may be stopped that the step has not just started. A quick restart by hand must not end a run. */
+/** How long a node may be stopped that the task has not just started. A quick restart by hand must not end a run. */
 const STOPPED_GRACE_MS = seconds(5)
 
 interface ExitRecord {
@@ -35,8 +35,8 @@ interface ExitRecord {
 export class ExitCounter {
   readonly #records = new Map<string, ExitRecord>()
 
-  /** Begins to count again for the nodes that this step is about to change. Targets call their node `member`. */
-  noteChange(step: WriteStep<unknown>, target: unknown, last: Survey | null): void {
+  /** Begins to count again for the nodes that this task is about to change. Targets call their node `member`. */
+  noteChange(step: WriteTask<unknown>, target: unknown, last: Survey | null): void {
     const names = step.startsTogether?.(target) ?? [(target as { readonly member?: string } | null)?.member]
     for (const node of compact(compact(names).map((name) => last && findNodeByName(last, name)))) {
       const exits = (last && countNodeExits(last.target, node)) ?? 0
@@ -67,7 +67,7 @@ interface DeadEnd {
   readonly grace: Millis
 }
 
-const findDeadEnd = (now: Survey, name: string, step: Step, counter: ExitCounter): DeadEnd | null => {
+const findDeadEnd = (now: Survey, name: string, step: Task, counter: ExitCounter): DeadEnd | null => {
   const node = findNodeByName(now, name)
   if (node === undefined || step.awaits === undefined)
     return now.members.known ? { because: `${name} no longer exists`, repair: null, grace: OBSTACLE_GRACE_MS } : null
@@ -89,8 +89,8 @@ const findDeadEnd = (now: Survey, name: string, step: Step, counter: ExitCounter
   return { because: advise`${name} ${problem} ${obstacle}`, repair, grace: OBSTACLE_GRACE_MS }
 }
 
-/** Returns a copy of the step whose wait ends as soon as one of its nodes cannot come. */
-export const watchAwaitedNodes = (step: Step, counter: ExitCounter): Step => {
+/** Returns a copy of the task whose wait ends as soon as one of its nodes cannot come. */
+export const watchAwaitedNodes = (step: Task, counter: ExitCounter): Task => {
   const awaits: AwaitedNodes<unknown> | undefined = step.awaits
   if (awaits === undefined) return step
   const timers = new Map<string, ReturnType<typeof createFailureTimer>>()
@@ -104,7 +104,7 @@ export const watchAwaitedNodes = (step: Step, counter: ExitCounter): Step => {
       return found !== null && lasted >= found.grace ? [{ ...found, name }] : []
     })
 
-  const done: Step['done'] = (now, target) => {
+  const done: Task['done'] = (now, target) => {
     const progress = step.done(now, target)
     const [found] = judged.getOrInsertComputed(now, () => listDeadEnds(now, target))
     if (found === undefined || progress.state === 'done' || progress.fatalReason !== undefined) return progress

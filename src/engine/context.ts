@@ -3,8 +3,8 @@
 // `past`. This file also samples the health of the cluster for the report.
 //
 // The file uses these terms:
-// - A step's key is its id, followed by the item if the step is inside a loop: `restart-broker[2]`.
-// - A proof is a step that verifies that the recovery has worked.
+// - A task's key is its id, followed by the item if the task is inside a loop: `restart-broker[2]`.
+// - A proof is a task that verifies that the recovery has worked.
 
 import { createHash, type Hash } from 'node:crypto'
 import { omitUndefined, pick } from '../collections.ts'
@@ -17,7 +17,7 @@ import { isNodeDown, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
-import type { FollowUp, Opening, StepFindings } from '../model/verdict.ts'
+import type { FollowUp, Opening, TaskFindings } from '../model/verdict.ts'
 import type { Clock } from '../ports/clock.ts'
 import { DEFAULT_STALL_TIMEOUT_MS } from '../ports/retry.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
@@ -39,8 +39,8 @@ import { buildPreview } from './preview.ts'
 import { redactManifest } from './redact-manifest.ts'
 import type { RunState } from './run-state.ts'
 import { SharedSurvey } from './shared-survey.ts'
-import type { FailedReads } from './step/fields.ts'
-import { type ForEachPart, isWriteStep, type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
+import type { FailedReads } from './task/fields.ts'
+import { type ForEachPart, isWriteTask, type RunbookPart, type Task, type TaskPreview, toRpoTargets } from './task.ts'
 
 type ClusterSample = Omit<Extract<JournalEntry, { readonly type: 'cluster.sampled' }>, 'type'>
 
@@ -112,7 +112,7 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
       record({ type: 'cluster.sampled', ...sample, ...downNodes })
       downNodes = {}
     } catch {
-      // A journal that cannot be written, or a lost lock, ends the run at its next step, which reports it.
+      // A journal that cannot be written, or a lost lock, ends the run at its next task, which reports it.
     }
   }
   return {
@@ -186,10 +186,10 @@ export const buildRunStarted = (
   ...toOutlineField(scenario.outline),
 })
 
-/** Builds the event that shows the preview of a step that only reads. */
+/** Builds the event that shows the preview of a task that only reads. */
 export const buildReadPreview = (
   deps: RehearsalDeps<never>,
-  step: Step,
+  step: Task,
   key: string,
   target: unknown,
   projected: boolean,
@@ -211,7 +211,7 @@ export interface SurveyMemory {
 }
 
 /**
- * Creates the read-only world in which steps find their targets. Each survey that it takes is stored in `memory`, and
+ * Creates the read-only world in which tasks find their targets. Each survey that it takes is stored in `memory`, and
  * includes the results of earlier probes. A survey of only some aspects takes the others from the last survey.
  */
 export const createReadWorld = (
@@ -261,30 +261,30 @@ const restoreLossWindow = (lossSeconds: RunState['lossSeconds']): Known<Millis> 
     : known(lossSeconds * 1000, 'journal')
 }
 
-/** Lists in order the steps that are known in advance. Steps that repeat for each item of a `forEach` are omitted. */
-const listFixedSteps = (parts: readonly RunbookPart[]): readonly Step[] =>
+/** Lists in order the tasks that are known in advance. Tasks that repeat for each item of a `forEach` are omitted. */
+const listFixedTasks = (parts: readonly RunbookPart[]): readonly Task[] =>
   parts.flatMap((part) => {
     if (part.kind === 'step') return [part]
-    if (part.kind === 'phase') return listFixedSteps(part.parts)
-    return part.kind === 'choose' ? part.branches.flatMap((branch) => listFixedSteps(branch.parts)) : []
+    if (part.kind === 'phase') return listFixedTasks(part.parts)
+    return part.kind === 'choose' ? part.branches.flatMap((branch) => listFixedTasks(branch.parts)) : []
   })
 
 /**
- * Lists the keys of the changing steps that a resume must neither check nor repeat. Such a step is called closed. A
- * step declares with its field `closes` that clients may write once it is done, so repeating it could destroy their
+ * Lists the keys of the changing tasks that a resume must neither check nor repeat. Such a task is called closed. A
+ * task declares with its field `closes` that clients may write once it is done, so repeating it could destroy their
  * records.
  *
- * A step that was skipped, declined or left unfinished is never closed. Neither is a step that did not exist in the
+ * A task that was skipped, declined or left unfinished is never closed. Neither is a task that did not exist in the
  * version of kdr that began the run.
  */
-const listClosedSteps = (steps: readonly Step[], past: RunState, keySuffix = ''): readonly string[] => {
+const listClosedTasks = (steps: readonly Task[], past: RunState, keySuffix = ''): readonly string[] => {
   const passed = steps
     .map((step) => ({ ...step, id: `${step.id}${keySuffix}` }))
     .filter(({ id }) => past.passed.has(id))
   const lastClosingAll = passed.findLastIndex(({ closes }) => closes === 'earlier-steps')
   const closed = passed
     .filter(({ closes }, at) => at <= lastClosingAll || closes === 'itself')
-    .filter((step) => isWriteStep(step) && step.optional !== true && step.recheckOnResume !== 'even-if-closed')
+    .filter((step) => isWriteTask(step) && step.optional !== true && step.recheckOnResume !== 'even-if-closed')
     .filter(({ id }) => !past.skipped.has(id) && past.steps.get(id)?.status !== 'intent')
   return closed.map(({ id }) => id)
 }
@@ -297,41 +297,41 @@ export class RunContext {
   readonly answers: AnswerLog
   readonly sharedSurvey: SharedSurvey
   readonly past: RunState
-  /** The ids of the runbook's steps in order, without the steps inside loops and the team's own steps. */
+  /** The ids of the runbook's tasks in order, without the tasks inside loops and the team's own steps. */
   readonly order: readonly string[]
   /**
-   * The id of the step that ends the recovery time: the last step that proves the recovery. A restore also proves
+   * The id of the task that ends the recovery time: the last task that proves the recovery. A restore also proves
    * its data earlier, before the applications start. If this is null, the first proof ends that time.
    */
   readonly lastProof: string | null
   readonly world: WriteWorld
   readonly surveyMemory: SurveyMemory = { finding: {}, last: null }
-  /** The targets of the steps that have begun but not finished, in this or an earlier process, by step key. */
+  /** The targets of the tasks that have begun but not finished, in this or an earlier process, by task key. */
   readonly open = new Map<string, unknown>()
-  /** The keys of the steps that this process has finished, skipped, or found nothing to do for. */
+  /** The keys of the tasks that this process has finished, skipped, or found nothing to do for. */
   readonly passed = new Set<string>()
-  /** The keys of the steps that their loop has moved to a later place. */
+  /** The keys of the tasks that their loop has moved to a later place. */
   readonly postponed = new Set<string>()
   /** Gets the progress of every attempt at the current task. */
   onTaskProgress: ReadWorld['reportProgress'] = () => {}
-  /** The passed steps that have `failedReads`. Steps that share their reads have one entry. */
-  readonly passedReaders = new Map<FailedReads, { readonly step: Step; readonly key: string }>()
+  /** The passed tasks that have `failedReads`. Tasks that share their reads have one entry. */
+  readonly passedReaders = new Map<FailedReads, { readonly step: Task; readonly key: string }>()
   /**
-   * The keys of the changing steps that a resume neither checks nor repeats, because clients may have written since.
+   * The keys of the changing tasks that a resume neither checks nor repeats, because clients may have written since.
    */
   readonly closed: Set<string>
   /** The topics and groups that a restore has opened to clients, including those from before a resume. */
   readonly opened: Opening[]
-  /** The findings of every finished step, by step key. */
-  readonly findings: Map<string, StepFindings>
-  /** What the steps without a target leave to a person, by step key. A resume asks these steps again. */
+  /** The findings of every finished task, by task key. */
+  readonly findings: Map<string, TaskFindings>
+  /** What the tasks without a target leave to a person, by task key. A resume asks these tasks again. */
   readonly undoneWork = new Map<string, readonly FollowUp[]>()
   /** Why the nodes that this run has started are not back, by the name of the node. */
   readonly failedStarts = new Map<string, string>()
   readonly exits = new ExitCounter()
-  /** The values of the decisions so far, by step key. */
+  /** The values of the decisions so far, by task key. */
   readonly decided = new Map<string, unknown>()
-  /** The aspects that steps have explicitly requested in their surveys while they resolved their targets. */
+  /** The aspects that tasks have explicitly requested in their surveys while they resolved their targets. */
   readonly askedAspects = new Set<SurveyAspect>()
   /** The branches that this process has taken, by the id of their choice. */
   readonly chosen = new Map<string, string>()
@@ -340,18 +340,18 @@ export class RunContext {
    * runner.ts sets this function.
    */
   planFrom: (current: PlannedChange) => Promise<ChangePlan | undefined> = async () => undefined
-  /** Decisions of an earlier process that later steps read, by step key. */
-  readonly restoredDecisions = new Map<string, Step>()
+  /** Decisions of an earlier process that later tasks read, by task key. */
+  readonly restoredDecisions = new Map<string, Task>()
   /** The keys of the journalled decisions that this version of kdr cannot read, and therefore takes again. */
   readonly stale = new Set<string>()
   /**
-   * The keys of the decisions that the current step has read, and that were taken only after a change to the cluster.
+   * The keys of the decisions that the current task has read, and that were taken only after a change to the cluster.
    * They do not show the state before the run, so a loss cannot be measured against them.
    */
   readonly lateDecisionsRead = new Set<string>()
   /** The reason why the loss of this run can no longer be measured, or null if it can. */
   unprovenReason: string | null = null
-  /** The failure of the current step, or null if it has not failed or is being tried again. */
+  /** The failure of the current task, or null if it has not failed or is being tried again. */
   failure: {
     readonly key: string
     readonly kind: string
@@ -362,30 +362,30 @@ export class RunContext {
   /** The questions that this process has asked before changes. */
   readonly gates: AskedGate[] = []
   readonly samples: ClusterSampler
-  /** Skipped steps that have not run since, with the reason, by key. */
+  /** Skipped tasks that have not run since, with the reason, by key. */
   readonly skipped: Map<string, string>
   /**
-   * The steps that would undo a temporary change if the run ended now, by their ids. An entry is added when the change
-   * is made. It is removed when the run reaches the undoing step in its normal order, or when the operator declines
-   * that step.
+   * The tasks that would undo a temporary change if the run ended now, by their ids. An entry is added when the change
+   * is made. It is removed when the run reaches the undoing task in its normal order, or when the operator declines
+   * that task.
    */
-  readonly undoSteps = new Map<string, Step>()
+  readonly undoSteps = new Map<string, Task>()
   /** True if the operator has declined to start a node. An undo must then not run, as it could start that node. */
   hasDeclinedStart = false
-  /** Optional steps that the operator declined. */
-  readonly declinedSteps: StepPreview[] = []
+  /** Optional tasks that the operator declined. */
+  readonly declinedSteps: TaskPreview[] = []
   /** True if the run may have changed the cluster, in this or an earlier process. */
   changed: boolean
   /** Like `changed`, but false while the operator has only accepted a loss. */
   hasChangedCluster: boolean
-  /** True if this process has begun a step that writes, even one that writes only to kdr's own objects. */
+  /** True if this process has begun a task that writes, even one that writes only to kdr's own objects. */
   hasActed = false
   /** The time of the latest proof of the recovery. */
   recoveredAt: number | null = null
   /** The evidence that the latest proof has examined, or null if it examined nothing. */
   examined: Evidence | null = null
   /**
-   * The times at which an earlier process proved the recovery, by step id. A repeated proof keeps that time, so that a
+   * The times at which an earlier process proved the recovery, by task id. A repeated proof keeps that time, so that a
    * run which is resumed a day later does not count as a day late.
    */
   readonly proved: Map<string, Instant>
@@ -400,7 +400,7 @@ export class RunContext {
   /** The lost records that this run, and earlier runs for the same failure, have found. */
   readonly losses: LossLedger
   /**
-   * The length of the period whose records are lost, from the last step that reported one. It is null if no step has.
+   * The length of the period whose records are lost, from the last task that reported one. It is null if no task has.
    */
   lostWindow: Known<Millis> | null
   readonly acceptedLosses: AcceptedLosses
@@ -426,10 +426,10 @@ export class RunContext {
     this.sharedSurvey = new SharedSurvey(deps.ports.clock)
     this.past = past
 
-    const steps = listFixedSteps(parts)
+    const steps = listFixedTasks(parts)
     this.order = steps.map(({ id }) => id)
     this.lastProof = steps.findLast(({ proves }) => proves === 'recovery')?.id ?? null
-    this.closed = new Set(listClosedSteps(steps, past))
+    this.closed = new Set(listClosedTasks(steps, past))
     this.opened = [...past.opened]
     this.findings = new Map(past.findings)
     this.changed = past.changed
@@ -507,7 +507,7 @@ export class RunContext {
   }
 
   /**
-   * Discards the proofs of an earlier process, so the recovery time runs on. Called when a step fails or must change
+   * Discards the proofs of an earlier process, so the recovery time runs on. Called when a task fails or must change
    * the cluster before kdr could repeat those proofs.
    */
   invalidateProofs(): void {
@@ -517,10 +517,10 @@ export class RunContext {
     this.startClock()
   }
 
-  /** At a resume, adds the closed steps inside each item of a loop to `closed`. Returns the items unchanged. */
+  /** At a resume, adds the closed tasks inside each item of a loop to `closed`. Returns the items unchanged. */
   closeStepsOfItems(items: ReturnType<ForEachPart['items']>, keySuffix: string): ReturnType<ForEachPart['items']> {
     for (const { key, parts } of this.past.isResumed ? items : [])
-      for (const closed of listClosedSteps(listFixedSteps(parts), this.past, `${keySuffix}[${key}]`))
+      for (const closed of listClosedTasks(listFixedTasks(parts), this.past, `${keySuffix}[${key}]`))
         this.closed.add(closed)
     return items
   }

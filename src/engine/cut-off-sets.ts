@@ -1,12 +1,12 @@
 // Finds in a journal the StatefulSets whose recreation was cut off. kdr saves the manifest right before it deletes one,
-// so from that line until the step has worked, the StatefulSet may be gone.
+// so from that line until the task has worked, the StatefulSet may be gone.
 
 import type { Survey } from '../model/survey.ts'
 import type { CutOffSet } from '../ports/world.ts'
 import type { JournalLine } from './journal.ts'
 
-const RECREATING_STEPS = ['free-ordinals', 'order-ordinals']
-export const CREATE_SETS_STEP = 'create-statefulset'
+const RECREATING_TASKS = ['free-ordinals', 'order-ordinals']
+export const CREATE_SETS_TASK = 'create-statefulset'
 
 export const nameManifestFile = (step: string, set: string): string => `${step}-${set}.json`
 
@@ -17,12 +17,12 @@ const findSetOfFile = (step: string, sets: readonly string[], file: string): str
   )[0]
 
 export const listCutOffSets = (lines: readonly JournalLine[]): readonly CutOffSet[] => {
-  const at = lines.findLastIndex((line) => line.type === 'step.intent' && RECREATING_STEPS.includes(line.step))
+  const at = lines.findLastIndex((line) => line.type === 'step.intent' && RECREATING_TASKS.includes(line.step))
   const [intent, later] = [lines[at], lines.slice(at + 1)]
   if (intent?.type !== 'step.intent') return []
   const provesExistence = (line: JournalLine) =>
     (line.type === 'step.acted' || line.type === 'step.settled' || line.type === 'step.nothing') &&
-    (line.key === intent.key || line.step === CREATE_SETS_STEP)
+    (line.key === intent.key || line.step === CREATE_SETS_TASK)
   if (later.some(provesExistence)) return []
 
   const names = (intent.target as { readonly sets: readonly { readonly name: string }[] }).sets.map(({ name }) => name)

@@ -11,9 +11,9 @@ import type { PlatformLocation } from '../model/location.ts'
 import type { LossFinding } from '../model/loss.ts'
 import type { PlatformKind } from '../model/node.ts'
 import type { OwnStepOutline, OwnStepProcess } from '../model/own-steps.ts'
-import type { FollowUp, OpenedNames, RunVerdict, StepFindings } from '../model/verdict.ts'
+import type { FollowUp, OpenedNames, RunVerdict, TaskFindings } from '../model/verdict.ts'
 import type { StepPosition } from './outline.ts'
-import type { Effect, LossWarning, OutlineStep, PossibleLosses, StepPreview } from './step.ts'
+import type { Effect, LossWarning, PossibleLosses, Step, TaskPreview } from './task.ts'
 
 export type BadOutcome = 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
 /**
@@ -34,7 +34,7 @@ export interface RunActor {
   readonly pid: number
 }
 
-/** A gate is the question before a step changes something. Without a terminal, its `flags` must be given instead. */
+/** A gate is the question before a task changes something. Without a terminal, its `flags` must be given instead. */
 export interface Gate {
   readonly effect: Effect
   readonly ask: 'yes' | 'type'
@@ -42,9 +42,9 @@ export interface Gate {
   readonly challenge: string
   /** Before a loss: the most records that can be lost, if kdr knows a limit. */
   readonly maxRecords?: number
-  /** The run can continue without this step. Without a terminal, the step is left out unless flags grant it. */
+  /** The run can continue without this task. Without a terminal, the task is left out unless flags grant it. */
   readonly optional?: true
-  /** True for a step that is done by hand. The answer then confirms that the operator has done it. */
+  /** True for a task that is done by hand. The answer then confirms that the operator has done it. */
   readonly manual?: true
   /** The exact text shown above the question. */
   readonly text: readonly string[]
@@ -56,9 +56,9 @@ export interface Gate {
   readonly routine?: true
   /** The flags that answer the question, as the operator types them. */
   readonly flags: readonly string[]
-  /** The equivalent commands, for an operator who asks what the step does. */
+  /** The equivalent commands, for an operator who asks what the task does. */
   readonly commands?: readonly string[]
-  /** Names of the guards that have checked the step and do not refuse it. */
+  /** Names of the guards that have checked the task and do not refuse it. */
   readonly passed?: readonly string[]
   /**
    * If `--accept-loss all` is among the flags: the partitions that it covers, by topic, for example `orders:0-2`.
@@ -87,9 +87,9 @@ export interface AskedGate extends Gate {
   readonly requires: GateRequirements
 }
 
-interface StepEventFields {
+interface TaskEventFields {
   readonly step: string
-  /** The step id, with the key of the forEach item if there is one: unique within a run. */
+  /** The task id, with the key of the forEach item if there is one: unique within a run. */
   readonly key: string
   /** The title of the task. An older kdr writes it only into results, or not at all. */
   readonly title?: string
@@ -98,7 +98,7 @@ interface StepEventFields {
 }
 
 /** The numbered steps of a runbook, in order. The list is the same whatever the cluster needs. */
-type StepTitles = readonly Pick<OutlineStep, 'number' | 'title' | 'byHand'>[]
+type StepTitles = readonly Pick<Step, 'number' | 'title' | 'byHand'>[]
 
 /** The fields of an event about a page, which is a message to a person on call. `by` names the channel. */
 interface PageEventFields {
@@ -208,14 +208,14 @@ type DurableEntry<Word> =
       readonly because: string
       readonly number?: number
     }
-  | (StepEventFields & { readonly type: 'gate.asked'; readonly gate: Gate })
-  | (StepEventFields & {
+  | (TaskEventFields & { readonly type: 'gate.asked'; readonly gate: Gate })
+  | (TaskEventFields & {
       readonly type: 'gate.answered'
       readonly approved: boolean
       readonly by: 'operator' | 'grant' | 'drill'
       readonly answer: string
     })
-  | (StepEventFields & {
+  | (TaskEventFields & {
       readonly type: 'guard.refused'
       readonly guard: string
       readonly because: string
@@ -224,36 +224,36 @@ type DurableEntry<Word> =
       /** In a dry run: the guard needs facts that exist only after the earlier changes, so it has no result yet. */
       readonly undecided?: true
     })
-  | (StepEventFields & {
+  | (TaskEventFields & {
       readonly type: 'step.intent'
       readonly effect: Effect
       readonly target: unknown
-      readonly preview: StepPreview
+      readonly preview: TaskPreview
       readonly optional?: true
       readonly startsNode?: string
     })
-  | (StepEventFields & { readonly type: 'step.acted'; readonly process?: OwnStepProcess; readonly receipt?: unknown })
-  | (StepEventFields & {
+  | (TaskEventFields & { readonly type: 'step.acted'; readonly process?: OwnStepProcess; readonly receipt?: unknown })
+  | (TaskEventFields & {
       readonly type: 'step.settled'
       readonly effect: Effect
       readonly target: unknown
       readonly detail: string
       readonly seconds: number
       readonly proves: 'recovery' | 'stability' | null
-      /** The length of the period whose records are lost, if the step measures it; null: not known. */
+      /** The length of the period whose records are lost, if the task measures it; null: not known. */
       readonly lossSeconds?: number | null
       readonly loss?: LossFinding
-      /** The step has found nothing that the operator must know. */
+      /** The task has found nothing that the operator must know. */
       readonly routine?: boolean
-      /** A routine result that is a passed check. Any other one says only that the step has found no work. */
+      /** A routine result that is a passed check. Any other one says only that the task has found no work. */
       readonly passed?: true
       /** The result is bad news, although the run continues. */
       readonly warning?: true
       /** The result as a line that needs no title. */
       readonly brief?: string
       readonly opened?: OpenedNames
-    } & StepFindings)
-  | (StepEventFields & {
+    } & TaskFindings)
+  | (TaskEventFields & {
       readonly type: 'step.nothing'
       readonly why: string
       readonly declined?: true
@@ -264,15 +264,15 @@ type DurableEntry<Word> =
        */
       readonly projected?: true
     })
-  | (StepEventFields & {
+  | (TaskEventFields & {
       readonly type: 'step.failed'
       readonly why: string
       readonly hint: string | null
       readonly kind: 'blocked' | 'refused' | 'unknown' | 'failed' | 'deadline'
       readonly requiredNode?: string
     })
-  | (StepEventFields & { readonly type: 'step.skipped'; readonly reason: string })
-  | (StepEventFields & {
+  | (TaskEventFields & { readonly type: 'step.skipped'; readonly reason: string })
+  | (TaskEventFields & {
       readonly type: 'failure.answered'
       readonly choice: 'retry' | 'look' | 'done' | 'skip' | 'stop'
       readonly by: 'operator' | 'policy'
@@ -326,7 +326,7 @@ type DurableEntry<Word> =
       readonly percent: EscalationPercent
       readonly elapsedSeconds: number
       readonly rtoTargetSeconds: number
-      /** The length of the period whose records are lost, as far as a step has reported it; null: none has. */
+      /** The length of the period whose records are lost, as far as a task has reported it; null: none has. */
       readonly rpoSeconds: number | null
       readonly rpoTargetSeconds: number | null
     }
@@ -360,20 +360,20 @@ type DurableEntry<Word> =
 
 /** Entries that are shown but not journalled. */
 export type TransientEntry =
-  | (StepEventFields & {
+  | (TaskEventFields & {
       readonly type: 'step.started'
       readonly title: string
       readonly why: string
       readonly effect: Effect
-      /** An earlier process of the run has passed the step, so it may have no further event. */
+      /** An earlier process of the run has passed the task, so it may have no further event. */
       readonly passedBefore?: true
     })
-  | (StepEventFields & {
+  | (TaskEventFields & {
       readonly type: 'step.preview'
-      readonly preview: StepPreview
+      readonly preview: TaskPreview
       readonly effect: Effect
       readonly projected: boolean
-      /** The step only reads, and has found nothing that the operator must know. */
+      /** The task only reads, and has found nothing that the operator must know. */
       readonly routine?: true
     })
   /** At a terminal: the changes that are left. It comes before the first question, and when the plan has changed. */
@@ -388,7 +388,7 @@ export type TransientEntry =
       }[]
       readonly endsAt: string | null
     }
-  | (StepEventFields & {
+  | (TaskEventFields & {
       readonly type: 'step.progress'
       readonly detail: string
       readonly done: number | null
@@ -400,13 +400,13 @@ export type TransientEntry =
       /** The detail quotes the log of a node, and changes with every poll. */
       readonly activity?: true
     })
-  /** A dry run did not execute the step; `gate` is the gate that it would have opened. */
-  | (StepEventFields & {
+  /** A dry run did not execute the task; `gate` is the gate that it would have opened. */
+  | (TaskEventFields & {
       readonly type: 'step.withheld'
       readonly gate: AskedGate | null
       readonly evaluated: boolean
       readonly why: string
-      /** The step would wait or save files, and nothing stands in its way. */
+      /** The task would wait or save files, and nothing stands in its way. */
       readonly routine?: true
     })
   | {

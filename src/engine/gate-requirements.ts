@@ -6,7 +6,7 @@ import { shellQuote } from '../model/escaping.ts'
 import { ALL_PARTITIONS, formatAcceptLossFlag, parsePartitionRanges } from './accepted-loss.ts'
 import type { AskedGate, GateRequirements } from './events.ts'
 import type { ApprovalGrants } from './interaction.ts'
-import { type Effect, isDestructiveEffect } from './step.ts'
+import { type Effect, isDestructiveEffect } from './task.ts'
 
 /** Returns what every change with this effect requires. `name` is that of the cluster or store. */
 export const requireEffect = (effect: Effect, name: string): GateRequirements =>

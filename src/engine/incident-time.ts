@@ -5,7 +5,7 @@ import { hours, type Instant, minutes, parseInstant } from '../units.ts'
 import { STEADY_RUN_MS } from './down-nodes.ts'
 import type { DownNode } from './events.ts'
 import type { JournalLine } from './journal.ts'
-import { isHarmlessEffect } from './step.ts'
+import { isHarmlessEffect } from './task.ts'
 
 type Lines = readonly JournalLine[]
 

@@ -20,7 +20,7 @@ import { hours, type Instant, parseInstant } from '../units.ts'
 import { type Journal, type JournalLine, readJournal } from './journal.ts'
 import { isSameTarget } from './journal-values.ts'
 import { isRunFinal, replayJournal } from './run-state.ts'
-import { isHarmlessEffect } from './step.ts'
+import { isHarmlessEffect } from './task.ts'
 
 /** A run that has been idle for longer than this belongs to an earlier incident. */
 export const MAX_INCIDENT_IDLE_MS = hours(24)
@@ -158,7 +158,7 @@ const hasFoundLostSchemas = ({ lines }: IncidentRun): boolean =>
 
 /**
  * Finds what has ended the incident of an unfinished repair, which then needs no resume. Returns null for any other
- * run: a healthy cluster does not show that a restore, a rebuild, an undoing or a team's closing step is done.
+ * run: a healthy cluster does not show that a restore, a rebuild, an undoing or a team's closing task is done.
  */
 export const findIncidentEnd = ({ runs, healthyAt }: IncidentSources, repair: IncidentRun): IncidentEnd | null => {
   const [started] = repair.lines
@@ -208,7 +208,7 @@ export const omitRebuiltCluster = (runs: readonly IncidentRun[]): readonly Incid
     : later
 }
 
-/** Collects the findings about an incident's loss, oldest first. A step that runs again replaces its own finding. */
+/** Collects the findings about an incident's loss, oldest first. A task that runs again replaces its own finding. */
 export class LossLedger {
   readonly #findings = new Map<string, LossFinding>()
 
@@ -273,9 +273,9 @@ export const involvesLostData = (runs: readonly IncidentRun[]): boolean =>
   )
 
 /**
- * Opens the log through which steps read and record the baselines and losses of the incident. `own` is the current
- * run's journal from before this resume. The results of its steps are not listed as baselines, because the engine hands
- * them back to those steps directly. `readOwnLines` reads that journal as it is now.
+ * Opens the log through which tasks read and record the baselines and losses of the incident. `own` is the current
+ * run's journal from before this resume. The results of its tasks are not listed as baselines, because the engine hands
+ * them back to those tasks directly. `readOwnLines` reads that journal as it is now.
  */
 export const openIncidentLog = (
   journal: Journal,
@@ -303,7 +303,7 @@ export const openIncidentLog = (
       )
     }),
   keepBaseline: (target, { isDecision }) => {
-    // A baseline that is the result of a step needs no entry here, because the journal gets it when that step ends.
+    // A baseline that is the result of a task needs no entry here, because the journal gets it when that task ends.
     if (!isDecision) journal.record({ type: 'baseline.kept', target })
   },
   recordLoss: (loss) => {
@@ -320,8 +320,8 @@ export const openIncidentLog = (
 })
 
 /**
- * Returns the incident log for the steps of a rehearsal, which is a dry run that a real run makes to look ahead. A
- * rehearsal journals no results of its steps, so each baseline that shows a loss is stored in the real run's log,
+ * Returns the incident log for the tasks of a rehearsal, which is a dry run that a real run makes to look ahead. A
+ * rehearsal journals no results of its tasks, so each baseline that shows a loss is stored in the real run's log,
  * `ofRun`. For `--dry-run` there is no real run, and nothing is stored.
  */
 export const toRehearsalIncidentLog = (ofRun: IncidentLog | undefined): IncidentLog => ({

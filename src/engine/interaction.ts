@@ -17,7 +17,7 @@ import type { IncidentSources } from './incident.ts'
 import type { StepPosition } from './outline.ts'
 import type { OwnStepSet } from './own-steps/placement.ts'
 import type { Redactor } from './redact.ts'
-import type { Effect, Runbook } from './step.ts'
+import type { Effect, Runbook } from './task.ts'
 
 export interface GateAnswer {
   readonly approved: boolean
@@ -64,7 +64,7 @@ export interface Approver {
   readonly needsPlan?: true
 }
 
-/** Describes a failed step to the operator, who chooses what happens next. */
+/** Describes a failed task to the operator, who chooses what happens next. */
 export interface FailurePrompt {
   readonly key: string
   readonly title: string
@@ -77,13 +77,13 @@ export interface FailurePrompt {
 }
 
 /**
- * The answer after a failed step. `retry` repeats the action, and `look` only checks the cluster again. `done` says
+ * The answer after a failed task. `retry` repeats the action, and `look` only checks the cluster again. `done` says
  * that the operator has done a team's own step by hand.
  */
 export type FailureChoice =
   { readonly choice: 'retry' | 'look' | 'done' | 'stop' } | { readonly choice: 'skip'; readonly reason: string }
 
-/** Decides what to do after a failed step. Without an operator, the policy is to stop. */
+/** Decides what to do after a failed task. Without an operator, the policy is to stop. */
 export interface FailureHandler {
   readonly by: 'operator' | 'policy'
   choose(failure: FailurePrompt, signal: AbortSignal): Promise<FailureChoice>
@@ -117,14 +117,14 @@ export interface TypedCommand {
   readonly grants: readonly string[]
 }
 
-/** The dependencies of a rehearsal, which goes through the steps of a run without changing anything. */
+/** The dependencies of a rehearsal, which goes through the tasks of a run without changing anything. */
 export interface RehearsalDeps<Options> {
   /**
    * True for `--dry-run`, whose ending the operator reads. If it is refused, kdr diagnoses the cluster to give advice.
    */
   readonly isDryRun?: boolean
   /**
-   * True for `--assume-failure`: the surveys show a failure that is only pretended. A step that refuses is then shown
+   * True for `--assume-failure`: the surveys show a failure that is only pretended. A task that refuses is then shown
    * as part of the preview, and does not fail the command.
    */
   readonly assumesFailure?: boolean
@@ -135,7 +135,7 @@ export interface RehearsalDeps<Options> {
    * and then stop that run, and the finding must not get lost.
    */
   readonly incident?: IncidentLog | undefined
-  /** The journals that steps may read. A real run supplies them itself. */
+  /** The journals that tasks may read. A real run supplies them itself. */
   readonly history?: JournalSource | undefined
   readonly scenario: Runbook<Options>
   readonly options: Options
@@ -196,7 +196,7 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly reason?: string | null
   /**
    * Returns the current state of the cluster as text, and throws if it cannot be read. The run saves this text before
-   * its first step, so that losses can later be counted against it. If omitted, nothing is saved.
+   * its first task, so that losses can later be counted against it. If omitted, nothing is saved.
    */
   readonly baseline?: (signal: AbortSignal) => Promise<string>
   /**
@@ -208,7 +208,7 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly stallTimeout?: Millis | undefined
   /** Recovery times of earlier runs of this scenario on this target, in seconds. */
   readonly pastRunsSeconds: readonly number[]
-  /** How often a waiting step checks, and how often it reports that it still waits. */
+  /** How often a waiting task checks, and how often it reports that it still waits. */
   readonly pace: { readonly poll: Millis; readonly heartbeat: Millis }
 }
 

@@ -52,7 +52,7 @@ const downNodeSchema = v.object({
   restarts: v.optional(v.object({ count: number, since: text, lastSeconds: number })),
 })
 const outlineSchema = v.array(v.object({ number: number, title: text }))
-const STEP_FIELDS = { step: text, key: text, title: v.nullish(text), number: v.nullish(number) }
+const TASK_FIELDS = { step: text, key: text, title: v.nullish(text), number: v.nullish(number) }
 const PAGE_FIELDS = {
   role: text,
   by: text,
@@ -138,19 +138,19 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], v.ObjectEntries>> = 
     because: text,
     number: v.nullish(number),
   },
-  'gate.asked': { ...STEP_FIELDS, gate: gateSchema },
-  'gate.answered': { ...STEP_FIELDS, approved: v.boolean(), by: text, answer: text },
-  'guard.refused': { ...STEP_FIELDS, guard: text, because: text, protects: texts, forced: v.boolean() },
+  'gate.asked': { ...TASK_FIELDS, gate: gateSchema },
+  'gate.answered': { ...TASK_FIELDS, approved: v.boolean(), by: text, answer: text },
+  'guard.refused': { ...TASK_FIELDS, guard: text, because: text, protects: texts, forced: v.boolean() },
   'step.intent': {
-    ...STEP_FIELDS,
+    ...TASK_FIELDS,
     effect: text,
     target: anything,
     preview: previewSchema,
     optional: v.nullish(v.boolean()),
   },
-  'step.acted': { ...STEP_FIELDS, process: v.nullish(v.object({ pid: number, start: text })) },
+  'step.acted': { ...TASK_FIELDS, process: v.nullish(v.object({ pid: number, start: text })) },
   'step.settled': {
-    ...STEP_FIELDS,
+    ...TASK_FIELDS,
     effect: text,
     target: anything,
     detail: text,
@@ -161,10 +161,10 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], v.ObjectEntries>> = 
     shortfalls: v.nullish(shortfallsSchema),
     coverage: v.nullish(coverageSchema),
   },
-  'step.nothing': { ...STEP_FIELDS, why: text },
-  'step.failed': { ...STEP_FIELDS, why: text, hint: v.nullable(text), kind: text },
-  'step.skipped': { ...STEP_FIELDS, reason: text },
-  'failure.answered': { ...STEP_FIELDS, choice: text, by: text },
+  'step.nothing': { ...TASK_FIELDS, why: text },
+  'step.failed': { ...TASK_FIELDS, why: text, hint: v.nullable(text), kind: text },
+  'step.skipped': { ...TASK_FIELDS, reason: text },
+  'failure.answered': { ...TASK_FIELDS, choice: text, by: text },
   'loss.found': { loss: lossFindingSchema },
   'baseline.kept': { target: plainObject },
   'schema-ids.reserved': { highestId: number, contexts: v.array(text) },

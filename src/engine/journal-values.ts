@@ -1,4 +1,4 @@
-// Converts the targets of steps and the options of a run to JSON for the journal, and back. Bigints are encoded, so
+// Converts the targets of tasks and the options of a run to JSON for the journal, and back. Bigints are encoded, so
 // that offsets and zxids survive a crash. For a resume, this file also detects fields that a journalled value lacks,
 // and restores redacted options.
 import { isPlainObject } from '../collections.ts'
@@ -73,9 +73,9 @@ export const fillMissingOptions = (journalled: unknown, defaults: unknown): unkn
 }
 
 // The following functions protect a resume from values that an older kdr journalled. Such a value may lack a field that
-// today's steps read. Most conditions would take `undefined` as "no", so reading a missing field throws instead.
+// today's tasks read. Most conditions would take `undefined` as "no", so reading a missing field throws instead.
 
-/** Thrown when a step reads a field that a journalled value lacks. `key` is the step that wrote the value. */
+/** Thrown when a task reads a field that a journalled value lacks. `key` is the task that wrote the value. */
 export class MissingFieldError extends Error {
   readonly key: string
 
@@ -114,7 +114,7 @@ const createReadProxy = (value: unknown, onRead: (object: object, field: string)
   return view(value)
 }
 
-/** Wraps the value that the step `key` journalled, so that reading a missing field throws `MissingFieldError`. */
+/** Wraps the value that the task `key` journalled, so that reading a missing field throws `MissingFieldError`. */
 export const throwOnMissingField = (value: unknown, key: string): unknown =>
   createReadProxy(value, (object, field) => {
     if (!(field in object)) throw new MissingFieldError(key, field)

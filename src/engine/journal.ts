@@ -54,14 +54,14 @@ const RUN_NAME_FIELDS = [
   'sharedIn',
   'earlierRuns',
 ]
-const STEP_NAME_FIELDS = ['step', 'key', 'phase', 'choose', 'branch', 'effect']
+const TASK_NAME_FIELDS = ['step', 'key', 'phase', 'choose', 'branch', 'effect']
 /**
  * These fields are never redacted, because a resume needs the names in them. For example, a variable KAFKA_PASSWORD
  * with the value `kafka` must not make a run impossible to resume.
  */
 const UNREDACTED_FIELDS: ReadonlySet<string> = new Set([
   ...RUN_NAME_FIELDS,
-  ...STEP_NAME_FIELDS,
+  ...TASK_NAME_FIELDS,
   'member',
   'uid',
   'topic',
@@ -96,7 +96,7 @@ const UNREDACTED_OPTIONS: ReadonlySet<string> = new Set([
 const PLAIN_NAME_PATTERN = /^(?!.*:\/\/)[^\s=@]+$/
 
 /**
- * Wraps a redactor for the target of a step. A plain name stays if only a short secret matches inside it, because a
+ * Wraps a redactor for the target of a task. A plain name stays if only a short secret matches inside it, because a
  * resume needs that name. For example, if the password is `kafka`, the node kafka1 keeps its name.
  */
 const redactExceptNames =
@@ -251,7 +251,7 @@ export class Journal {
 
   /**
    * Records an entry like `record`, but returns false instead of throwing. This is for work in the background: an
-   * unwritable journal or a lost lock ends the run at its next step, which reports it.
+   * unwritable journal or a lost lock ends the run at its next task, which reports it.
    */
   tryRecord(entry: Unspelt<JournalEntry>): boolean {
     try {

@@ -1,13 +1,13 @@
-// Executes the steps of a real run. Every risky action goes through this file. A step that changes something passes
+// Executes the tasks of a real run. Every risky action goes through this file. A task that changes something passes
 // these stages:
 //
-// 1. Resolve: the step finds its target in a survey, or has nothing to do.
+// 1. Resolve: the task finds its target in a survey, or has nothing to do.
 // 2. Approve: the guards run, the operator is asked, and the guards run again (approval.ts).
 // 3. Intent: the journal records what is about to happen.
-// 4. Act: the step makes its change.
+// 4. Act: the task makes its change.
 // 5. Settle: kdr waits until a survey shows the result, and journals it (wait.ts).
 //
-// A step that only reads has stages 1 and 5. An intent that was never settled is called open. After a crash or a
+// A task that only reads has stages 1 and 5. An intent that was never settled is called open. After a crash or a
 // failure, kdr checks on the cluster whether an open intent has taken effect, and never repeats it blindly.
 
 import { isDeepStrictEqual } from 'node:util'
@@ -19,7 +19,7 @@ import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import { seconds } from '../units.ts'
 import { changesCluster } from './accepted-loss.ts'
-import { type ApprovedAction, approveStep, limitToGrantedLoss } from './approval.ts'
+import { type ApprovedAction, approveTask, limitToGrantedLoss } from './approval.ts'
 import { askAgain, createRepeatRule, createTaskSurvey, noteOnce } from './ask-again.ts'
 import { watchAwaitedNodes } from './awaited-nodes.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
@@ -32,44 +32,44 @@ import {
   isFinalRefusal,
   listFailureChoices,
   RunHalt,
-  StepFailure,
+  TaskFailure,
   throwIfInterrupted,
   toResolutionFailure,
   toRunHalt,
-  toStepFailure,
+  toTaskFailure,
   withLoginFailure,
-  wrapStepError,
+  wrapTaskError,
 } from './outcome.ts'
 import { watchQuotaWaits } from './quota-waits.ts'
-import { continueIfAllowed } from './step/facts.ts'
-import { listWarningFollowUps } from './step/results.ts'
+import { continueIfAllowed } from './task/facts.ts'
+import { listWarningFollowUps } from './task/results.ts'
 import {
   type ChoicePart,
   type ForEachPart,
   getOwnStep,
   isHarmlessEffect,
-  isWriteStep,
-  type Step,
-  type StepProgress,
-  type StepResolution,
-  type WriteStep,
-} from './step.ts'
+  isWriteTask,
+  type Task,
+  type TaskProgress,
+  type TaskResolution,
+  type WriteTask,
+} from './task.ts'
 import {
   callWithJournalledTarget,
   findJournalledDecision,
-  findSettledStep,
+  findSettledTask,
   restoreDecision,
   retakeUnusableDecision,
-} from './step-migration.ts'
+} from './task-migration.ts'
 import { computeExtraTimeout, computeWorkTimeout, type StallTimeout, startStallTimeout } from './timeouts.ts'
-import { createProgressReporter, settleStep } from './wait.ts'
-import { ItemPostponed, type StepInterpreter } from './walk.ts'
+import { createProgressReporter, settleTask } from './wait.ts'
+import { ItemPostponed, type TaskInterpreter } from './walk.ts'
 
-/** Creates the object to which walk.ts hands each step, phase, choice and loop of a real run. */
+/** Creates the object to which walk.ts hands each task, phase, choice and loop of a real run. */
 export const createLiveInterpreter = (
   context: RunContext,
   runOwnStep: (own: OwnStep, key: string) => Promise<void>,
-): StepInterpreter => {
+): TaskInterpreter => {
   const { journal, deps } = context
   return {
     enter: (number) => {
@@ -99,7 +99,7 @@ export const createLiveInterpreter = (
           ? await readWithDecisions(context, async () => part.pick(await surveyIfNeeded(context, part)))
           : { branch: keptBranch, because: 'decided before the resume' }
       if ('unknown' in picked)
-        throw toRunHalt(new StepFailure('unknown', `${part.title}: ${picked.unknown}`), context.changed)
+        throw toRunHalt(new TaskFailure('unknown', `${part.title}: ${picked.unknown}`), context.changed)
 
       const branch = part.branches.find(({ id }) => id === picked.branch)
       if (branch === undefined) throw new RunHalt(`${part.id} has no branch ${picked.branch}`, 'failed', 'failed')
@@ -110,8 +110,8 @@ export const createLiveInterpreter = (
     },
     step: async (step, key) => {
       const own = getOwnStep(step)
-      if (own === undefined) await runStep(context, watchAwaitedNodes(step, context.exits), key)
-      // The own steps before a postponed step come up a second time with it.
+      if (own === undefined) await runTask(context, watchAwaitedNodes(step, context.exits), key)
+      // The own steps before a postponed task come up a second time with it.
       else if (context.postponed.size === 0 || !context.passed.has(key)) {
         await runOwnStep(own, key)
         context.sharedSurvey.discard()
@@ -137,20 +137,20 @@ const surveyIfNeeded = async (
     count === 1 && readsSurvey !== true && surveyMemory.last !== null ? surveyMemory.last : world.survey()
   const now = await askAgain(context, survey, findUnreadNeed, noteOnce(context))
   const unread = findUnreadNeed(now)
-  if (unread !== null) throw toRunHalt(new StepFailure('unknown', unread.unknown, unread.hint), context.changed)
+  if (unread !== null) throw toRunHalt(new TaskFailure('unknown', unread.unknown, unread.hint), context.changed)
   return now
 }
 
 /**
- * Calls `read`, which uses the decisions of earlier steps to choose a branch or list the items of a loop. If a decision
- * from an older kdr's journal turns out to be unreadable, its step runs again and `read` is retried.
+ * Calls `read`, which uses the decisions of earlier tasks to choose a branch or list the items of a loop. If a decision
+ * from an older kdr's journal turns out to be unreadable, its task runs again and `read` is retried.
  */
 const readWithDecisions = async <T>(context: RunContext, read: () => Promise<T>): Promise<T> => {
   for (;;) {
     try {
       return await read()
     } catch (error) {
-      if (!(await retakeUnusableDecision(context, error, (step, key) => runStep(context, step, key)))) throw error
+      if (!(await retakeUnusableDecision(context, error, (step, key) => runTask(context, step, key)))) throw error
     }
   }
 }
@@ -160,10 +160,10 @@ const REPEAT_PAUSE_MS = seconds(3)
 const MAX_QUOTA_WAITS = 10
 
 /**
- * Runs one step until it succeeds, is skipped or ends the run. After each failure, the failure handler chooses whether
+ * Runs one task until it succeeds, is skipped or ends the run. After each failure, the failure handler chooses whether
  * to retry, check again, skip or stop.
  */
-const runStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
+const runTask = async (context: RunContext, step: Task, key: string): Promise<void> => {
   const { journal, deps } = context
   if (step.proves === 'stability' && context.clockStopped) context.finalWatch = 'unfinished'
   journal.show({
@@ -180,7 +180,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
   const mayRepeat = createRepeatRule(context)
   const noteRepeat = noteOnce(context)
   const heldBack: unknown[] = []
-  let nextAttempt = () => startOrResumeStep(context, step, key)
+  let nextAttempt = () => startOrResumeTask(context, step, key)
   for (;;) {
     const beganAt = deps.ports.clock.monotonic()
     throwIfInterrupted(context)
@@ -192,27 +192,27 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       context.sharedSurvey.discard()
       if (error instanceof OutdatedGuardsError) {
         if (hasCode(error, 'partly-done')) journal.note(error.message)
-        // The request was not sent, so the step finds what is left to do, and passes its guards again.
+        // The request was not sent, so the task finds what is left to do, and passes its guards again.
         const target = context.open.get(key)
         context.open.delete(key)
-        nextAttempt = () => attemptStep(context, step, key)
+        nextAttempt = () => tryTask(context, step, key)
         if (!hasCode(error, 'quota-waited')) continue
         heldBack.push(target)
         if (heldBack.filter((each) => isDeepStrictEqual(each, target)).length < MAX_QUOTA_WAITS) continue
       }
-      if (await retakeUnusableDecision(context, error, (decision, itsKey) => runStep(context, decision, itsKey)))
+      if (await retakeUnusableDecision(context, error, (decision, itsKey) => runTask(context, decision, itsKey)))
         continue
 
-      const stepFailure = toStepFailure(error, context.open.has(key), deps.selection)
+      const stepFailure = toTaskFailure(error, context.open.has(key), deps.selection)
       // A task may reach its own deadline before its request fails.
       context.answers.noteError(error, 'read')
       if (mayRepeat(stepFailure, beganAt)) {
         noteRepeat({ detail: `trying again after a missed answer: ${stepFailure.message}` })
         await deps.ports.clock.sleep(REPEAT_PAUSE_MS, deps.interrupt.signal)
         nextAttempt = () =>
-          context.open.has(key) && isWriteStep(step)
+          context.open.has(key) && isWriteTask(step)
             ? resumeOpenIntent(context, step, key, true)
-            : attemptStep(context, step, key)
+            : tryTask(context, step, key)
         continue
       }
       const failure = withLoginFailure(stepFailure, deps.ports.findLoginFailure?.())
@@ -225,7 +225,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         why: failure.message,
         hint: failure.hint,
         kind: failure.kind,
-        ...(isWriteStep(step) && step.requiredNode !== undefined && { requiredNode: step.requiredNode }),
+        ...(isWriteTask(step) && step.requiredNode !== undefined && { requiredNode: step.requiredNode }),
       })
       const { kind, isSecondFailure, repair, forceOffer } = failure
       context.failure = { key, kind, isSecondFailure, repair, forceOffer }
@@ -267,16 +267,16 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
 
       const choice = answer.choice
       nextAttempt = async () => {
-        if (context.open.has(key) && isWriteStep(step)) return resumeOpenIntent(context, step, key, choice === 'retry')
-        await repeatStepReads(context)
-        return attemptStep(context, step, key, false)
+        if (context.open.has(key) && isWriteTask(step)) return resumeOpenIntent(context, step, key, choice === 'retry')
+        await repeatTaskReads(context)
+        return tryTask(context, step, key, false)
       }
     }
   }
 }
 
-/** Throws `ItemPostponed` if the step's loop has other work to do first. Otherwise adds to the failure what is left. */
-const postponeIfPossible = (context: RunContext, step: Step, key: string, failure: StepFailure): void => {
+/** Throws `ItemPostponed` if the task's loop has other work to do first. Otherwise adds to the failure what is left. */
+const postponeIfPossible = (context: RunContext, step: Task, key: string, failure: TaskFailure): void => {
   const now = context.surveyMemory.last
   if (step.postpone === undefined || context.open.has(key) || failure.isSecondFailure) return
   // Before its first change, a run ends at a refusal, with the exit code that says that nothing has changed.
@@ -290,38 +290,38 @@ const postponeIfPossible = (context: RunContext, step: Step, key: string, failur
 }
 
 /**
- * Remembers the step that undoes this step, to run it if the run ends early. Call this only after the intent is
+ * Remembers the task that undoes this task, to run it if the run ends early. Call this only after the intent is
  * journalled: the undo runs without a question, because the approved question has announced it.
  */
-const registerUndo = (context: RunContext, { undo }: WriteStep<unknown>): void => {
+const registerUndo = (context: RunContext, { undo }: WriteTask<unknown>): void => {
   if (undo !== undefined) context.undoSteps.set(undo.id, undo)
 }
 
 /**
- * Makes the first attempt at a step in this process, according to what the journal says about it. A journalled decision
+ * Makes the first attempt at a task in this process, according to what the journal says about it. A journalled decision
  * is restored, and taken again if it is provisional. An open intent is checked. A finished change is repeated only in
  * two cases: it is a probe (a test that writes only to kdr's own topics), or it has `recheckOnResume` and its effect is
  * gone.
  */
-const startOrResumeStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
-  if (!isWriteStep(step)) {
+const startOrResumeTask = async (context: RunContext, step: Task, key: string): Promise<void> => {
+  if (!isWriteTask(step)) {
     const decision = step.onDecided && findJournalledDecision(context, step, key)
     const isRestored = decision !== undefined && (await restoreDecision(context, step, key, decision))
     if (isRestored && !step.isProvisional?.(context.decided.get(key))) return
     context.restoredDecisions.delete(key)
-    return attemptStep(context, step, key)
+    return tryTask(context, step, key)
   }
 
-  const settled = findSettledStep(context, step, key)
+  const settled = findSettledTask(context, step, key)
   if (settled !== undefined || context.open.has(key)) registerUndo(context, step)
-  // Give the step back its receipt from an earlier process, unless it may have to run again.
+  // Give the task back its receipt from an earlier process, unless it may have to run again.
   if (step.receipt !== undefined && step.effect !== 'probe' && step.recheckOnResume === undefined)
     step.receipt.value ??= context.past.steps.get(key)?.receipt
-  // A closed step is never repeated, because clients may have written since.
+  // A closed task is never repeated, because clients may have written since.
   if (context.closed.has(key)) return
   if (context.open.has(key)) return resumeOpenIntent(context, step, key, true)
   // The result of a probe is lost with its process, so the probe runs again. It only touches kdr's own topics.
-  if (settled === undefined || step.effect === 'probe') return attemptStep(context, step, key)
+  if (settled === undefined || step.effect === 'probe') return tryTask(context, step, key)
 
   if (step.recheckOnResume === undefined) return continueWithRest(context, step, key, settled.target)
   const now = await takeFullSurvey(context, step)
@@ -334,17 +334,17 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
   context.journal.note(
     advise`${step.title}: done before; ${step.receipt === undefined ? why : 'it may not have lasted'}`,
   )
-  return attemptStep(context, step, key)
+  return tryTask(context, step, key)
 }
 
-/** Takes a survey that reads the standard parts of the cluster's state, and those that the step names in `aspects`. */
-const takeFullSurvey = (context: RunContext, step: Step): Promise<Survey> =>
+/** Takes a survey that reads the standard parts of the cluster's state, and those that the task names in `aspects`. */
+const takeFullSurvey = (context: RunContext, step: Task): Promise<Survey> =>
   context.world.survey([...new Set([...STANDARD_ASPECTS, ...step.aspects])])
 
 /** Asks the cluster what became of a change, until `judge` can tell or no more answers can come. */
-const askForOutcome = <Progress extends Pick<StepProgress, 'state' | 'detail'> | undefined>(
+const askForOutcome = <Progress extends Pick<TaskProgress, 'state' | 'detail'> | undefined>(
   context: RunContext,
-  step: Step,
+  step: Task,
   judge: (now: Survey) => Progress,
 ): Promise<Progress> =>
   askAgain(
@@ -355,12 +355,12 @@ const askForOutcome = <Progress extends Pick<StepProgress, 'state' | 'detail'> |
   )
 
 /**
- * Checks on the live cluster what became of a step that has begun but not finished. If it is done or under way, kdr
+ * Checks on the live cluster what became of a task that has begun but not finished. If it is done or under way, kdr
  * waits for it as usual. If it has not started or has failed, it is attempted again, provided that `offerAgain` is set.
  */
 const resumeOpenIntent = async (
   context: RunContext,
-  step: WriteStep<unknown> & Step,
+  step: WriteTask<unknown> & Task,
   key: string,
   offerAgain: boolean,
 ): Promise<void> => {
@@ -372,65 +372,65 @@ const resumeOpenIntent = async (
   )
 
   if (progress === undefined) {
-    // Another version of kdr journalled this target, and it lacks fields that the step needs. So start the step over: a
+    // Another version of kdr journalled this target, and it lacks fields that the task needs. So start the task over: a
     // fresh survey shows what is left to do, and the operator is asked again.
     context.journal.note(
       `${step.title}: another version of kdr began this step, and its target no longer fits; ` +
         'checking what is left to do',
     )
   } else if (progress.state === 'unknown') {
-    throw new StepFailure(
+    throw new TaskFailure(
       'unknown',
       `${step.title}: this step has begun, and kdr cannot tell whether it worked: ${progress.detail}`,
     )
   } else if (progress.state !== 'not-started' && progress.fatalReason === undefined) {
-    await settleStep(context, step, key, target, context.deps.ports.clock.monotonic())
+    await settleTask(context, step, key, target, context.deps.ports.clock.monotonic())
     return continueWithRest(context, step, key, target)
   } else if (!offerAgain) {
-    throw new StepFailure('failed', `${step.title}: ${progress.fatalReason ?? progress.detail}`)
+    throw new TaskFailure('failed', `${step.title}: ${progress.fatalReason ?? progress.detail}`)
   }
 
   context.open.delete(key)
-  await attemptStep(context, step, key)
+  await tryTask(context, step, key)
 }
 
-/** Begins the step again if the target that it has just finished was only a part of its work. */
-const continueWithRest = async (context: RunContext, step: WriteStep<unknown> & Step, key: string, target: unknown) => {
+/** Begins the task again if the target that it has just finished was only a part of its work. */
+const continueWithRest = async (context: RunContext, step: WriteTask<unknown> & Task, key: string, target: unknown) => {
   if (step.inParts?.hasRest(target) !== true) return
   throwIfInterrupted(context)
-  await attemptStep(context, step, key)
+  await tryTask(context, step, key)
 }
 
-const repeatStepReads = (context: RunContext): Promise<boolean> =>
-  repeatFailedReads(context, (step, key) => attemptStep(context, step, key, false))
+const repeatTaskReads = (context: RunContext): Promise<boolean> =>
+  repeatFailedReads(context, (step, key) => tryTask(context, step, key, false))
 
 /**
- * Takes a step through its stages, from finding its target to journalling its result. With `mayReadAgain`, a guard's
- * refusal is not final if a disk that was unread can be read by now, or if a step that works in parts now finds another
- * target. The step then begins once more.
+ * Takes a task through its stages, from finding its target to journalling its result. With `mayReadAgain`, a guard's
+ * refusal is not final if a disk that was unread can be read by now, or if a task that works in parts now finds another
+ * target. The task then begins once more.
  */
-const attemptStep = async (context: RunContext, step: Step, key: string, mayReadAgain = true): Promise<void> => {
+const tryTask = async (context: RunContext, step: Task, key: string, mayReadAgain = true): Promise<void> => {
   const startedAt = context.deps.ports.clock.monotonic()
-  const target = await resolveStep(context, step, key)
+  const target = await resolveTask(context, step, key)
   if (target === undefined) return
-  if (!isWriteStep(step)) {
+  if (!isWriteTask(step)) {
     context.journal.show(buildReadPreview(context.deps, step, key, target.value, false, context.surveyMemory.last))
-    return settleStep(context, step, key, target.value, startedAt)
+    return settleTask(context, step, key, target.value, startedAt)
   }
 
   const resolveAgain = async () => {
     context.sharedSurvey.discard()
-    const fresh = await resolveStep(context, step, key)
+    const fresh = await resolveTask(context, step, key)
     return fresh !== undefined && step.keepsTarget === true ? target : fresh
   }
   let approved: ApprovedAction | undefined
   try {
-    approved = await approveStep(context, step, key, target.value, resolveAgain)
+    approved = await approveTask(context, step, key, target.value, resolveAgain)
   } catch (error) {
-    const isRefusal = error instanceof StepFailure && error.kind === 'refused'
+    const isRefusal = error instanceof TaskFailure && error.kind === 'refused'
     if (!isRefusal || !mayReadAgain) throw error
     const hasOtherPart = async () => step.inParts && !isSameTarget((await resolveAgain())?.value, target.value)
-    if ((await repeatStepReads(context)) || (await hasOtherPart())) return attemptStep(context, step, key, false)
+    if ((await repeatTaskReads(context)) || (await hasOtherPart())) return tryTask(context, step, key, false)
     throw error
   }
   if (approved === undefined) return
@@ -438,13 +438,13 @@ const attemptStep = async (context: RunContext, step: Step, key: string, mayRead
   await continueWithRest(context, step, key, approved.target)
 }
 
-/** Calls the step's `resolve` once, within its deadline. */
-const resolveOnce = async (context: RunContext, step: Step, key: string): Promise<StepResolution<unknown>> => {
+/** Calls the task's `resolve` once, within its deadline. */
+const resolveOnce = async (context: RunContext, step: Task, key: string): Promise<TaskResolution<unknown>> => {
   const { clock } = context.deps.ports
   const timeout = startStallTimeout(clock, computeWorkTimeout(context, step), context.deps.interrupt.signal)
-  const reportProgress = createStepReporter(context, step, key, timeout)
+  const reportProgress = createTaskReporter(context, step, key, timeout)
   const takeSurvey = context.sharedSurvey.offer(step, createTaskSurvey(context, reportProgress))
-  // The time of a survey does not count against the step's deadline. A survey has its own, which may be longer in a
+  // The time of a survey does not count against the task's deadline. A survey has its own, which may be longer in a
   // large cluster or with --timeout.
   const survey: RunContext['world']['survey'] = (aspects, selectWanted) => {
     for (const aspect of aspects ?? []) context.askedAspects.add(aspect)
@@ -454,30 +454,30 @@ const resolveOnce = async (context: RunContext, step: Step, key: string): Promis
   const { world, end } = watchQuotaWaits(unwatched, context.deps.interrupt.signal, timeout)
 
   const resolution = await raceAbort(step.resolve(world), timeout.signal).finally(timeout.end).finally(end)
-  if ('target' in resolution && isWriteStep(step)) await step.precaution?.check(world, step.id)
+  if ('target' in resolution && isWriteTask(step)) await step.precaution?.check(world, step.id)
   return resolution
 }
 
-/** Resolves the target of a step. Returns undefined if there is nothing to do, and throws if it cannot go on. */
-const resolveStep = async (
+/** Resolves the target of a task. Returns undefined if there is nothing to do, and throws if it cannot go on. */
+const resolveTask = async (
   context: RunContext,
-  step: Step,
+  step: Task,
   key: string,
 ): Promise<{ readonly value: unknown } | undefined> => {
   const last = await askAgain(
     context,
     async (count) => {
-      // A step may use facts of the last survey that it does not read itself.
+      // A task may use facts of the last survey that it does not read itself.
       if (count > 1) await takeFullSurvey(context, step)
       return resolveOnce(context, step, key)
     },
     (each) => ('unknown' in each && (!each.mayContinue || context.answers.hasNewSilence()) ? each : null),
-    createStepReporter(context, step, key, { onProgress: () => context.world.stallTimeout }),
+    createTaskReporter(context, step, key, { onProgress: () => context.world.stallTimeout }),
   )
   const resolution = continueIfAllowed(last)
   context.undoneWork.delete(key)
   if ('target' in resolution)
-    return { value: isWriteStep(step) ? limitToGrantedLoss(context, step, resolution.target) : resolution.target }
+    return { value: isWriteTask(step) ? limitToGrantedLoss(context, step, resolution.target) : resolution.target }
   if ('nothing' in resolution) {
     const { nothing: why, warning } = resolution
     context.journal.record({ type: 'step.nothing', step: step.id, key, why, ...(warning && { warning: true }) })
@@ -488,10 +488,10 @@ const resolveStep = async (
   throw toResolutionFailure(resolution, context.deps.selection)
 }
 
-/** Journals that a step is about to act, and marks it as open until it is settled. */
+/** Journals that a task is about to act, and marks it as open until it is settled. */
 export const recordIntent = (
   context: RunContext,
-  step: WriteStep<unknown> & Step,
+  step: WriteTask<unknown> & Task,
   key: string,
   { target, preview, effect }: ApprovedAction,
 ): void => {
@@ -519,7 +519,7 @@ export const recordIntent = (
 
 const performWrite = async (
   context: RunContext,
-  step: WriteStep<unknown> & Step,
+  step: WriteTask<unknown> & Task,
   key: string,
   approved: ApprovedAction,
 ): Promise<void> => {
@@ -534,13 +534,13 @@ const performWrite = async (
   recordIntent(context, step, key, approved)
   await actOnce(context, step, key, approved.target)
   context.sharedSurvey.discard()
-  await settleStep(context, step, key, approved.target, startedAt)
+  await settleTask(context, step, key, approved.target, startedAt)
 }
 
-/** Calls the step's `act` once. After an error, checks on the live system whether the action worked anyway. */
+/** Calls the task's `act` once. After an error, checks on the live system whether the action worked anyway. */
 const actOnce = async (
   context: RunContext,
-  step: WriteStep<unknown> & Step,
+  step: WriteTask<unknown> & Task,
   key: string,
   target: unknown,
 ): Promise<void> => {
@@ -550,7 +550,7 @@ const actOnce = async (
   const timeout = startStallTimeout(deps.ports.clock, computeWorkTimeout(context, step), deps.sharing?.lost)
   const { signal: limit } = timeout
   const writes = pauseWhileLockExpired(context, timeout)
-  const reportProgress = createStepReporter(context, step, key, timeout)
+  const reportProgress = createTaskReporter(context, step, key, timeout)
   const unwatched = {
     ...world,
     // A probe writes only to kdr's own objects, so it is repeated like a read.
@@ -581,7 +581,7 @@ const actOnce = async (
     const message = `${step.title}: ${spellCommands(errorText(error), context.deps.selection)}`
     // After a timeout the request may still take effect, so the result is unknown even if nothing shows yet.
     const kind = state === 'not-started' && !limit.aborted ? 'failed' : 'unknown'
-    if (!worked) throw wrapStepError(kind, `${message}; ${fatalReason ?? detail}`, error)
+    if (!worked) throw wrapTaskError(kind, `${message}; ${fatalReason ?? detail}`, error)
     journal.note(`${message}; but the change is ${state === 'done' ? 'done' : 'under way'}: ${detail}`)
   }
 
@@ -590,9 +590,9 @@ const actOnce = async (
   journal.record({ type: 'step.acted', step: step.id, key, ...receipt })
 }
 
-const createStepReporter = (
+const createTaskReporter = (
   { deps, journal, onTaskProgress }: RunContext,
-  step: Step,
+  step: Task,
   key: string,
   { onProgress }: Pick<StallTimeout, 'onProgress'>,
 ) =>

@@ -5,10 +5,10 @@ import type { Survey } from '../model/survey.ts'
 import type { FollowUp } from '../model/verdict.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import type { AskedGate } from './events.ts'
-import type { GuardRefusal, Runbook, WriteStep } from './step.ts'
+import type { GuardRefusal, Runbook, WriteTask } from './task.ts'
 
 interface LossQuestion {
-  readonly step: WriteStep<unknown>
+  readonly step: WriteTask<unknown>
   readonly target: unknown
   readonly forced: readonly GuardRefusal[]
   readonly gate: AskedGate

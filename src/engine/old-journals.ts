@@ -15,13 +15,13 @@ import type { RunEvent } from './events.ts'
 type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { readonly type: T }>
 type OldRunEnd = Omit<EventOf<'run.finished'>, 'verdict' | 'advice'> & Partial<EventOf<'run.finished'>>
 
-/** Returns the target that a step journalled, or an empty object if there is none. */
+/** Returns the target that a task journalled, or an empty object if there is none. */
 const findTarget = (lines: readonly RunEvent[], step: string): Readonly<Record<string, unknown>> => {
   const line = lines.findLast((each) => each.type === 'step.settled' && each.step === step)
   return line?.type === 'step.settled' && isPlainObject(line.target) ? line.target : {}
 }
 
-/** Derives what a finished step did not bring back from the restore's report. */
+/** Derives what a finished task did not bring back from the restore's report. */
 const deriveShortfalls = (line: EventOf<'step.settled'>, lines: readonly RunEvent[]): readonly Shortfall[] => {
   const { step, target } = line
   const isReport = step === 'report-restore' || step === 'report-recovery'
@@ -137,11 +137,11 @@ const upgradeRunEnd = (old: OldRunEnd, earlier: readonly RunEvent[]): EventOf<'r
   return { ...end, advice, verdict: { ...end.verdict, ...(loss && { loss }) } }
 }
 
-/** Lists the logs that a step could not read for its evidence. The text of an entry shows that a log was only empty. */
+/** Lists the logs that a task could not read for its evidence. The text of an entry shows that a log was only empty. */
 const listUnreadableLogs = (missing: readonly unknown[]): readonly unknown[] =>
   missing.filter((entry) => typeof entry === 'string' && !entry.endsWith('(empty)'))
 
-const upgradeSettledStep = (line: EventOf<'step.settled'>, earlier: readonly RunEvent[]): EventOf<'step.settled'> => {
+const upgradeSettledTask = (line: EventOf<'step.settled'>, earlier: readonly RunEvent[]): EventOf<'step.settled'> => {
   const { target, detail } = line
   if (isPlainObject(target) && 'files' in target && Array.isArray(target['missing']) && !('unreadable' in target))
     return { ...line, target: { ...target, unreadable: listUnreadableLogs(target['missing']) } }
@@ -158,6 +158,6 @@ const upgradeNote = (note: EventOf<'note'>): EventOf<'note'> => {
 /** Adds what a line lacks because an older kdr wrote it. `earlier` are the lines before it. */
 export const upgradeJournalLine = (line: RunEvent, earlier: readonly RunEvent[]): RunEvent => {
   if (line.type === 'run.finished') return upgradeRunEnd(line, earlier)
-  if (line.type === 'step.settled') return upgradeSettledStep(line, earlier)
+  if (line.type === 'step.settled') return upgradeSettledTask(line, earlier)
   return line.type === 'note' && line.kind === undefined ? upgradeNote(line) : line
 }

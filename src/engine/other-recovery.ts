@@ -8,7 +8,7 @@ import type { RehearsalDeps } from './interaction.ts'
 export interface OtherRecovery {
   /** The reason that the diagnosis gives. */
   readonly because: string
-  /** The sentence above the steps of the dry run. */
+  /** The sentence above the tasks of the dry run. */
   readonly note: Message
   /** The command that rehearses the other recovery. */
   readonly rehearsal: Message

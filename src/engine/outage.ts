@@ -10,8 +10,8 @@ import type { ProgressUpdate, ReadWorld } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 import { SecondFailure } from './outcome.ts'
-import { getOwnStep, isDestructiveEffect, isWriteStep, type Step, type WatchedFailure } from './step.ts'
-import type { StepInterpreter } from './walk.ts'
+import { getOwnStep, isDestructiveEffect, isWriteTask, type Task, type WatchedFailure } from './task.ts'
+import type { TaskInterpreter } from './walk.ts'
 
 const OUTAGE_CHECK_INTERVAL_MS = seconds(10)
 /** A node in a crash loop runs now and then. */
@@ -19,7 +19,7 @@ const FORGET_OUTAGE_AFTER_MS = seconds(25)
 
 const findOutage = async (
   { deps, world }: RunContext,
-  step: Step,
+  step: Task,
   signal: AbortSignal,
 ): Promise<WatchedFailure | null> => {
   // These surveys bypass the run's memory, which the task is using at the same time.
@@ -31,7 +31,7 @@ const findOutage = async (
 }
 
 /** Returns a copy of the task that throws a `SecondFailure` once an outage has lasted. `ended` stops the surveys. */
-const watchTask = (context: RunContext, step: Step, ended: AbortSignal): Step => {
+const watchTask = (context: RunContext, step: Task, ended: AbortSignal): Task => {
   const { clock } = context.deps.ports
   const outage = new AbortController()
   let [isWorking, hasPolled, hasAdvanced] = [false, false, false]
@@ -80,7 +80,7 @@ const watchTask = (context: RunContext, step: Step, ended: AbortSignal): Step =>
     }
   }
 
-  const watched: Step = {
+  const watched: Task = {
     ...step,
     resolve: (world) => work(world, step.resolve),
     done: (now, target) => {
@@ -92,7 +92,7 @@ const watchTask = (context: RunContext, step: Step, ended: AbortSignal): Step =>
     },
   }
   // kdr follows a stop or a deletion to its end.
-  if (!isWriteStep(watched) || isDestructiveEffect(step.effect)) return watched
+  if (!isWriteTask(watched) || isDestructiveEffect(step.effect)) return watched
   return {
     ...watched,
     act: (world, target, signal) =>
@@ -106,7 +106,7 @@ export const expectsRunningNodes = ({ deps, changed, passed }: RunContext): bool
   return outageWatch !== undefined && (outageWatch.after?.some((key) => passed.has(key)) ?? changed)
 }
 
-export const watchForOutage = (context: RunContext, interpreter: StepInterpreter): StepInterpreter => ({
+export const watchForOutage = (context: RunContext, interpreter: TaskInterpreter): TaskInterpreter => ({
   ...interpreter,
   step: async (step, key) => {
     if (!expectsRunningNodes(context) || getOwnStep(step) !== undefined) return interpreter.step(step, key)

@@ -1,5 +1,5 @@
 // Defines the numbered steps of a runbook. An operator follows a short list whose numbers never change: "step 4 of 7".
-// Each numbered step consists of tasks, which are what the engine runs, asks about and journals (`Step` in step.ts).
+// Each numbered step consists of tasks, which are what the engine runs, asks about and journals (`Task` in step.ts).
 //
 // 1. A runbook declares its list with `defineNumberedSteps`. The list does not depend on the cluster or on an option.
 // 2. `arrangeTasks` puts the tasks of one run into the order of the list, and gives each the number of its step.
@@ -7,7 +7,7 @@
 //    branch or a team's own step, belongs to the step that has begun last.
 // 4. `withStepNumber` adds the current number to the events of tasks and choices.
 import { compact } from '../collections.ts'
-import type { Outline, OutlineStep, RunbookPart, RunbookPhase } from './step.ts'
+import type { Outline, RunbookPart, RunbookPhase, Step } from './task.ts'
 
 /** One task, or several that belong together. It is undefined if this run does not have the task. */
 export type Tasks = RunbookPart | readonly RunbookPart[] | undefined
@@ -45,7 +45,7 @@ export const defineNumberedSteps =
   ): NumberedStep<Id, Named> => ({ id, title, phase, selectTasks })
 
 export const toOutline = (
-  list: readonly (Pick<OutlineStep, 'id' | 'title'> & { readonly selectTasks?: unknown })[],
+  list: readonly (Pick<Step, 'id' | 'title'> & { readonly selectTasks?: unknown })[],
 ): Outline =>
   list.map(({ id, title, selectTasks }, index) => ({
     number: index + 1,
@@ -96,7 +96,7 @@ export const arrangeTasks = <Named extends NamedTasks>(
 export const groupByStep = (
   outline: Outline,
   parts: readonly RunbookPart[],
-): readonly (OutlineStep & { readonly parts: readonly RunbookPart[] })[] => {
+): readonly (Step & { readonly parts: readonly RunbookPart[] })[] => {
   const groups = outline.map((step) => ({ ...step, parts: [] as RunbookPart[] }))
   let current = 1
   const add = (part: RunbookPart): void => {
@@ -130,7 +130,7 @@ export interface StepPosition {
 
 /** Looks up a numbered step. Returns undefined if the run has reached none, or its journal has no numbers. */
 export const findStepPosition = (
-  outline: readonly Pick<OutlineStep, 'number' | 'title'>[],
+  outline: readonly Pick<Step, 'number' | 'title'>[],
   number: number | null | undefined,
 ): StepPosition | undefined => {
   const step = outline.find((each) => each.number === number)

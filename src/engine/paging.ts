@@ -1,5 +1,5 @@
 // Pages people during a run: when the time target runs out, when a question stays unanswered, and when the outcome is
-// unknown. Messages are sent in the background, so no step waits for them. Each message opens an alert of its own,
+// unknown. Messages are sent in the background, so no task waits for them. Each message opens an alert of its own,
 // because a pager wakes no one for an alert that is already acknowledged. A run resolves its own alerts after a
 // verified recovery. Only the run that ends an incident resolves those of the earlier runs.
 import { compact } from '../collections.ts'

@@ -1,8 +1,8 @@
 // Makes the plan that an operator sees at a terminal: the list of the changes that the run has yet to make. The plan
 // only informs. Every change still has its own safety checks and its own approval.
 //
-// 1. At the first question, also after a resume, kdr makes a dry run of the run's steps, called a rehearsal
-//    (rehearsal.ts). The rehearsal skips the steps that are finished, and reuses the branches that the run has chosen
+// 1. At the first question, also after a resume, kdr makes a dry run of the run's tasks, called a rehearsal
+//    (rehearsal.ts). The rehearsal skips the tasks that are finished, and reuses the branches that the run has chosen
 //    and its decisions.
 // 2. The changes that the rehearsal would ask about become the plan.
 // 3. While each question is the next change of the plan, kdr keeps the plan. Otherwise it rehearses again, and shows
@@ -15,15 +15,15 @@ import type { EventSink } from './events.ts'
 import type { ChangePlan, PlannedChange } from './interaction.ts'
 import { withoutStepNumber, withStepNumber } from './outline.ts'
 import { type RehearsalState, rehearse, toPlanEvent } from './rehearsal.ts'
-import { isHarmlessEffect, isWriteStep, type Step } from './step.ts'
-import { findJournalledDecision, findSettledStep, migrateTarget } from './step-migration.ts'
-import { ItemPostponed, type StepInterpreter } from './walk.ts'
+import { isHarmlessEffect, isWriteTask, type Task } from './task.ts'
+import { findJournalledDecision, findSettledTask, migrateTarget } from './task-migration.ts'
+import { ItemPostponed, type TaskInterpreter } from './walk.ts'
 
 /** The time limit of one rehearsal. Planning must not hold up the recovery. */
 const REHEARSAL_TIMEOUT_MS: Millis = minutes(2)
 
-/** Gives the rehearsal's step the decision that the run has taken. Returns false if it has yet to be taken. */
-const repeatDecision = (context: RunContext, step: Step, key: string): boolean => {
+/** Gives the rehearsal's task the decision that the run has taken. Returns false if it has yet to be taken. */
+const repeatDecision = (context: RunContext, step: Task, key: string): boolean => {
   if (context.decided.has(key)) {
     step.onDecided?.(context.decided.get(key), context.restoredDecisions.has(key))
     return true
@@ -35,21 +35,21 @@ const repeatDecision = (context: RunContext, step: Step, key: string): boolean =
   return !step.isProvisional?.(value)
 }
 
-/** Tells whether the rehearsal can skip this step, because the run will not come to it or will find it done. */
-const canSkipStep = async (
+/** Tells whether the rehearsal can skip this task, because the run will not come to it or will find it done. */
+const canSkipTask = async (
   context: RunContext,
   { world }: RehearsalState,
-  step: Step,
+  step: Task,
   key: string,
 ): Promise<boolean> => {
   if (step.onDecided !== undefined) return repeatDecision(context, step, key)
-  // As after a resume, other steps that read run again: later steps may need what they find.
-  if (!isWriteStep(step)) return false
-  // A closed step is never repeated, because clients may have written since.
+  // As after a resume, other tasks that read run again: later tasks may need what they find.
+  if (!isWriteTask(step)) return false
+  // A closed task is never repeated, because clients may have written since.
   if (context.passed.has(key) || context.closed.has(key)) return true
   // A team's own step is no part of the plan if it runs only after a failure, or was skipped.
   if (step.own !== undefined && (step.own.when === 'failure' || context.past.skipped.has(key))) return true
-  const settled = findSettledStep(context, step, key)
+  const settled = findSettledTask(context, step, key)
   if (settled === undefined || step.effect === 'probe') return false
   return (
     step.recheckOnResume === undefined ||
@@ -58,14 +58,14 @@ const canSkipStep = async (
 }
 
 /**
- * Adapts the way in which a dry run handles steps, so that it continues from where the real run stands. It skips
- * finished steps and, unlike `--dry-run`, follows only the branches that the run would take.
+ * Adapts the way in which a dry run handles tasks, so that it continues from where the real run stands. It skips
+ * finished tasks and, unlike `--dry-run`, follows only the branches that the run would take.
  */
-const skipFinishedSteps =
+const skipFinishedTasks =
   (context: RunContext) =>
-  (dryRun: StepInterpreter, rehearsal: RehearsalState): StepInterpreter => {
+  (dryRun: TaskInterpreter, rehearsal: RehearsalState): TaskInterpreter => {
     // Give the rehearsal what the run has so far: the results of its tests, the topics that it has opened to clients,
-    // and its finished steps.
+    // and its finished tasks.
     rehearsal.memory.finding = context.surveyMemory.finding
     rehearsal.opened.push(...context.opened)
     for (const key of context.findings.keys()) rehearsal.settled.add(key)
@@ -79,12 +79,12 @@ const skipFinishedSteps =
         else for (const branch of part.branches) if (branch.id === picked.branch) await walkBranch(branch)
       },
       step: async (step, key) => {
-        if (await canSkipStep(context, rehearsal, step, key)) return
+        if (await canSkipTask(context, rehearsal, step, key)) return
         const now = await rehearsal.world.survey()
         if (context.postponed.has(key) && step.postpone?.(now).isPostponed) throw new ItemPostponed()
         const { projected, endsAt } = rehearsal
         await dryRun.step(step, key)
-        // A step that the run has passed is rehearsed only for what it reads, so it must not affect the plan.
+        // A task that the run has passed is rehearsed only for what it reads, so it must not affect the plan.
         if (context.passed.has(key)) Object.assign(rehearsal, { projected, endsAt })
       },
     }
@@ -94,7 +94,7 @@ type RemainingChanges = Pick<ChangePlan, 'changes' | 'endsAt' | 'needs'>
 
 /**
  * Rehearses the rest of the run, and returns its changes. If the rehearsal fails, `endsAt` says why. If it times out,
- * `slowStep` is the key of the step that it had reached.
+ * `slowStep` is the key of the task that it had reached.
  */
 const rehearseRest = async (context: RunContext): Promise<RemainingChanges & { readonly slowStep?: string }> => {
   const { deps } = context
@@ -113,11 +113,11 @@ const rehearseRest = async (context: RunContext): Promise<RemainingChanges & { r
   }
 
   try {
-    // A rehearsal reads the cluster only once, so that reading must include every part that the steps have asked for.
+    // A rehearsal reads the cluster only once, so that reading must include every part that the tasks have asked for.
     const scenario = { ...deps.scenario, aspects: [...(deps.scenario.aspects ?? []), ...context.askedAspects] }
     const { changes, endsAt } = await rehearse(
       { ...deps, scenario, events, interrupt: { ...deps.interrupt, signal } },
-      skipFinishedSteps(context),
+      skipFinishedTasks(context),
     )
     return { changes, endsAt, needs: [...needs.values()] }
   } catch (error) {
@@ -156,8 +156,8 @@ export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
     const expected = plan.changes.filter(({ key }) => !context.passed.has(key))
     const isAsPlanned = plan.endsAt === null && fingerprint(expected.slice(0, 1)) === fingerprint([current])
 
-    // If a step made the last rehearsal time out, as the reading of a large backup can, do not rehearse again until the
-    // run has passed that step. Otherwise every question would wait for the same timeout.
+    // If a task made the last rehearsal time out, as the reading of a large backup can, do not rehearse again until the
+    // run has passed that task. Otherwise every question would wait for the same timeout.
     const isStillSlow = remaining.slowStep !== undefined && !context.passed.has(remaining.slowStep)
     if (isAsPlanned) remaining = { changes: expected, endsAt: null }
     else if (!isStillSlow) remaining = await rehearseRest(context)

@@ -1,29 +1,29 @@
-// Builds the preview of a step, which says what the step is about to do. The engine shows it, asks about it and
+// Builds the preview of a task, which says what the task is about to do. The engine shows it, asks about it and
 // journals it.
 
 import { spellCommands } from '../model/advice.ts'
 import type { Survey } from '../model/survey.ts'
 import type { RehearsalDeps } from './interaction.ts'
-import type { Step, StepPreview, WriteStep } from './step.ts'
+import type { Task, TaskPreview, WriteTask } from './task.ts'
 
 /**
- * Returns the preview for the thing that the step works on (`target`). The kdr commands in it get the flags that select
+ * Returns the preview for the thing that the task works on (`target`). The kdr commands in it get the flags that select
  * the cluster.
  */
 export const buildPreview = (
   { ports, selection }: Pick<RehearsalDeps<never>, 'ports' | 'selection'>,
-  step: Pick<Step, 'preview'>,
+  step: Pick<Task, 'preview'>,
   target: unknown,
   now: Survey | null = null,
-): StepPreview => spellCommands(step.preview(target, ports.platform.commands, now), selection)
+): TaskPreview => spellCommands(step.preview(target, ports.platform.commands, now), selection)
 
-/** Returns the preview for a question, with the step's warnings. A change with a warning is not routine. */
+/** Returns the preview for a question, with the task's warnings. A change with a warning is not routine. */
 export const buildWarnedPreview = (
   deps: Parameters<typeof buildPreview>[0],
-  step: Pick<WriteStep<unknown> & Step, 'preview' | 'warnings'>,
+  step: Pick<WriteTask<unknown> & Task, 'preview' | 'warnings'>,
   target: unknown,
   now: Survey | null,
-): StepPreview => {
+): TaskPreview => {
   const preview = buildPreview(deps, step, target, now)
   const warnings = now === null ? [] : spellCommands(step.warnings?.(now, target) ?? [], deps.selection)
   if (warnings.length === 0) return preview

@@ -1,11 +1,11 @@
-// Rehearses a run, which means going through its steps without changing anything. kdr does this for `--dry-run`, to
+// Rehearses a run, which means going through its tasks without changing anything. kdr does this for `--dry-run`, to
 // list the coming changes at a terminal, and as a check before an unattended run. The code here gets no interface that
 // can write, so it cannot act.
 //
 // 1. Take one survey of the live cluster.
-// 2. Let each step find its work in that survey, run its guards, and show its preview and its question. The action or
+// 2. Let each task find its work in that survey, run its guards, and show its preview and its question. The action or
 //    the wait is withheld: it is shown, but not carried out.
-// 3. Continue with the projected survey, which the step expects after its success.
+// 3. Continue with the projected survey, which the task expects after its success.
 // 4. After a refusal, remember the first problem and go on, so that the operator sees the rest too.
 import { omitUndefined, pick } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
@@ -16,7 +16,7 @@ import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
 import { adviseAfterRefusal, avoidOwnCommand } from './advice.ts'
-import { buildGate, computeStepEffect, runGuards, toRefusalFailure } from './approval.ts'
+import { buildGate, computeTaskEffect, runGuards, toRefusalFailure } from './approval.ts'
 import { buildReadPreview, buildRunStarted, createReadWorld, type SurveyMemory } from './context.ts'
 import type { JournalEntry, RunEvent, TransientEntry, Unspelt } from './events.ts'
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunResult } from './interaction.ts'
@@ -24,15 +24,15 @@ import { withCommandLines } from './journal.ts'
 import { mapStrings } from './journal-values.ts'
 import { addLossWarning } from './loss-warning.ts'
 import { findOtherRecovery, type OtherRecovery } from './other-recovery.ts'
-import { type RunHalt, type StepFailure, toResolutionFailure, toRunHalt } from './outcome.ts'
+import { type RunHalt, type TaskFailure, toResolutionFailure, toRunHalt } from './outcome.ts'
 import { withStepNumber } from './outline.ts'
 import { requireAnsweredSteps, withOwnSteps } from './own-steps/placement.ts'
 import { buildWarnedPreview } from './preview.ts'
 import { watchQuotaWaits } from './quota-waits.ts'
-import { continueIfAllowed } from './step/facts.ts'
-import { isWriteStep, type Step, UndecidedError, type WriteStep } from './step.ts'
+import { continueIfAllowed } from './task/facts.ts'
+import { isWriteTask, type Task, UndecidedError, type WriteTask } from './task.ts'
 import { classifyResult, createProgressReporter } from './wait.ts'
-import { type StepInterpreter, walkRunbook } from './walk.ts'
+import { type TaskInterpreter, walkRunbook } from './walk.ts'
 
 export interface RehearsalState {
   readonly deps: RehearsalDeps<never>
@@ -41,21 +41,21 @@ export interface RehearsalState {
   readonly cluster: string
   /** The numbered step that the rehearsal has reached. */
   stepNumber: number | null
-  /** The survey that is expected after the withheld steps, or null while the live survey still applies. */
+  /** The survey that is expected after the withheld tasks, or null while the live survey still applies. */
   projected: Survey | null
-  /** The first problem, which decides how the rehearsal ends. The later steps are still shown. */
+  /** The first problem, which decides how the rehearsal ends. The later tasks are still shown. */
   halt: RunHalt | null
   /** Whether the problem was missing information. */
   lacksData: boolean
   /** The plan. kdr asks for the approvals of these changes, and of no others. */
   readonly changes: PlannedChange[]
-  /** True if the rest is not shown, because a step whose result later steps need has refused before any change. */
+  /** True if the rest is not shown, because a task whose result later tasks need has refused before any change. */
   isOver: boolean
   /** The reason why changes may be missing from here on, or null if the list is complete. */
   endsAt: string | null
   /** Evidence that a run would have saved. */
   readonly savedFiles: string[]
-  /** The keys of the steps that would be done by now, and what they would have opened to clients. */
+  /** The keys of the tasks that would be done by now, and what they would have opened to clients. */
   readonly settled: Set<string>
   readonly opened: Opening[]
   readonly show: (entry: Unspelt<JournalEntry | TransientEntry>) => void
@@ -64,7 +64,7 @@ export interface RehearsalState {
 export interface RehearsalResult extends RunResult, Pick<ChangePlan, 'changes' | 'endsAt'> {
   /** The problem is missing information, which another survey may have. */
   readonly lacksData: boolean
-  /** The recovery would begin, and a later step would refuse. */
+  /** The recovery would begin, and a later task would refuse. */
   readonly isRefusedLater: boolean
 }
 
@@ -80,11 +80,11 @@ const REHEARSED = {
 
 /**
  * Previews a run: exit 0 if nothing would stop it, 5 if something refuses, 7 if something important is unknown.
- * `adapt` can leave out steps and branches.
+ * `adapt` can leave out tasks and branches.
  */
 export const rehearse = async <Options>(
   given: RehearsalDeps<Options>,
-  adapt: (dryRun: StepInterpreter, rehearsal: RehearsalState) => StepInterpreter = (dryRun) => dryRun,
+  adapt: (dryRun: TaskInterpreter, rehearsal: RehearsalState) => TaskInterpreter = (dryRun) => dryRun,
 ): Promise<RehearsalResult> => {
   const deps = { ...given, selection: trackCommands(given.selection) } as unknown as RehearsalDeps<never>
   requireAnsweredSteps(deps.ownSteps)
@@ -124,7 +124,7 @@ export const rehearse = async <Options>(
     settled: new Set(),
     opened: [],
     show,
-    // All steps share one survey. So the preview shows a single moment, and stays fast if a hung broker makes each
+    // All tasks share one survey. So the preview shows a single moment, and stays fast if a hung broker makes each
     // survey slow.
     world: { ...liveWorld, survey: async (aspects) => rehearsal.projected ?? memory.last ?? liveWorld.survey(aspects) },
   }
@@ -249,7 +249,7 @@ export const toPlanEvent = ({ done, changes, endsAt }: Omit<ChangePlan, 'revisio
   endsAt,
 })
 
-const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => ({
+const createDryRunInterpreter = (rehearsal: RehearsalState): TaskInterpreter => ({
   enter: (number) => {
     rehearsal.stepNumber = number
   },
@@ -292,9 +292,9 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
   step: async (step, key) => {
     if (rehearsal.isOver) return
     try {
-      await rehearseStep(rehearsal, step, key)
+      await rehearseTask(rehearsal, step, key)
     } catch (error) {
-      // After a refusal, a later step may lack the result of an earlier one. It is then shown without a preview.
+      // After a refusal, a later task may lack the result of an earlier one. It is then shown without a preview.
       if (!(error instanceof UndecidedError)) throw error
       rehearsal.endsAt ??= `${step.title}: ${error.message}`
       rehearsal.show({
@@ -309,8 +309,8 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
   },
 })
 
-/** Rehearses one step: resolves it, shows what it would do, and projects the survey that it expects. */
-const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string): Promise<void> => {
+/** Rehearses one task: resolves it, shows what it would do, and projects the survey that it expects. */
+const rehearseTask = async (rehearsal: RehearsalState, step: Task, key: string): Promise<void> => {
   const { deps, show, world } = rehearsal
   const at = { step: step.id, key }
   const withhold = (why: Message, evaluated = true, isRoutine = false) =>
@@ -337,7 +337,7 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
       ...(resolution.warning && !mayBeReadLater && { warning: true }),
       ...(rehearsal.projected !== null && { projected: true }),
     })
-  // Later steps read the result of a step with `onDecided`. If it refuses before any change, there is nothing to show.
+  // Later tasks read the result of a task with `onDecided`. If it refuses before any change, there is nothing to show.
   if ('blocked' in resolution && deps.isDryRun && step.onDecided !== undefined)
     rehearsal.isOver = rehearsal.changes.length === 0
   if ('blocked' in resolution || 'unknown' in resolution)
@@ -349,9 +349,9 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   if (opened !== undefined) rehearsal.opened.push({ ...opened, at: formatInstant(deps.ports.clock.now()) })
   rehearsal.settled.add(key)
 
-  if (isWriteStep(step)) {
+  if (isWriteTask(step)) {
     await step.precaution?.check(world, step.id)
-    await previewWriteStep(rehearsal, step, key, target, now)
+    await previewWriteTask(rehearsal, step, key, target, now)
   } else {
     show(buildReadPreview(deps, step, key, target, rehearsal.projected !== null, now))
     if (step.proves !== undefined) withhold('not evaluated: a dry run cannot verify', false)
@@ -382,26 +382,26 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
 
   step.onDecided?.(target)
   const expected = step.expect(now, target)
-  // A step that changes nothing leaves the survey as it is.
+  // A task that changes nothing leaves the survey as it is.
   if (expected !== now) rehearsal.projected = expected
 }
 
-/** Runs the guards of a step that changes something, and shows its preview and the question that it would ask. */
-const previewWriteStep = async (
+/** Runs the guards of a task that changes something, and shows its preview and the question that it would ask. */
+const previewWriteTask = async (
   rehearsal: RehearsalState,
-  step: WriteStep<unknown> & Step,
+  step: WriteTask<unknown> & Task,
   key: string,
   target: unknown,
   now: Survey,
 ): Promise<void> => {
   const { refused, forced } = runGuards(step, now, target, rehearsal.deps.force)
   const preview = buildWarnedPreview(rehearsal.deps, step, target, now)
-  const effect = computeStepEffect(step, target, forced)
+  const effect = computeTaskEffect(step, target, forced)
   rehearsal.show({ type: 'step.preview', step: step.id, key, preview, effect, projected: rehearsal.projected !== null })
 
   if (refused !== null) {
     const { guard, because, protects } = refused
-    // On a projected survey a guard without information has no result yet. It runs again before the step acts.
+    // On a projected survey a guard without information has no result yet. It runs again before the task acts.
     const lacksData = refused.lacksData === true
     const undecided = lacksData && rehearsal.projected !== null
     rehearsal.show({
@@ -427,12 +427,12 @@ const previewWriteStep = async (
   rehearsal.show({ type: 'step.withheld', step: step.id, key, gate, evaluated: true, why: 'withheld' })
 }
 
-/** Shows a step's failure. The first failure decides how the rehearsal ends. */
+/** Shows a task's failure. The first failure decides how the rehearsal ends. */
 const recordFailure = (
   rehearsal: RehearsalState,
-  step: Step,
+  step: Task,
   key: string,
-  failure: StepFailure,
+  failure: TaskFailure,
   lacksData = failure.kind === 'unknown',
 ): void => {
   rehearsal.endsAt ??= failure.message

@@ -1,8 +1,8 @@
 // Rebuilds the state of a run from its journal, so that a resume can continue it.
 //
-// Before a step changes something, it journals its intent. When it has seen the change work, it journals its result,
-// and is then called settled. A step's key is its id, followed by the item if the step is inside a loop. A proof is a
-// step that verifies the recovery.
+// Before a task changes something, it journals its intent. When it has seen the change work, it journals its result,
+// and is then called settled. A task's key is its id, followed by the item if the task is inside a loop. A proof is a
+// task that verifies the recovery.
 
 import { pick } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
@@ -10,28 +10,28 @@ import type { OpenedAlert } from '../model/escalation.ts'
 import { type PlatformLocation, readRunLocation } from '../model/location.ts'
 import type { RecoveryObjectives } from '../model/objectives.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
-import type { Opening, StepFindings } from '../model/verdict.ts'
+import type { Opening, TaskFindings } from '../model/verdict.ts'
 import { type Instant, parseInstant } from '../units.ts'
 import { BUILD_VERSION } from '../version.ts'
 import { AcceptedLosses, changesCluster } from './accepted-loss.ts'
 import type { Gate, RunStarted } from './events.ts'
 import type { JournalLine } from './journal.ts'
 import { decodeJournalValue } from './journal-values.ts'
-import { type Effect, isHarmlessEffect, type StepPreview } from './step.ts'
+import { type Effect, isHarmlessEffect, type TaskPreview } from './task.ts'
 
-export interface PastStep {
+export interface PastTask {
   /**
-   * The status `intent` means that the step has announced its change, and it is not known whether the change happened.
+   * The status `intent` means that the task has announced its change, and it is not known whether the change happened.
    */
   readonly status: 'intent' | 'settled' | 'nothing' | 'skipped' | 'failed'
   readonly target: unknown
   readonly effect: Effect
-  /** For an intent: a description of the planned action, for a kdr that no longer has the step. */
-  readonly preview?: StepPreview
-  /** The value that the step's action has returned, such as a number of written records. */
+  /** For an intent: a description of the planned action, for a kdr that no longer has the task. */
+  readonly preview?: TaskPreview
+  /** The value that the task's action has returned, such as a number of written records. */
   readonly receipt?: unknown
   /**
-   * The numbers of the first and the latest journal line that settled the step. The other fields come from the latest.
+   * The numbers of the first and the latest journal line that settled the task. The other fields come from the latest.
    */
   readonly settledAt?: { readonly first: number; readonly last: number }
 }
@@ -46,19 +46,19 @@ export interface RunState
   /** The words of the command that began the run, if the journal has them. */
   readonly command?: readonly string[] | undefined
   readonly startedAt: number
-  readonly steps: ReadonlyMap<string, PastStep>
-  /** Keys of the steps that were ever done, or had nothing to do. */
+  readonly steps: ReadonlyMap<string, PastTask>
+  /** Keys of the tasks that were ever done, or had nothing to do. */
   readonly passed: ReadonlySet<string>
-  /** The findings of every step that was ever done, by key. */
-  readonly findings: ReadonlyMap<string, StepFindings>
+  /** The findings of every task that was ever done, by key. */
+  readonly findings: ReadonlyMap<string, TaskFindings>
   readonly opened: readonly Opening[]
   readonly isResumed: boolean
   /**
    * True if another version of kdr has begun or resumed the run. Any journalled value may then have that version's
-   * shape, because later steps copy from earlier ones.
+   * shape, because later tasks copy from earlier ones.
    */
   readonly hasOtherVersion: boolean
-  /** The ids of the steps at which the run was blocked and then ended, so that the operator has seen their reason. */
+  /** The ids of the tasks at which the run was blocked and then ended, so that the operator has seen their reason. */
   readonly stoppedAt: ReadonlySet<string>
   /** The id of the branch that the run has taken, by the id of each choice. */
   readonly choices: ReadonlyMap<string, string>
@@ -72,31 +72,31 @@ export interface RunState
    * it never was. Changes before that line may be missing from the journal.
    */
   readonly gapAt: number | null
-  /** The reason for each skipped step that has not run since, by key. With such a step, the run is not verified. */
+  /** The reason for each skipped task that has not run since, by key. With such a task, the run is not verified. */
   readonly skipped: ReadonlyMap<string, string>
   /** Partitions whose loss was accepted at a question, for example `orders-3`, or `all`. */
   readonly lossAccepted: ReadonlySet<string>
   /**
-   * The length of the period whose records are lost, from the last step that reported one. It is null if that step did
-   * not know the length, and undefined if no step has reported one.
+   * The length of the period whose records are lost, from the last task that reported one. It is null if that task did
+   * not know the length, and undefined if no task has reported one.
    */
   readonly lossSeconds: number | null | undefined
   /** The percentages of the RTO whose passing was already reported. */
   readonly rtoMarks: ReadonlySet<number>
   /**
-   * When each step first proved the recovery; empty if a check has failed since then, or the cluster had to be repaired
+   * When each task first proved the recovery; empty if a check has failed since then, or the cluster had to be repaired
    * again.
    */
   readonly proved: ReadonlyMap<string, Instant>
   /** The alerts that the run may have opened, oldest first. */
   readonly alerts: readonly OpenedAlert[]
   readonly finished: { readonly outcome: string; readonly exitCode: number } | null
-  /** The last failure of a step, also after a resume; null: there was none. */
+  /** The last failure of a task, also after a resume; null: there was none. */
   readonly lastFailure: { readonly key: string; readonly kind: string } | null
 }
 
 const createRunStateDraft = () => ({
-  steps: new Map<string, PastStep>(),
+  steps: new Map<string, PastTask>(),
   choices: new Map<string, string>(),
   skipped: new Map<string, string>(),
   clusterId: null as RunState['clusterId'],
@@ -108,7 +108,7 @@ const createRunStateDraft = () => ({
   lossSeconds: undefined as RunState['lossSeconds'],
   /** The last gate that kdr has opened. */
   asked: null as Gate | null,
-  /** The step that has blocked the current process. */
+  /** The task that has blocked the current process. */
   blockedAt: null as string | null,
   stoppedAt: new Set<string>(),
   rtoMarks: new Set<number>(),

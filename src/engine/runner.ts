@@ -4,8 +4,8 @@
 // 2. For a new run without a terminal, make a dry run first (the preflight), to find refusals and missing flags.
 //    The engine's word for a dry run is "rehearsal".
 // 3. For a new run, save a survey.
-// 4. Execute the steps in order (walk.ts and live.ts).
-// 5. Whether the steps have succeeded or not: judge the result, undo temporary changes, list those that are left,
+// 4. Execute the tasks in order (walk.ts and live.ts).
+// 5. Whether the tasks have succeeded or not: judge the result, undo temporary changes, list those that are left,
 //    choose the advice, run the team's own closing steps, and write the last line of the journal.
 
 import { createHash } from 'node:crypto'
@@ -55,8 +55,8 @@ import { startPaging } from './paging.ts'
 import { createPlanner, planUngrantedLoss } from './plan.ts'
 import { type RehearsalResult, rehearse } from './rehearsal.ts'
 import { isRunFinal, replayJournal } from './run-state.ts'
-import type { RunbookPart } from './step.ts'
-import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
+import type { RunbookPart } from './task.ts'
+import { noteOpenIntents, skipRemovedTasks } from './task-migration.ts'
 import { undoTemporaryChanges } from './undo.ts'
 import { addIncidentTime, judgeCompletedRun, judgeHaltedRun, judgeIncident } from './verdict.ts'
 import { walkRunbook } from './walk.ts'
@@ -156,8 +156,8 @@ const saveBaselineSurvey = async ({ deps, world, journal }: RunContext): Promise
 }
 
 /**
- * Computes a hash of the ids, effects and titles of the steps, in order. A resume tells the operator if the
- * version that began the run had other steps.
+ * Computes a hash of the ids, effects and titles of the tasks, in order. A resume tells the operator if the
+ * version that began the run had other tasks.
  */
 const computePlanDigest = (parts: readonly RunbookPart[]): string => {
   const shape = (part: RunbookPart): unknown => {
@@ -172,7 +172,7 @@ const computePlanDigest = (parts: readonly RunbookPart[]): string => {
 }
 
 /**
- * Runs a runbook from its first step, or resumes the run `resumed`. Throws, before any change, if the run cannot begin
+ * Runs a runbook from its first task, or resumes the run `resumed`. Throws, before any change, if the run cannot begin
  * or must not continue. Every other ending is a result.
  */
 export const executeRun = <Options>(
@@ -357,7 +357,7 @@ interface LockedRun {
   readonly earlier: readonly IncidentRun[] | undefined
 }
 
-/** Executes a run whose lock is taken, from its first step to its last journal line. `fresh` is false at a resume. */
+/** Executes a run whose lock is taken, from its first task to its last journal line. `fresh` is false at a resume. */
 const runLocked = async (
   deps: RunDeps<never>,
   { folder, journal, parts, target, lock, earlier }: LockedRun,
@@ -392,7 +392,7 @@ const runLocked = async (
       if (fresh) {
         await runPreflight(context)
         await saveBaselineSurvey(context)
-      } else skipRemovedSteps(context)
+      } else skipRemovedTasks(context)
     } finally {
       // `sharing.begin` has started to take a second lock, in the backup store, in the background. Wait for its result
       // now, even if the preflight has failed: if a colleague holds that lock, this is the more useful error.
@@ -466,11 +466,11 @@ const rehearseQuietly = (deps: RunDeps<never>, journal: Journal): Promise<Rehear
   })
 
 /**
- * Makes a dry run before a run without a terminal, and throws if a step would refuse or an approval flag is missing.
+ * Makes a dry run before a run without a terminal, and throws if a task would refuse or an approval flag is missing.
  */
 const runPreflight = async (context: RunContext): Promise<void> => {
   const { approver } = context.deps
-  // Only an approver without a terminal has `missingFlags`. At a terminal, the operator decides at each step.
+  // Only an approver without a terminal has `missingFlags`. At a terminal, the operator decides at each task.
   if (approver.missingFlags === undefined) return
   let firstSurvey: Survey | undefined
   const rehearsal = await rehearseWithRetry(context, (now) => {
@@ -482,7 +482,7 @@ const runPreflight = async (context: RunContext): Promise<void> => {
   const missing = isRefused ? [] : approver.missingFlags(rehearsal.gates)
   if (!isRefused && missing.length === 0) return
 
-  // No step will see the cluster, but a later run needs to know which nodes were down.
+  // No task will see the cluster, but a later run needs to know which nodes were down.
   if (firstSurvey !== undefined && context.deps.scenario.joinsIncident) context.samples.take(firstSurvey)
   if (!isRefused) throw new ApprovalMissingError(missing, rehearsal.gates)
   const hint = rehearsal.advice && fromAdviceRecord(rehearsal.advice)

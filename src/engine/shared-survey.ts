@@ -1,4 +1,4 @@
-// Lets a series of quick steps judge one survey. About ten steps precede each start of a broker, and most have nothing
+// Lets a series of quick tasks judge one survey. About ten tasks precede each start of a broker, and most have nothing
 // to do. With a survey for each, the starts of one group would be many seconds apart.
 //
 // A survey is shared only until something may have happened: a change, a question, a newer reading, or a short time.
@@ -8,7 +8,7 @@ import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/surve
 import type { Clock } from '../ports/clock.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
-import type { Step } from './step.ts'
+import type { Task } from './task.ts'
 
 const MAX_SHARED_SURVEY_AGE_MS = seconds(2)
 
@@ -31,8 +31,8 @@ export class SharedSurvey {
     this.#last = null
   }
 
-  /** For a step with `sharesSurvey`, answers the first call of `take` with the shared survey, or takes one to share. */
-  offer({ sharesSurvey }: Pick<Step, 'sharesSurvey'>, take: ReadWorld['survey']): ReadWorld['survey'] {
+  /** For a task with `sharesSurvey`, answers the first call of `take` with the shared survey, or takes one to share. */
+  offer({ sharesSurvey }: Pick<Task, 'sharesSurvey'>, take: ReadWorld['survey']): ReadWorld['survey'] {
     if (sharesSurvey !== true) return take
     let calls = 0
     return async (aspects, selectWanted) => {

@@ -5,15 +5,15 @@ import { compact, joinTruncated } from '../collections.ts'
 import { findNodeByName } from '../model/survey.ts'
 import { formatDuration, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
-import type { WriteStep } from './step.ts'
+import type { WriteTask } from './task.ts'
 
 /**
- * Waits if the last survey shows such a risk for a node that the step starts. Returns whether it has waited. It waits
+ * Waits if the last survey shows such a risk for a node that the task starts. Returns whether it has waited. It waits
  * only once, so that a container that keeps crashing cannot postpone the start for ever.
  */
 export const waitForStaleDns = async (
   { surveyMemory: { last }, journal, deps }: RunContext,
-  step: WriteStep<unknown>,
+  step: WriteTask<unknown>,
   target: unknown,
 ): Promise<boolean> => {
   const names = step.startsTogether?.(target) ?? compact([step.startsNode?.(target)])

@@ -1,13 +1,13 @@
-// Decides how long the engine waits for a step. A deadline counts from the last progress, so that copying terabytes may
+// Decides how long the engine waits for a task. A deadline counts from the last progress, so that copying terabytes may
 // take days, but a stalled copy times out. Work without measurable progress must finish within its deadline.
 import { type ExtendableTimeout, startExtendableTimeout } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
 import { DEFAULT_STALL_TIMEOUT_MS } from '../ports/retry.ts'
 import { formatDuration, type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
-import type { Step, StepProgress } from './step.ts'
+import type { Task, TaskProgress } from './task.ts'
 
-type ProgressMeasure = Pick<StepProgress, 'measure' | 'left' | 'activity'>
+type ProgressMeasure = Pick<TaskProgress, 'measure' | 'left' | 'activity'>
 
 export const hasProgressMeasure = ({ measure, left, activity }: ProgressMeasure): boolean =>
   measure !== undefined || left !== undefined || activity !== undefined
@@ -91,10 +91,10 @@ export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: Abort
 
 const EXTRA_MS_PER_1000_PARTITIONS = seconds(3)
 /**
- * How often one step may need the extra time. The canary, for example, waits for its topic and then for each round of
+ * How often one task may need the extra time. The canary, for example, waits for its topic and then for each round of
  * records.
  */
-const MAX_WAITS_PER_STEP = 4
+const MAX_WAITS_PER_TASK = 4
 
 /** Returns the extra time for one wait. It grows with the number of partitions, and is at least `--timeout`. */
 export const computeExtraTimeout = ({ deps: { timeout = 0 }, surveyMemory: { last } }: RunContext): Millis =>
@@ -103,14 +103,14 @@ export const computeExtraTimeout = ({ deps: { timeout = 0 }, surveyMemory: { las
     last?.partitions.known === true ? Math.floor(last.partitions.value.size / 1000) * EXTRA_MS_PER_1000_PARTITIONS : 0,
   )
 
-const computeTimeout = (context: RunContext, { budget }: Step, usual: Millis): Millis =>
+const computeTimeout = (context: RunContext, { budget }: Task, usual: Millis): Millis =>
   Math.max(budget.deadline ?? usual, context.deps.stallTimeout ?? 0) +
-  (budget.scalesWithCluster ? MAX_WAITS_PER_STEP * computeExtraTimeout(context) : 0)
+  (budget.scalesWithCluster ? MAX_WAITS_PER_TASK * computeExtraTimeout(context) : 0)
 
 /** Limits `resolve` and `act`. A short stall timeout does not cut them off, as they may be stopping a node cleanly. */
-export const computeWorkTimeout = (context: RunContext, step: Step): Millis =>
+export const computeWorkTimeout = (context: RunContext, step: Task): Millis =>
   computeTimeout(context, step, DEFAULT_STALL_TIMEOUT_MS)
 
 /** Limits the wait for `done`. */
-export const computeSettleTimeout = (context: RunContext, step: Step): Millis =>
+export const computeSettleTimeout = (context: RunContext, step: Task): Millis =>
   step.budget.settleTimeout ?? computeTimeout(context, step, context.world.stallTimeout)

@@ -1,6 +1,6 @@
 // Undoes the changes that must not outlast a run, such as the pause of a Kubernetes operator, if the run ends early.
-// The question of the step that made the change has announced the undo, so kdr does not ask again. Safety checks and
-// the journal apply as they do to every step.
+// The question of the task that made the change has announced the undo, so kdr does not ask again. Safety checks and
+// the journal apply as they do to every task.
 
 import { pick } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
@@ -13,7 +13,7 @@ import { createReadWorld, type RunContext } from './context.ts'
 import { encodeJournalValue } from './journal-values.ts'
 import { recordIntent } from './live.ts'
 import { buildPreview } from './preview.ts'
-import { isWriteStep, type Step } from './step.ts'
+import { isWriteTask, type Task } from './task.ts'
 
 const UNDO_TIMEOUT_MS = minutes(3)
 /** Long enough for the next renewal of the lock after one lost answer. */
@@ -26,8 +26,8 @@ const isLockExpired = ({ lock }: RunContext): boolean => {
 }
 
 /** Runs one undo. Returns null if the change is gone, and otherwise the reason why it stays. */
-const runUndoStep = async (context: RunContext, step: Step): Promise<Message | null> => {
-  if (!isWriteStep(step)) return null
+const runUndoTask = async (context: RunContext, step: Task): Promise<Message | null> => {
+  if (!isWriteTask(step)) return null
   const { deps, journal, past } = context
   // Ctrl-C does not abort an undo. It is aborted only if another kdr takes the run over.
   const signal = deps.ports.clock.deadline(UNDO_TIMEOUT_MS, deps.sharing?.lost)
@@ -82,7 +82,7 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<Message | n
 /** Runs every undo that is still due. Never throws: a failed undo becomes a note, and the run keeps its ending. */
 export const undoTemporaryChanges = async (context: RunContext): Promise<void> => {
   for (const step of context.undoSteps.values()) {
-    const why = await runUndoStep(context, step).catch(errorMessage)
+    const why = await runUndoTask(context, step).catch(errorMessage)
     if (why === null) continue
     const text = advise`NOT DONE: ${step.title}: ${why}`
     context.journal.tryRecord({ type: 'note', text })

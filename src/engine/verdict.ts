@@ -19,7 +19,7 @@ import { measureIncident } from './incident-time.ts'
 import type { RunResult } from './interaction.ts'
 import { tryReadJournal } from './journal.ts'
 import { buildInterruptHalt, RunHalt } from './outcome.ts'
-import type { Runbook } from './step.ts'
+import type { Runbook } from './task.ts'
 
 export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' | 'gates' | 'hint'> {
   readonly hint: Message | null
@@ -27,16 +27,16 @@ export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' 
   readonly examined: Evidence | null
 }
 
-/** Joins what the finished steps have reported: shortfalls, how much they checked, and work left for the operator. */
+/** Joins what the finished tasks have reported: shortfalls, how much they checked, and work left for the operator. */
 const collectFindings = ({ findings, undoneWork }: RunContext) => {
   const all = [...findings.values()]
-  // Follow-ups with a `kind` say what the operator must do for the clients. Several steps report that whole list, and
+  // Follow-ups with a `kind` say what the operator must do for the clients. Several tasks report that whole list, and
   // only the latest one counts.
   const latestClientList = all.findLast((each) => each.followUps?.some(({ kind }) => kind !== undefined))
   const reported = all.flatMap((each) => each.followUps?.filter(({ kind }) => !kind || each === latestClientList) ?? [])
   const undone = new Map([...undoneWork.values()].flat().map((each) => [each.text, each]))
   const followUps = [...undone.values(), ...reported.filter(({ until }) => until === undefined || !findings.has(until))]
-  // A step that repeats reports the same coverage each time.
+  // A task that repeats reports the same coverage each time.
   const coverage = new Map(
     all.flatMap((each) => each.coverage ?? []).map((each) => [`${each.extent} ${each.what}`, each]),
   )
@@ -87,7 +87,7 @@ const measureRun = (context: RunContext, shortfalls: readonly Shortfall[], isTim
 }
 
 /**
- * Returns the lost period with its objective, or null if the objective is not a period or no step reported one. A
+ * Returns the lost period with its objective, or null if the objective is not a period or no task reported one. A
  * restore needs a period, because records that were written after the backup cannot be counted.
  */
 const getLossWindow = ({
@@ -215,7 +215,7 @@ const judgeAbandoningRun = (
   }
 }
 
-/** Judges a run that has reached its end. It is verified only if no step was skipped and one proved the recovery. */
+/** Judges a run that has reached its end. It is verified only if no task was skipped and one proved the recovery. */
 export const judgeCompletedRun = (context: RunContext): JudgedRun => {
   const { skipped, recoveredAt, examined, deps } = context
   if (deps.scenario.abandons !== undefined) return judgeAbandoningRun(context, deps.scenario.abandons)
@@ -254,7 +254,7 @@ const toHalt = (context: RunContext, error: unknown): RunHalt => {
     new RunHalt(spellCommands(error.text, context.deps.selection), outcome, exit, error.hint)
   if (error.code === 'approval-missing' && !context.changed) return halt('refused', 'approvalMissing')
   if (error.code === 'approval-missing') {
-    // The step that would report a failed start comes after the question.
+    // The task that would report a failed start comes after the question.
     const failedStarts = [...context.failedStarts.values()].map((detail) => `A start has failed: ${detail}`)
     const why = [spellCommands(error.text, context.deps.selection), ...failedStarts].join('. ')
     return new RunHalt(why, 'stopped', 'stopped', error.hint)
@@ -279,7 +279,7 @@ const findFinalWatch = (context: RunContext, { cause }: RunVerdict): RunVerdict[
 export const judgeHaltedRun = (context: RunContext, error: unknown): JudgedRun => {
   const { outcome, exit, message: why, hint, verdict } = toHalt(context, error)
   const collected = collectFindings(context)
-  // The follow-ups of an accepted loss are needed only if no later step has checked the consumer groups again.
+  // The follow-ups of an accepted loss are needed only if no later task has checked the consumer groups again.
   const hasCheckedGroups = collected.followUps?.some(({ kind }) => kind !== undefined) === true
   const followUps = [...(collected.followUps ?? []), ...(hasCheckedGroups ? [] : context.lossFollowUps)]
   const findings = { ...collected, ...(followUps.length > 0 && { followUps }) }

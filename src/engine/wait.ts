@@ -1,11 +1,11 @@
-// Waits until a step has worked. All steps share this wait:
+// Waits until a task has worked. All tasks share this wait:
 //
-// 1. Take a survey, and pass it to the step's `done`. Between two full surveys kdr may take partial ones, which cost
+// 1. Take a survey, and pass it to the task's `done`. Between two full surveys kdr may take partial ones, which cost
 //    little in a large cluster. Only a full survey ends a wait.
 // 2. Show the progress, with an estimate of the remaining time.
-// 3. Repeat until the step is done, until waiting cannot help, or until the deadline (see timeouts.ts). After a timeout
+// 3. Repeat until the task is done, until waiting cannot help, or until the deadline (see timeouts.ts). After a timeout
 //    the work may still go on, and the message says so.
-// 4. Journal the result, which is called settling the step.
+// 4. Journal the result, which is called settling the task.
 
 import { omitUndefined, pick } from '../collections.ts'
 import { type Message, type Spelt, spellCommands } from '../model/advice.ts'
@@ -17,16 +17,16 @@ import { SETTLE_TIMEOUT_MS } from './ask-again.ts'
 import type { RunContext } from './context.ts'
 import type { TransientEntry, Unspelt } from './events.ts'
 import { encodeJournalValue } from './journal-values.ts'
-import { RepairNeeded, SecondFailure, StepFailure } from './outcome.ts'
-import { listWarningFollowUps } from './step/results.ts'
-import { isWriteStep, type Step, type StepProgress } from './step.ts'
-import { checkProofValidity, publishDecision } from './step-migration.ts'
+import { RepairNeeded, SecondFailure, TaskFailure } from './outcome.ts'
+import { listWarningFollowUps } from './task/results.ts'
+import { isWriteTask, type Task, type TaskProgress } from './task.ts'
+import { checkProofValidity, publishDecision } from './task-migration.ts'
 import { computeSettleTimeout, createProgressDetector, hasProgressMeasure } from './timeouts.ts'
 
 /** Progress whose advice has been turned into text. The repair stays advice, as it may give the next command. */
-type ShownProgress = Spelt<Omit<StepProgress, 'repair'>> & Pick<StepProgress, 'repair'>
+type ShownProgress = Spelt<Omit<TaskProgress, 'repair'>> & Pick<TaskProgress, 'repair'>
 
-interface StepWaitRequest {
+interface TaskWaitRequest {
   readonly clock: Clock
   readonly deadline: Millis
   /** While answers are missed, the wait may last this long without progress, even if its deadline is shorter. */
@@ -44,10 +44,10 @@ interface StepWaitRequest {
   readonly signal: AbortSignal
 }
 
-type StepResult = Pick<Spelt<StepProgress>, 'detail' | 'brief' | 'routine' | 'warning'>
+type TaskResult = Pick<Spelt<TaskProgress>, 'detail' | 'brief' | 'routine' | 'warning'>
 
-type StepWaitResult =
-  | ({ readonly result: 'done'; readonly survey: Survey } & StepResult)
+type TaskWaitResult =
+  | ({ readonly result: 'done'; readonly survey: Survey } & TaskResult)
   | {
       readonly result: 'failed' | 'deadline' | 'unknown' | 'second-failure'
       readonly why: string
@@ -60,7 +60,7 @@ const FULL_SURVEY_INTERVAL_MS = seconds(15)
 const MAX_POLL_PAUSE_MS = seconds(2)
 
 /** Takes a partial survey where one is enough. If it shows the end of the wait, a full one decides. */
-const createPoller = ({ clock, fullSurvey, partialSurvey = null, done }: StepWaitRequest) => {
+const createPoller = ({ clock, fullSurvey, partialSurvey = null, done }: TaskWaitRequest) => {
   let lastFullSurveyAt = Number.NEGATIVE_INFINITY
   return async (mustBeFull: boolean): Promise<{ readonly survey: Survey; readonly progress: ShownProgress }> => {
     if (partialSurvey !== null && !mustBeFull && clock.monotonic() - lastFullSurveyAt < FULL_SURVEY_INTERVAL_MS) {
@@ -74,8 +74,8 @@ const createPoller = ({ clock, fullSurvey, partialSurvey = null, done }: StepWai
   }
 }
 
-/** Polls until the step is done, has failed or has timed out. Throws the signal's reason if it is aborted. */
-export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitResult> => {
+/** Polls until the task is done, has failed or has timed out. Throws the signal's reason if it is aborted. */
+export const waitUntilDone = async (request: TaskWaitRequest): Promise<TaskWaitResult> => {
   const { clock, deadline, poll, signal, stall } = request
   const start = clock.monotonic()
   const pollOnce = createPoller(request)
@@ -122,7 +122,7 @@ export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitR
   }
 }
 
-const toTimeoutResult = (progress: ShownProgress, deadline: Millis): StepWaitResult => {
+const toTimeoutResult = (progress: ShownProgress, deadline: Millis): TaskWaitResult => {
   const what = hasProgressMeasure(progress)
     ? `no progress for ${formatDuration(deadline)}`
     : `not done within ${formatDuration(deadline)}`
@@ -159,11 +159,11 @@ const createEtaEstimator = (start: Millis) => {
 
 const WAIT_PROGRESS_INTERVAL_MS: Millis = 1000
 
-/** Shows the progress of one step. */
+/** Shows the progress of one task. */
 const createProgressSink =
-  (show: (entry: Unspelt<TransientEntry>) => void, { id }: Step, key: string) =>
+  (show: (entry: Unspelt<TransientEntry>) => void, { id }: Task, key: string) =>
   (
-    update: ProgressUpdate & Pick<StepProgress, 'activity'>,
+    update: ProgressUpdate & Pick<TaskProgress, 'activity'>,
     elapsed: Millis,
     remaining: Millis | null,
     limit: Millis,
@@ -195,7 +195,7 @@ const createProgressSink =
 export const createProgressReporter = (
   clock: Clock,
   show: (entry: Unspelt<TransientEntry>) => void,
-  step: Step,
+  step: Task,
   key: string,
   onProgress: (update: ProgressUpdate) => Millis,
 ): ((update: ProgressUpdate) => void) => {
@@ -214,10 +214,10 @@ export const createProgressReporter = (
   }
 }
 
-/** Returns a function that surveys only what the step waits for, or null if that would save nothing. */
+/** Returns a function that surveys only what the task waits for, or null if that would save nothing. */
 const createPartialSurvey = (
   { survey }: RunContext['world'],
-  { aspects, awaitsIsr }: Step,
+  { aspects, awaitsIsr }: Task,
 ): (() => Promise<Survey>) | null => {
   const needsAllPartitions = aspects.includes('partitions') && awaitsIsr !== true
   if (needsAllPartitions || !aspects.some((aspect) => PARTIAL_ASPECTS[aspect] !== undefined)) return null
@@ -237,7 +237,7 @@ const DETAIL_ASPECTS: ReadonlySet<SurveyAspect> = new Set([
 ])
 
 /** The fields of `step.settled` that say whether and how a screen shows the result. */
-export const classifyResult = (step: Step, target: unknown, { detail, brief, routine, warning }: StepResult) => {
+export const classifyResult = (step: Task, target: unknown, { detail, brief, routine, warning }: TaskResult) => {
   const isRoutine = warning ? false : (routine ?? step.isRoutine?.(target))
   return omitUndefined({
     warning: warning ? (true as const) : undefined,
@@ -248,7 +248,7 @@ export const classifyResult = (step: Step, target: unknown, { detail, brief, rou
 }
 
 /** Remembers whether a started broker has come back. A wait that ends with a warning has gone on without it. */
-const noteStartResult = (context: RunContext, step: Step, target: unknown, result: StepWaitResult): void => {
+const noteStartResult = (context: RunContext, step: Task, target: unknown, result: TaskWaitResult): void => {
   const { failedStarts, surveyMemory } = context
   if (step.waitsFor !== 'rejoin' || surveyMemory.last === null) return
   for (const node of step.awaits?.list(target, surveyMemory.last) ?? [])
@@ -258,12 +258,12 @@ const noteStartResult = (context: RunContext, step: Step, target: unknown, resul
 }
 
 /**
- * Waits until the step has worked, and journals its result. `since` is the time when the step began, from which its
+ * Waits until the task has worked, and journals its result. `since` is the time when the task began, from which its
  * duration is measured.
  */
-export const settleStep = async (
+export const settleTask = async (
   context: RunContext,
-  step: Step,
+  step: Task,
   key: string,
   target: unknown,
   since: Millis,
@@ -294,9 +294,9 @@ export const settleStep = async (
   noteStartResult(context, step, target, result)
   if (result.result === 'failed' && result.repair !== undefined)
     throw new RepairNeeded(`${step.title}: ${result.why}`, result.repair)
-  if (result.result !== 'done') throw new StepFailure(result.result, `${step.title}: ${result.why}`)
+  if (result.result !== 'done') throw new TaskFailure(result.result, `${step.title}: ${result.why}`)
 
-  // The step has worked. Collect what it reports, and journal the result.
+  // The task has worked. Collect what it reports, and journal the result.
   const loss = step.loss?.(result.survey, target)
   if (loss !== undefined) context.losses.add(context.past.run, key, loss)
   const window = step.lossWindow?.(result.survey, target)
@@ -328,7 +328,7 @@ export const settleStep = async (
     title: step.title,
     effect: step.effect,
     // Only what a resume reads is stored: the targets of acts, and decisions.
-    target: isWriteStep(step) || step.onDecided !== undefined ? encodeJournalValue(target, deps.selection) : null,
+    target: isWriteTask(step) || step.onDecided !== undefined ? encodeJournalValue(target, deps.selection) : null,
     detail,
     seconds,
     proves: step.proves ?? null,
@@ -341,7 +341,7 @@ export const settleStep = async (
 
   if (step.proves === 'stability' && context.finalWatch !== null) context.finalWatch = 'passed'
 
-  // This step has proved the recovery. If an earlier process had already proved it, that earlier time counts.
+  // This task has proved the recovery. If an earlier process had already proved it, that earlier time counts.
   if (step.proves !== 'recovery') return
   context.recoveredAt = context.proved.get(step.id) ?? clock.now()
   context.examined = step.examined?.(result.survey, target) ?? null

@@ -1,16 +1,16 @@
-// Walks through a runbook, which is a tree of steps inside phases, loops and branches, and hands each step in order to
-// an interpreter. The interpreter decides what happens to a step: live.ts executes it, and rehearsal.ts only shows it.
+// Walks through a runbook, which is a tree of tasks inside phases, loops and branches, and hands each task in order to
+// an interpreter. The interpreter decides what happens to a task: live.ts executes it, and rehearsal.ts only shows it.
 
-import type { ChoiceBranch, ChoicePart, FailureWatch, ForEachPart, RunbookPart, RunbookPhase, Step } from './step.ts'
+import type { ChoiceBranch, ChoicePart, FailureWatch, ForEachPart, RunbookPart, RunbookPhase, Task } from './task.ts'
 import { applyWatch } from './watch.ts'
 
-/** Thrown by an interpreter to leave the current item of a loop. See the field `postpone` of a step. */
+/** Thrown by an interpreter to leave the current item of a loop. See the field `postpone` of a task. */
 export class ItemPostponed extends Error {}
 
-export interface StepInterpreter {
+export interface TaskInterpreter {
   /** From here on, the walk is in the numbered step with this number. */
   enter(number: number): void
-  step(step: Step, key: string): Promise<void>
+  step(step: Task, key: string): Promise<void>
   /** Runs the phase by calling `walkParts`. */
   phase(phase: RunbookPhase, walkParts: () => Promise<void>): Promise<void>
   /** Chooses the branches to walk, in order. */
@@ -20,13 +20,13 @@ export interface StepInterpreter {
 }
 
 /**
- * Gives each step of `parts` to the interpreter, in order. `keySuffix` has the keys of the enclosing forEach items,
- * which make step keys unique, as in `restart-broker[2]`. `watch` detects failures that end a step's wait early, and is
+ * Gives each task of `parts` to the interpreter, in order. `keySuffix` has the keys of the enclosing forEach items,
+ * which make task keys unique, as in `restart-broker[2]`. `watch` detects failures that end a task's wait early, and is
  * inherited from the enclosing part.
  */
 export const walkRunbook = async (
   parts: readonly RunbookPart[],
-  interpreter: StepInterpreter,
+  interpreter: TaskInterpreter,
   keySuffix = '',
   watch?: FailureWatch,
 ): Promise<void> => {
@@ -35,7 +35,7 @@ export const walkRunbook = async (
 
 const walkPart = async (
   part: RunbookPart,
-  interpreter: StepInterpreter,
+  interpreter: TaskInterpreter,
   keySuffix: string,
   watch: FailureWatch | undefined,
 ): Promise<void> => {

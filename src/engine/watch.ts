@@ -1,18 +1,18 @@
-// Ends the wait of a step when something else fails for good, instead of at the step's deadline.
+// Ends the wait of a task when something else fails for good, instead of at the task's deadline.
 //
-// 1. A part of a runbook declares a `watch`, which is a detector of failures. It applies to every step inside that
+// 1. A part of a runbook declares a `watch`, which is a detector of failures. It applies to every task inside that
 //    part.
-// 2. The watch judges each survey that the step takes, and names a failure with a grace period.
-// 3. The step ends once kdr has seen the failure for that long. Short gaps do not restart the period.
+// 2. The watch judges each survey that the task takes, and names a failure with a grace period.
+// 3. The task ends once kdr has seen the failure for that long. Short gaps do not restart the period.
 //
-// Two kinds of steps are not watched: those that only decide something for later steps, and those that stop or delete
+// Two kinds of tasks are not watched: those that only decide something for later tasks, and those that stop or delete
 // something, which kdr must follow to their end.
 import { pick, unique } from '../collections.ts'
 import type { Survey } from '../model/survey.ts'
 import { poll } from '../ports/retry.ts'
 import { isProjected } from '../survey/projection.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
-import { type FailureWatch, isDestructiveEffect, type Step, type WatchedFailure } from './step.ts'
+import { type FailureWatch, isDestructiveEffect, type Task, type WatchedFailure } from './task.ts'
 
 /**
  * How long a failure must be absent before it is forgotten. A quick survey may miss it, and a node in a crash loop runs
@@ -21,7 +21,7 @@ import { type FailureWatch, isDestructiveEffect, type Step, type WatchedFailure 
 const FORGET_FAILURE_AFTER_MS = seconds(20)
 const FAILURE_POLL_INTERVAL_MS = seconds(1)
 
-/** Returns for how long the surveys of one step have shown a failure. */
+/** Returns for how long the surveys of one task have shown a failure. */
 export const createFailureTimer = () => {
   let seen: { readonly first: Instant; readonly last: Instant } | null = null
   return ({ takenAt }: Survey, isFailing: boolean): Millis => {
@@ -31,8 +31,8 @@ export const createFailureTimer = () => {
   }
 }
 
-/** Returns a copy of the step that fails as soon as the watch has seen a lasting failure. */
-export const applyWatch = (step: Step, watch: FailureWatch): Step => {
+/** Returns a copy of the task that fails as soon as the watch has seen a lasting failure. */
+export const applyWatch = (step: Task, watch: FailureWatch): Task => {
   const detect = watch.createDetector(step)
   // A projected survey is only the prediction of a dry run, so it shows no real failure.
   const findFailure = (now: Survey) => (isProjected(now) ? null : detect(now))
@@ -41,9 +41,9 @@ export const applyWatch = (step: Step, watch: FailureWatch): Step => {
     timeFailure(now, failure !== null) >= (failure?.grace ?? Number.POSITIVE_INFINITY)
   const isProof = step.proves !== undefined
 
-  // Two kinds of steps have no wait in which the failure would show: the canary, and a verification that cannot begin.
-  // For these, look for the failure before the step starts.
-  const resolve: Step['resolve'] = async (world) => {
+  // Two kinds of tasks have no wait in which the failure would show: the canary, and a verification that cannot begin.
+  // For these, look for the failure before the task starts.
+  const resolve: Task['resolve'] = async (world) => {
     const resolution = await step.resolve(world)
     if (isProof && !('unknown' in resolution)) return resolution
     if (findFailure(await world.survey([])) === null) return resolution
@@ -59,11 +59,11 @@ export const applyWatch = (step: Step, watch: FailureWatch): Step => {
       : { blocked: failure.fatalReason, ...pick(failure, ['secondFailure']) }
   }
 
-  const done: Step['done'] = (now, target) => {
+  const done: Task['done'] = (now, target) => {
     const progress = step.done(now, target)
     const failure = progress.state === 'done' ? null : findFailure(now)
     const isLasting = hasLasted(now, failure)
-    // If the step has found its own reason to fail, the watch replaces it only with a second failure, which is one that
+    // If the task has found its own reason to fail, the watch replaces it only with a second failure, which is one that
     // the run is not about.
     const endsWait = progress.fatalReason === undefined ? isLasting : failure?.secondFailure === true
     return failure !== null && endsWait
@@ -72,7 +72,7 @@ export const applyWatch = (step: Step, watch: FailureWatch): Step => {
   }
 
   if (step.waitsFor === 'canary') return { ...step, resolve }
-  // A step without aspects takes no survey in which a failure could show.
+  // A task without aspects takes no survey in which a failure could show.
   if (step.aspects.length === 0 || step.onDecided !== undefined || isDestructiveEffect(step.effect)) return step
   return { ...step, ...(isProof && { resolve }), aspects: unique([...step.aspects, ...watch.listAspects(step)]), done }
 }

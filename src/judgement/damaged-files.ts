@@ -2,7 +2,7 @@
 // which each kind of damage has a condition, such as "another broker has the partition in sync". `lastCopyGuard` checks
 // these conditions, so that kdr never moves the last copy of anything.
 import { compact, unique } from '../collections.ts'
-import type { Guard, GuardRefusal } from '../engine/step.ts'
+import type { Guard, GuardRefusal } from '../engine/task.ts'
 import { joinAdvice, type Message, uniqueMessages } from '../model/advice.ts'
 import {
   buildOwnKeptDir,

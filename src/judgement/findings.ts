@@ -1,7 +1,7 @@
 // The types and builders for the results of kdr's judgements: evidence for and against a diagnosis, the results of
 // health checks, and the refusals of guards.
 import { joinTruncated, joinTruncatedBy, omitUndefined } from '../collections.ts'
-import type { GuardRefusal } from '../engine/step.ts'
+import type { GuardRefusal } from '../engine/task.ts'
 import { advise, joinAdviceTruncated, type Message } from '../model/advice.ts'
 import { claimGoodNews, type Evidence, type GoodNews, type PlainWord, toEvidence } from '../model/evidence.ts'
 import type { GuardId } from '../model/guards.ts'

@@ -2,7 +2,7 @@
 // is stuck, and which pods it fails to create. In this file, "operator" never means the person.
 
 import { compact } from '../collections.ts'
-import type { Guard } from '../engine/step.ts'
+import type { Guard } from '../engine/task.ts'
 import type { Message } from '../model/advice.ts'
 import type { SurveyWith } from '../model/facts.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD } from '../model/guards.ts'

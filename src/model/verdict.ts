@@ -118,7 +118,7 @@ export interface Deletion {
 }
 
 /** What one step adds to the verdict. */
-export interface StepFindings {
+export interface TaskFindings {
   readonly shortfalls?: readonly ReportedShortfall[]
   readonly coverage?: Coverage
   readonly isLossUpperBound?: true

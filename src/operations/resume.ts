@@ -20,10 +20,10 @@ import type { PairRunOptions } from '../scenarios/failover/runbook.ts'
 import { RESTORE_RUNBOOK_ID } from '../scenarios/restore/runbook.ts'
 import type { RecoveryOptions } from '../scenarios/shared/scenario.ts'
 import {
-  DATA_REPORT_STEP_ID,
+  DATA_REPORT_TASK_ID,
   type TopicsReport,
   toTopicNames,
-  UNWRITTEN_TOPICS_STEP_ID,
+  UNWRITTEN_TOPICS_TASK_ID,
 } from '../steps/data-context.ts'
 import { runAbandon } from './abandon/abandon.ts'
 import { runPlan } from './plans.ts'
@@ -100,8 +100,8 @@ const readRequestPlan = ({ scenario: id, cluster, options }: RunState, extras: P
  * of their own, because clients use the other topics again.
  */
 const findTopicsLeftOut = ({ scenario, options, finished, lastFailure }: RunState, { lines }: RunSummary) => {
-  const report = lines.findLast((line) => line.type === 'step.settled' && line.step === DATA_REPORT_STEP_ID)
-  const isAtEnd = finished !== null && (isRunFinal(finished) || lastFailure?.key === UNWRITTEN_TOPICS_STEP_ID)
+  const report = lines.findLast((line) => line.type === 'step.settled' && line.step === DATA_REPORT_TASK_ID)
+  const isAtEnd = finished !== null && (isRunFinal(finished) || lastFailure?.key === UNWRITTEN_TOPICS_TASK_ID)
   if (scenario !== 'topic' || !isAtEnd || report?.type !== 'step.settled') return null
   const { notRecovered = [] } = report.target as Partial<TopicsReport>
   const { data } = decodeJournalValue(options) as RecoveryOptions

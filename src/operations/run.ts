@@ -1,7 +1,7 @@
 // Opens, rehearses or runs, and closes a run. Every operation goes through `performRun`, which is the only caller of
 // the engine. In the code, a dry run is called a rehearsal.
 import type { FailureHandler, RehearsalDeps, RunDeps, RunResult } from '../engine/interaction.ts'
-import type { Runbook } from '../engine/step/runbook.ts'
+import type { Runbook } from '../engine/task/runbook.ts'
 import { advise } from '../model/advice.ts'
 import { withObjectives } from '../model/objectives.ts'
 import type { Survey } from '../model/survey.ts'

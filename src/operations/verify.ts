@@ -3,7 +3,7 @@
 import { findMemberlessGroups } from '../backup/store/memberless-groups.ts'
 import type { EventSink } from '../engine/events.ts'
 import type { Approver } from '../engine/interaction.ts'
-import { createReceipt } from '../engine/step.ts'
+import { createReceipt } from '../engine/task.ts'
 import { KdrError } from '../errors.ts'
 import { advise, kdr } from '../model/advice.ts'
 import type { Survey } from '../model/survey.ts'
@@ -14,7 +14,7 @@ import type { ClusterFindings } from '../scenarios/shared/diagnose.ts'
 import type { MemberlessGroupFinder } from '../scenarios/verify/application.ts'
 import {
   DEFAULT_VERIFY_THRESHOLDS,
-  getVerifyStepId,
+  getVerifyTaskId,
   type VerifyOptions,
   type VerifyPartReport,
 } from '../scenarios/verify/report.ts'
@@ -65,7 +65,7 @@ const createMemberlessFinder =
 /** Runs one verification. The returned `parts` are fewer than requested if it ended early. */
 export const runVerification = async ({ metrics, ...choices }: VerifyRequest, ports: OperationPorts) => {
   const parts: VerifyPartReport[] = []
-  const ids = choices.parts.map(getVerifyStepId)
+  const ids = choices.parts.map(getVerifyTaskId)
   const onEvent: EventSink = (event) => {
     if (event.type === 'step.settled' && ids.includes(event.step)) parts.push(event.target as VerifyPartReport)
   }

@@ -12,7 +12,7 @@ import { measureIncident } from '../engine/incident-time.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import type { StepPosition } from '../engine/outline.ts'
 import { isRunFinal } from '../engine/run-state.ts'
-import { isHarmlessEffect } from '../engine/step.ts'
+import { isHarmlessEffect } from '../engine/task.ts'
 import type { DescribedChange } from '../model/left-changes.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { type FollowUp, type IncidentTime, listShownFollowUps, listUrgentNeeds } from '../model/verdict.ts'
@@ -20,10 +20,10 @@ import {
   capitalizeSentence,
   describeClosedRun,
   describeRunResult,
-  describeStepFailure,
+  describeTaskFailure,
   findNextLine,
   formatSeconds,
-  formatStepName,
+  formatTaskName,
   getRunKind,
   hasObjectives,
   hasRunSucceeded,
@@ -33,7 +33,7 @@ import {
   secondsBetween,
 } from './journal-summary.ts'
 import { findCurrentStep } from './numbered-steps.ts'
-import { findIncidentCause, getStepDetail } from './timeline.ts'
+import { findIncidentCause, getTaskDetail } from './timeline.ts'
 
 /** The diagnosis of the cluster right now. */
 export interface HandoverDiagnosis {
@@ -130,7 +130,7 @@ const isChangeLine = ({ effect }: JournalLineOf<'step.settled' | 'step.intent'>)
 const describeLastStep = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): string => {
   const last = lines.findLast(isLineType('gate.asked', 'step.intent', 'step.failed', 'step.settled'))
   if (last === undefined || hasReachedEnd(finished)) return ''
-  return ` ${last.type === 'step.settled' ? 'after' : 'at'} “${formatStepName(lines, last)}”`
+  return ` ${last.type === 'step.settled' ? 'after' : 'at'} “${formatTaskName(lines, last)}”`
 }
 
 /**
@@ -146,7 +146,7 @@ const findBlocker = (request: HandoverRequest): Handover['blocker'] => {
     findNextLine(lines, failed, 'step.intent', 'step.settled', 'step.nothing', 'step.skipped') === undefined
   const isWanted = finished !== null && (finished.verdict.cause !== null || hasDeclined(lines))
   if (finished === null || isWanted)
-    return isOpen ? { why: describeStepFailure(lines, failed), hint: failed.hint } : null
+    return isOpen ? { why: describeTaskFailure(lines, failed), hint: failed.hint } : null
   // The line `Next` has the resume, and a bare command says nothing more.
   const isBare =
     finished.advice?.text.length === 1 && ['runs', 'diagnose'].includes(finished.advice.command?.words[0] ?? '')
@@ -185,8 +185,8 @@ const describeHistory = (request: HandoverRequest, blocker: Handover['blocker'])
     unreadable !== null && `The journal is corrupted: ${unreadable}`,
     cause,
     unreadable === null && !lines.filter(isLineType('step.intent')).some(changesCluster) && 'kdr has changed nothing',
-    ...done.slice(-HANDOVER_CHANGES).map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
-    finished === null && failed !== undefined && `Failed: ${describeStepFailure(lines, failed)}`,
+    ...done.slice(-HANDOVER_CHANGES).map((line) => `${formatTaskName(lines, line)}: ${getTaskDetail(line)}`),
+    finished === null && failed !== undefined && `Failed: ${describeTaskFailure(lines, failed)}`,
     finished !== null && `The run ended${describeLastStep(lines, finished)}${why}`,
   ])
 }
@@ -207,7 +207,7 @@ const describeCurrentWork = (request: HandoverRequest): string | null => {
   const last = lines.findLast(isLineType('gate.asked', 'gate.answered', 'run.resumed', 'run.finished'))
   const ago = (since: string): string => `${formatSeconds(Math.round(secondsBetween(since, at)))} ago`
   if (last?.type === 'gate.asked')
-    return `kdr asked ${ago(last.at)} and waits for an answer: ${last.gate.text[0] ?? formatStepName(lines, last)}`
+    return `kdr asked ${ago(last.at)} and waits for an answer: ${last.gate.text[0] ?? formatTaskName(lines, last)}`
 
   const open = findOpenIntent(lines)
   if (open !== undefined)
@@ -231,7 +231,7 @@ const findNextAction = (request: HandoverRequest): string | null => {
 
 const describeOpenIntent = (lines: readonly JournalLine[], open: JournalLineOf<'step.intent'>): string =>
   isOwnStepKey(open.key)
-    ? `do not repeat “${formatStepName(lines, open)}” before you have checked what it has done: kdr cannot see that`
+    ? `do not repeat “${formatTaskName(lines, open)}” before you have checked what it has done: kdr cannot see that`
     : `do not ${open.preview.sentence} by hand: kdr checks first whether it has worked`
 
 const listDoNots = (request: HandoverRequest): readonly string[] => {

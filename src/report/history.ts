@@ -8,7 +8,7 @@ import { findIncidentEnd, type IncidentEnd, type IncidentRun, listJoinedRuns } f
 import { measureIncident } from '../engine/incident-time.ts'
 import { type JournalLine, tryReadJournal } from '../engine/journal.ts'
 import { isRunFinal, type RunState, replayJournal } from '../engine/run-state.ts'
-import { isHarmlessEffect } from '../engine/step.ts'
+import { isHarmlessEffect } from '../engine/task.ts'
 import { EXIT_CODES, usageError } from '../errors.ts'
 import type { RunMeasurements } from '../judgement/run-statistics.ts'
 import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'

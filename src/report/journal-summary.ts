@@ -1,7 +1,7 @@
-// Holds what every reader of a run's journal needs: selecting lines, the names of steps and users, times as text, and
+// Holds what every reader of a run's journal needs: selecting lines, the names of tasks and users, times as text, and
 // the result of the run.
 //
-// A line's `seq` is its index in the journal. A step has "settled" when the journal has its result. A step's `key` is
+// A line's `seq` is its index in the journal. A task has "settled" when the journal has its result. A task's `key` is
 // its id, followed in a loop by its item in brackets. A "page" is a message that calls people.
 import { compact, joinTruncated } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
@@ -21,25 +21,25 @@ export const isLineType =
   (line: JournalLine): line is JournalLineOf<T> =>
     types.some((type) => type === line.type)
 
-export type StepResultLine = JournalLineOf<'step.settled' | 'step.failed'>
-export const isStepResult = isLineType('step.settled', 'step.failed')
+export type TaskResultLine = JournalLineOf<'step.settled' | 'step.failed'>
+export const isTaskResult = isLineType('step.settled', 'step.failed')
 
-type StepLine = { readonly seq: number; readonly key: string }
+type TaskLine = { readonly seq: number; readonly key: string }
 
-/** Finds the next line of one of these types about the same step. */
+/** Finds the next line of one of these types about the same task. */
 export const findNextLine = <T extends JournalLine['type']>(
   lines: readonly JournalLine[],
-  { seq, key }: StepLine,
+  { seq, key }: TaskLine,
   ...types: readonly T[]
-) => lines.slice(seq + 1).find(isAboutStep(key, types))
+) => lines.slice(seq + 1).find(isAboutTask(key, types))
 
 export const findPreviousLine = <T extends JournalLine['type']>(
   lines: readonly JournalLine[],
-  { seq, key }: StepLine,
+  { seq, key }: TaskLine,
   ...types: readonly T[]
-) => lines.slice(0, seq).findLast(isAboutStep(key, types))
+) => lines.slice(0, seq).findLast(isAboutTask(key, types))
 
-const isAboutStep =
+const isAboutTask =
   <T extends JournalLine['type']>(key: string, types: readonly T[]) =>
   (line: JournalLine): line is JournalLineOf<T> =>
     'key' in line && line.key === key && types.some((type) => type === line.type)
@@ -55,7 +55,7 @@ export const formatElapsed = (seconds: number): string => {
   return whole === 0 ? '0 s' : `${seconds < 0 ? '\u2212' : ''}${formatSeconds(whole)}`
 }
 
-/** Formats the result of a step with the time that it took, if that was a second or more. */
+/** Formats the result of a task with the time that it took, if that was a second or more. */
 export const formatDetailWithTime = ({ detail, seconds }: JournalLineOf<'step.settled'>): string =>
   seconds < 1 || detail.includes(formatSeconds(seconds)) ? detail : `${detail} (${formatSeconds(seconds)})`
 
@@ -80,16 +80,16 @@ export const findTaskTitle = (lines: readonly JournalLine[], task: { readonly st
 }
 
 /** Returns a task's title for people. If the journal has only its id, the title is made from the words of that. */
-export const formatStepName = (
+export const formatTaskName = (
   lines: readonly JournalLine[],
   task: { readonly step: string; readonly key: string },
 ): string =>
   // The added space lets `capitalizeSentence` recognise an id of a single word as a word.
   findTaskTitle(lines, task) ?? formatTaskTitle(capitalizeSentence(`${task.step.replaceAll('-', ' ')} `).trim(), task)
 
-/** Says what went wrong, with the name of the step, unless the reason already begins with such a name. */
-export const describeStepFailure = (lines: readonly JournalLine[], line: JournalLineOf<'step.failed'>): string =>
-  /^[A-Z][^:;.]{3,100}: /.test(line.why) ? line.why : `${formatStepName(lines, line)}: ${line.why}`
+/** Says what went wrong, with the name of the task, unless the reason already begins with such a name. */
+export const describeTaskFailure = (lines: readonly JournalLine[], line: JournalLineOf<'step.failed'>): string =>
+  /^[A-Z][^:;.]{3,100}: /.test(line.why) ? line.why : `${formatTaskName(lines, line)}: ${line.why}`
 
 type PageRunEvent<T extends 'page.begun' | 'page.ended'> = Extract<RunEvent, { readonly type: T }>
 

@@ -14,9 +14,9 @@ import { nameRunScenario } from '../model/quorum-names.ts'
 import { formatFollowUp, listShownFollowUps } from '../model/verdict.ts'
 import {
   capitalizeSentence,
-  describeStepFailure,
+  describeTaskFailure,
   formatSeconds,
-  formatStepName,
+  formatTaskName,
   hasObjectives,
   isLineType,
   secondsBetween,
@@ -37,8 +37,8 @@ const findEarlierProblems = (lines: Lines): string | null => {
   return recorded === undefined || recorded.routine ? null : recorded.detail
 }
 
-const listSkippedSteps = (lines: Lines): readonly string[] =>
-  unique(lines.filter(isLineType('step.skipped')).map((line) => formatStepName(lines, line)))
+const listSkippedTaskNames = (lines: Lines): readonly string[] =>
+  unique(lines.filter(isLineType('step.skipped')).map((line) => formatTaskName(lines, line)))
 
 const listSetbacks = (lines: Lines): readonly string[] => [
   ...lines
@@ -49,7 +49,7 @@ const listSetbacks = (lines: Lines): readonly string[] => [
     ),
   ...lines
     .filter(isLineType('step.failed'))
-    .flatMap((line) => (line.kind === 'refused' ? [] : `Failed: ${describeStepFailure(lines, line)}`)),
+    .flatMap((line) => (line.kind === 'refused' ? [] : `Failed: ${describeTaskFailure(lines, line)}`)),
 ]
 
 /** Returns how long kdr waited for answers if that was a delay: one wait was long, or all took half of the target. */
@@ -174,7 +174,7 @@ const listImmediateActions = (lines: Lines, draft: IncidentReportDraft, next: st
     ...listShownFollowUps(draft.verdict ?? {}).map((each) => capitalizeSentence(formatFollowUp(each, Infinity))),
     followsFailure(draft) && draft.cause.text !== null && `Find out why this happened: ${draft.cause.text}`,
     earlier !== null && `Repair what was wrong before the run, if it still is: ${earlier}`,
-    ...listSkippedSteps(lines).map((name) => `Do what was skipped: ${name}`),
+    ...listSkippedTaskNames(lines).map((name) => `Do what was skipped: ${name}`),
   ])
 }
 

@@ -1,6 +1,6 @@
 // Defines the lessons-learned page of `kdr runs report` as data. Markdown, HTML and JSON all show this data.
 import type { StepPosition } from '../engine/outline.ts'
-import type { Effect } from '../engine/step.ts'
+import type { Effect } from '../engine/task.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import type { IncidentTime, RunVerdict } from '../model/verdict.ts'
 import { formatSeconds, type RunKind } from './journal-summary.ts'

@@ -6,13 +6,13 @@ import { parseChecksummedJson } from '../backup/format/json.ts'
 import { countLoadWorkers, MIN_TRIAL_BYTES } from '../backup/restore/forecast.ts'
 import {
   type MeasuredLoad,
-  RESTORE_REPORT_STEP_ID,
+  RESTORE_REPORT_TASK_ID,
   type RestoreOptions,
   type RestoreReport,
 } from '../backup/restore/options.ts'
 import type { RestorePlan } from '../backup/restore/plan.ts'
 import { RESTORE_KINDS, type RestoreRun, readRestoreRun } from '../backup/restore/restore-run.ts'
-import { LOAD_STEP_ID, listStageStepIds, PRESERVE_OFFSETS_STEP_ID } from '../backup/restore/step-ids.ts'
+import { LOAD_TASK_ID, listStageTaskIds, PRESERVE_OFFSETS_TASK_ID } from '../backup/restore/task-ids.ts'
 import { listStoredObjects, putIfAbsent, readWholeObject } from '../backup/store/small-objects.ts'
 import { compact, pick, sumBy, unique } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
@@ -66,18 +66,18 @@ const recordSchema = v.object({
 
 export type RestoreRecord = v.InferOutput<typeof recordSchema>
 
-/** Lists the journalled results of every step with this id. */
+/** Lists the journalled results of every task with this id. */
 const listSettledTargets = <T>(lines: readonly JournalLine[], id: string): readonly T[] =>
   lines
     .filter(isLineType('step.settled'))
     .flatMap(({ step, target }) => (step === id && target !== null ? [decodeJournalValue(target) as T] : []))
 
 /**
- * Sums up the records and the time of one step over all stages of a restore. The time of questions does not count, and
- * a step that was begun twice is left out.
+ * Sums up the records and the time of one task over all stages of a restore. The time of questions does not count, and
+ * a task that was begun twice is left out.
  */
-const measureStep = (lines: readonly JournalLine[], id: string) => {
-  const ids = listStageStepIds(id)
+const measureTask = (lines: readonly JournalLine[], id: string) => {
+  const ids = listStageTaskIds(id)
   const stepLines = lines.filter(isLineType('step.intent', 'step.acted')).filter(({ step }) => ids.includes(step))
   const spans = unique(stepLines.map(({ key }) => key)).flatMap((key) => {
     const [intent, acted, secondAttempt] = stepLines.filter((line) => line.key === key)
@@ -94,7 +94,7 @@ const measureStep = (lines: readonly JournalLine[], id: string) => {
  */
 const MIN_MEASURED_OFFSETS = 50e6
 /**
- * The share of the planned records that must have been loaded for the speed to count. Steps count records, and record
+ * The share of the planned records that must have been loaded for the speed to count. Tasks count records, and record
  * sizes differ by topic, so the bytes are known only if nearly all were loaded.
  */
 const MIN_LOADED_SHARE = 0.9
@@ -104,7 +104,7 @@ const MIN_LOADED_SHARE = 0.9
  * because its speed was limited.
  */
 const measureLoad = ({ run, lines }: RunSummary, options: RestoreOptions, plan: RestorePlan): MeasuredLoad | null => {
-  const [load, fill] = [measureStep(lines, LOAD_STEP_ID), measureStep(lines, PRESERVE_OFFSETS_STEP_ID)]
+  const [load, fill] = [measureTask(lines, LOAD_TASK_ID), measureTask(lines, PRESERVE_OFFSETS_TASK_ID)]
   const share = Math.min(1, load.records / plan.records)
   // The plan of an older kdr has no forecast, and its rate says nothing about this one.
   const bytes = Math.round((plan.forecast?.bytes ?? 0) * share)
@@ -183,7 +183,7 @@ export const listWholeRestores = (runs: RunStore) =>
     const [{ started, finished, lines }, options] = [summary, readRestoreRun(summary.lines)?.options]
     if (started === null || finished === null || !isRunFinal(finished) || options === undefined) return []
     if (options.what === 'metadata' || options.topics.length > 0 || options.topicPrefix !== null) return []
-    return listSettledTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).map((report) => ({
+    return listSettledTargets<RestoreReport>(lines, RESTORE_REPORT_TASK_ID).map((report) => ({
       cluster: started.cluster,
       finishedAt: parseInstant(finished.at),
       options,

@@ -15,13 +15,13 @@ const LATE_SAMPLE_SECONDS = 10
 const UNSEEN_COUNTS = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
 
 /** A rebuild reaches these steps only with all topics open. An older kdr has only the second, and noted no openings. */
-const STEPS_AFTER_OPENING: readonly string[] = ['require-topics-open', 'start-applications']
+const TASKS_AFTER_OPENING: readonly string[] = ['require-topics-open', 'start-applications']
 
 /** Finds the lines with which a rebuild opened its first and its last topics to clients, if it has got that far. */
 const findOpenings = (lines: readonly JournalLine[]) => {
   const openings = lines.filter(isLineType('step.settled')).filter(({ opened }) => (opened?.topics.length ?? 0) > 0)
   const after = lines.find(
-    (line) => (line.type === 'step.settled' || line.type === 'step.nothing') && STEPS_AFTER_OPENING.includes(line.step),
+    (line) => (line.type === 'step.settled' || line.type === 'step.nothing') && TASKS_AFTER_OPENING.includes(line.step),
   )
   const last = after && (openings.at(-1) ?? after)
   return { first: openings[0] ?? last, last }

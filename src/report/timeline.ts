@@ -3,7 +3,7 @@
 
 import { omitUndefined, sumBy } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
-import { isHarmlessEffect } from '../engine/step.ts'
+import { isHarmlessEffect } from '../engine/task.ts'
 import { getGuardName } from '../model/guards.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { describeOpenedNames } from '../model/verdict.ts'
@@ -13,19 +13,19 @@ import {
   describeDrillScore,
   describeFoundLoss,
   describePageDelivery,
-  describeStepFailure,
+  describeTaskFailure,
   findActorOfJournalLine,
   findNextLine,
   findPreviousLine,
   formatDetailWithTime,
   formatSeconds,
-  formatStepName,
+  formatTaskName,
   hasVerifiedRecovery,
   isOvertakenMark,
-  isStepResult,
+  isTaskResult,
   type JournalLineOf,
-  type StepResultLine,
   secondsBetween,
+  type TaskResultLine,
 } from './journal-summary.ts'
 import { getRunDeletion } from './kept-volumes.ts'
 import { getStepNumber } from './numbered-steps.ts'
@@ -35,7 +35,7 @@ import type { IncidentReport, PhaseTime, ReportDecision, RtoUsage, TimelineEntry
  * The steps that say what was wrong. Of those that a run has, the first in this list gives the cause, and the others
  * give evidence.
  */
-const DIAGNOSTIC_STEP_IDS = [
+const DIAGNOSTIC_TASK_IDS = [
   'classify-failure',
   'measure-disk',
   'check-loss',
@@ -48,11 +48,11 @@ const DIAGNOSTIC_STEP_IDS = [
 ]
 
 /** Finds the first result of a step. A later one would show a cluster that a resumed run found half repaired. */
-const findFirstResult = (lines: readonly JournalLine[], step: string): StepResultLine | undefined =>
-  lines.filter(isStepResult).find((line) => line.step === step)
+const findFirstResult = (lines: readonly JournalLine[], step: string): TaskResultLine | undefined =>
+  lines.filter(isTaskResult).find((line) => line.step === step)
 
 /** Returns the result of a step as text, without the classification's own prefix, as in `killed: kafka3 …`. */
-export const getStepDetail = (line: StepResultLine): string => {
+export const getTaskDetail = (line: TaskResultLine): string => {
   const text = line.type === 'step.settled' ? line.detail : line.why
   return line.step === 'classify-failure' ? text.replace(/^[a-z -]{1,24}: /, '') : text
 }
@@ -62,14 +62,14 @@ export const getStepDetail = (line: StepResultLine): string => {
  * something failed but seldom why, so people add that to the report.
  */
 export const findIncidentCause = (lines: readonly JournalLine[]): IncidentReport['cause'] => {
-  const [cause, ...others] = DIAGNOSTIC_STEP_IDS.flatMap((step) => findFirstResult(lines, step) ?? [])
+  const [cause, ...others] = DIAGNOSTIC_TASK_IDS.flatMap((step) => findFirstResult(lines, step) ?? [])
   const firstChangeSeq =
     lines.find((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))?.seq ?? Number.POSITIVE_INFINITY
   const deletion = getRunDeletion(lines)
-  const text = deletion === null ? cause && getStepDetail(cause) : nameDeletion(deletion, 'past')
+  const text = deletion === null ? cause && getTaskDetail(cause) : nameDeletion(deletion, 'past')
   return {
     text: text === undefined ? null : capitalizeSentence(text),
-    evidence: others.map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
+    evidence: others.map((line) => `${formatTaskName(lines, line)}: ${getTaskDetail(line)}`),
     files: lines.flatMap((line) => (line.type === 'evidence.kept' && line.seq < firstChangeSeq ? [line.file] : [])),
   }
 }
@@ -79,7 +79,7 @@ export const findIncidentCause = (lines: readonly JournalLine[]): IncidentReport
 /**
  * A step that only reads gets a line in the timeline if it took at least this share of the run and this many seconds.
  */
-const LONG_STEP = { share: 0.05, seconds: 5 }
+const LONG_TASK = { share: 0.05, seconds: 5 }
 
 const MODE_SUFFIXES: Readonly<Record<string, string>> = {
   interactive: '',
@@ -91,8 +91,8 @@ const MODE_SUFFIXES: Readonly<Record<string, string>> = {
 const describeActorAction = ({ actor, mode }: JournalLineOf<'run.started' | 'run.resumed'>, action: string): string =>
   `${actor.user}@${actor.host} ${action}${MODE_SUFFIXES[mode] ?? `, ${mode}`}`
 
-const isLongStep = (lines: readonly JournalLine[], seconds: number): boolean =>
-  seconds >= Math.max(LONG_STEP.seconds, LONG_STEP.share * secondsBetween(lines[0]?.at ?? '', lines.at(-1)?.at ?? ''))
+const isLongTask = (lines: readonly JournalLine[], seconds: number): boolean =>
+  seconds >= Math.max(LONG_TASK.seconds, LONG_TASK.share * secondsBetween(lines[0]?.at ?? '', lines.at(-1)?.at ?? ''))
 
 /** Says what became of a change, from the next result of the same step. */
 const describeIntentResult = (lines: readonly JournalLine[], intent: JournalLineOf<'step.intent'>): string => {
@@ -109,7 +109,7 @@ const isProbeOrNotify = ({ effect, key }: JournalLineOf<'step.settled' | 'step.i
   effect !== 'read' && isHarmlessEffect(effect) && !isOwnStepKey(key)
 
 /** Tells whether the timeline already shows this result in the entry of the step's intent. */
-const isReportedByIntent = (lines: readonly JournalLine[], line: StepResultLine): boolean => {
+const isReportedByIntent = (lines: readonly JournalLine[], line: TaskResultLine): boolean => {
   const before = findPreviousLine(lines, line, 'step.intent', 'step.failed')
   return before?.type === 'step.intent' && !isProbeOrNotify(before)
 }
@@ -126,11 +126,11 @@ const describeSettled = (lines: readonly JournalLine[], line: JournalLineOf<'ste
   if (isProbeOrNotify(line)) return null
   if (line.opened !== undefined) return `Opened to clients: ${describeOpenedNames(line.opened, Infinity)}`
   if (line.effect !== 'read' || isOwnStepKey(line.key))
-    return isReportedByIntent(lines, line) ? null : `${formatStepName(lines, line)}: ${formatDetailWithTime(line)}`
-  if (DIAGNOSTIC_STEP_IDS.includes(line.step) && findFirstResult(lines, line.step) === line)
-    return describeFinding(getStepDetail(line))
-  const name = formatStepName(lines, line)
-  return line.proves !== null || isLongStep(lines, line.seconds) ? `${name}: ${formatDetailWithTime(line)}` : null
+    return isReportedByIntent(lines, line) ? null : `${formatTaskName(lines, line)}: ${formatDetailWithTime(line)}`
+  if (DIAGNOSTIC_TASK_IDS.includes(line.step) && findFirstResult(lines, line.step) === line)
+    return describeFinding(getTaskDetail(line))
+  const name = formatTaskName(lines, line)
+  return line.proves !== null || isLongTask(lines, line.seconds) ? `${name}: ${formatDetailWithTime(line)}` : null
 }
 
 /** Returns why the run ended, or only its outcome if a failed step has already given that reason. */
@@ -153,11 +153,11 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
     case 'step.settled':
       return describeSettled(lines, line)
     case 'step.failed':
-      return isReportedByIntent(lines, line) ? null : `Failed: ${describeStepFailure(lines, line)}`
+      return isReportedByIntent(lines, line) ? null : `Failed: ${describeTaskFailure(lines, line)}`
     case 'step.skipped':
-      return `${formatStepName(lines, line)} was skipped: ${line.reason}`
+      return `${formatTaskName(lines, line)} was skipped: ${line.reason}`
     case 'gate.answered':
-      return line.approved ? null : `${formatStepName(lines, line)} was declined`
+      return line.approved ? null : `${formatTaskName(lines, line)} was declined`
     case 'guard.refused':
       return line.forced ? `The guard ${getGuardName(line.guard)} was overridden: ${line.because}` : null
     case 'page.ended':
@@ -207,7 +207,7 @@ const toGateDecision = (
   line: JournalLineOf<'gate.answered'>,
 ): Omit<ReportDecision, 'at'> => {
   const gate = findPreviousLine(lines, line, 'gate.asked')?.gate
-  const [sentence = formatStepName(lines, line), ...changes] = gate?.text ?? []
+  const [sentence = formatTaskName(lines, line), ...changes] = gate?.text ?? []
   return {
     who: describeApprover(lines, line),
     what: `${line.approved ? '' : 'Declined: '}${stripGateSuffix(sentence)}`,
@@ -232,7 +232,7 @@ const toFailureDecision = (
   const next = lines[line.seq + 1]
   return {
     who: line.by === 'operator' ? findActorOfJournalLine(lines, line) : 'kdr, unattended',
-    what: `${FAILURE_CHOICE_LABELS[line.choice] ?? line.choice}: ${formatStepName(lines, line)}`,
+    what: `${FAILURE_CHOICE_LABELS[line.choice] ?? line.choice}: ${formatTaskName(lines, line)}`,
     why: next?.type === 'step.skipped' ? next.reason : (findPreviousLine(lines, line, 'step.failed')?.why ?? null),
   }
 }

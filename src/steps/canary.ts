@@ -4,7 +4,7 @@
 // An acknowledged record counts as lost only if it is still missing after one more round.
 
 import { compact, sumBy, unique } from '../collections.ts'
-import { type ActWorld, act, type Step, type StepResolution } from '../engine/step.ts'
+import { type ActWorld, act, type Task, type TaskResolution } from '../engine/task.ts'
 import { errorMessage, hasCode, isAuthorizationError, unlessAborted } from '../errors.ts'
 import type { HealthThresholds } from '../judgement/findings.ts'
 import { nameBrokers } from '../model/broker-names.ts'
@@ -379,7 +379,7 @@ export const planCanary = (
   required: readonly number[],
   concurrent: boolean,
   follower?: number,
-): StepResolution<CanaryTarget> => {
+): TaskResolution<CanaryTarget> => {
   if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}` }
   const unreachable = now.brokers.value.find(
     ({ id, advertised }) => required.includes(id) && advertised !== undefined && isKnownFalse(advertised),
@@ -444,8 +444,8 @@ export const testBrokerWrites = async (
   }
 }
 
-interface CanaryStepOptions {
-  /** Returns the brokers that the canary must test. The step does not pass unless they are all registered. */
+interface CanaryTaskOptions {
+  /** Returns the brokers that the canary must test. The task does not pass unless they are all registered. */
   readonly through: () => readonly number[]
   readonly thresholds: HealthThresholds
   /** A slow broker that leads no partition of the canary, and follows in each. */
@@ -461,7 +461,7 @@ export const sendCanaryRecords = ({
   follower,
   id = 'canary',
   concurrent = false,
-}: CanaryStepOptions): Step =>
+}: CanaryTaskOptions): Task =>
   act<CanaryTarget>({
     id,
     title: 'Send canary records through the brokers and read them back',

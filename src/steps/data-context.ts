@@ -51,7 +51,7 @@ export const toTopicNames = (topics: readonly string[]): Pick<DataRecoveryOption
 
 export const listNamedTopics = ({ name, topics }: DataRecoveryOptions): readonly string[] => topics ?? [name]
 
-/** Placeholder options, with which kdr can print the steps of a recovery although no topic or group is named. */
+/** Placeholder options, with which kdr can print the tasks of a recovery although no topic or group is named. */
 export const NO_DATA_OPTIONS: DataRecoveryOptions = { store: '', name: 'NAME', backup: null, toTime: null }
 
 export interface RecoveryStore extends OpenedStore {
@@ -63,10 +63,10 @@ export interface RecoveryStore extends OpenedStore {
 /** Returns the backup store, which is opened at the first call. */
 export type RecoveryStoreOpener = () => Promise<RecoveryStore>
 
-/** The id of the step whose result in the journal is the report of the recovery. */
-export const DATA_REPORT_STEP_ID = 'report-recovery'
-/** The id of the last step, which stops the run if a client has written to a topic before its load. */
-export const UNWRITTEN_TOPICS_STEP_ID = 'require-unwritten-topics'
+/** The id of the task whose result in the journal is the report of the recovery. */
+export const DATA_REPORT_TASK_ID = 'report-recovery'
+/** The id of the last task, which stops the run if a client has written to a topic before its load. */
+export const UNWRITTEN_TOPICS_TASK_ID = 'require-unwritten-topics'
 
 interface CommonReport {
   /** If the status is `incomplete`, `warnings` has the reasons. */

@@ -1,12 +1,12 @@
-// Helpers for the steps that stop, start or reconnect a node of any kind: a broker, a controller, a ZooKeeper server or
+// Helpers for the tasks that stop, start or reconnect a node of any kind: a broker, a controller, a ZooKeeper server or
 // a service. They look up a node in a survey, predict the survey after a change for dry runs (the functions `with…` and
-// `project…`), and build the steps.
+// `project…`), and build the tasks.
 //
 // An "operator" here is a Kubernetes operator such as Strimzi.
 
 import { compact } from '../collections.ts'
 import type { NoOptionalFields } from '../engine/journal-values.ts'
-import { act, type Guard, type PreviewText, type Step, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
+import { act, type Guard, type PreviewText, type Task, type TaskProgress, type WriteTaskSpec } from '../engine/task.ts'
 import { hasCode } from '../errors.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
@@ -96,7 +96,7 @@ export const getOperatorWriter = ({ change: { platform } }: WriteWorld): Operato
   return platform.operator
 }
 
-/** Keeps a node stopped although an operator manages it. The steps of `pauseOperatorToHold` must have run first. */
+/** Keeps a node stopped although an operator manages it. The tasks of `pauseOperatorToHold` must have run first. */
 export const holdNodeDown = (world: WriteWorld, name: string, signal: AbortSignal): Promise<void> =>
   getOperatorWriter(world).hold(name, (manifest) => world.saveEvidence(`held-${name}.json`, manifest), signal)
 
@@ -126,11 +126,11 @@ export interface NodeTarget {
 }
 
 /**
- * The fields of a step that the caller of a builder supplies. The builder adds the action, the command to show, and the
+ * The fields of a task that the caller of a builder supplies. The builder adds the action, the command to show, and the
  * fields named in `Given`.
  */
-type NodeStepSpec<T, Given extends keyof WriteStepSpec<T>> = Omit<
-  WriteStepSpec<T>,
+type NodeTaskSpec<T, Given extends keyof WriteTaskSpec<T>> = Omit<
+  WriteTaskSpec<T>,
   'effect' | 'preview' | 'act' | Given
 > & {
   readonly describe: (target: T) => PreviewText
@@ -150,7 +150,7 @@ export const warnOfPodRemoval = (now: Survey, names: readonly string[]): readonl
   }),
 ]
 
-const checkIncarnationEnded = (now: Survey, { member, uid }: NodeTarget): StepProgress => {
+const checkIncarnationEnded = (now: Survey, { member, uid }: NodeTarget): TaskProgress => {
   const observed = observeNode(now, member)
   if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
   return observed.uid === uid
@@ -159,17 +159,17 @@ const checkIncarnationEnded = (now: Survey, { member, uid }: NodeTarget): StepPr
 }
 
 /**
- * Builds a step that stops a node. By default the step is done when the target's incarnation has ended. `spec.expect`
+ * Builds a task that stops a node. By default the task is done when the target's incarnation has ended. `spec.expect`
  * receives a survey in which the node is already stopped.
  */
-export const buildStopStep = <T extends NodeTarget>(
-  spec: NodeStepSpec<T, 'done' | 'expect'> & { readonly stop: Parameters<PlatformWriter['stop']>[1] } & Partial<
-      Pick<WriteStepSpec<T>, 'done' | 'expect'>
+export const buildStopTask = <T extends NodeTarget>(
+  spec: NodeTaskSpec<T, 'done' | 'expect'> & { readonly stop: Parameters<PlatformWriter['stop']>[1] } & Partial<
+      Pick<WriteTaskSpec<T>, 'done' | 'expect'>
     > & {
       /** Called after each attempt, with whether the platform has killed the process in vain. */
       readonly onStopEnd?: (hasSurvived: boolean) => void
     },
-): Step =>
+): Task =>
   act<T>({
     ...spec,
     effect: 'stop',
@@ -251,17 +251,17 @@ export interface StartTarget {
 }
 
 /**
- * Builds a step that starts a stopped node. If the start loses records or deletes a volume claim, the step is classed
+ * Builds a task that starts a stopped node. If the start loses records or deletes a volume claim, the task is classed
  * as more dangerous, and needs a stricter confirmation.
  */
-export const buildStartStep = <T extends StartTarget & { readonly operated?: OperatedStart | null }>(
-  spec: NodeStepSpec<T, never> & {
+export const buildStartTask = <T extends StartTarget & { readonly operated?: OperatedStart | null }>(
+  spec: NodeTaskSpec<T, never> & {
     readonly listStartedBefore?: () => readonly string[]
     readonly onStart: (target: T) => void
     readonly onStartError?: (error: unknown) => void
     readonly acceptLoss: (missing: StartTarget['missing']) => void
   },
-): Step =>
+): Task =>
   act<T>({
     ...spec,
     effect: 'restart',
@@ -303,8 +303,8 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
     },
   })
 
-/** Builds a step that reconnects a Docker container to its network. `spec.done` is checked once it is connected. */
-export const buildReconnectStep = <T extends NodeTarget>(spec: NodeStepSpec<T, never>): Step =>
+/** Builds a task that reconnects a Docker container to its network. `spec.done` is checked once it is connected. */
+export const buildReconnectTask = <T extends NodeTarget>(spec: NodeTaskSpec<T, never>): Task =>
   act<T>({
     ...spec,
     effect: 'change',

@@ -1,7 +1,7 @@
-// Helpers with which steps wait for the cluster to reach a state. Missed answers are the job of engine/ask-again.ts.
+// Helpers with which tasks wait for the cluster to reach a state. Missed answers are the job of engine/ask-again.ts.
 
 import type { NoOptionalFields } from '../engine/journal-values.ts'
-import { type DecideSpec, type Decision, decide, type StepResolution } from '../engine/step.ts'
+import { type DecideSpec, type Decision, decide, type TaskResolution } from '../engine/task.ts'
 import { listCutOffBrokers } from '../judgement/brokers/cut-off.ts'
 import { describeCrashingNode, listCrashingNodes, mayCrashAgain } from '../judgement/diagnosis/crashing-nodes.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
@@ -57,7 +57,7 @@ const isAnyNodeInDoubt = (world: ReadWorld, now: Survey): boolean =>
 const REJOIN_GRACE_MS = seconds(20)
 
 /**
- * Returns a survey function for a step that would stop a node. If the node may be rejoining the cluster by itself, the
+ * Returns a survey function for a task that would stop a node. If the node may be rejoining the cluster by itself, the
  * function waits up to 20 s for that. It waits only once, however often it is called.
  */
 export const createRejoinWait = (aspects?: readonly SurveyAspect[]) => {
@@ -92,9 +92,9 @@ export const recordCutOffBrokers = (world: ReadWorld, now: Survey): void => {
     world.incident.recordLoss(buildLossFinding('metadata', 'registrations of the brokers', { onlyAcksAll: true }))
 }
 
-type SurveyResolver<T> = (now: Survey, world: ReadWorld) => StepResolution<T> | Promise<StepResolution<T>>
+type SurveyResolver<T> = (now: Survey, world: ReadWorld) => TaskResolution<T> | Promise<TaskResolution<T>>
 
-/** The result of the step that finds what a run has to repair, with the survey on which it is based. */
+/** The result of the task that finds what a run has to repair, with the survey on which it is based. */
 export interface IncidentDecision<T> extends Decision<T> {
   /** Returns the survey from before the recovery, for the verification to compare with. A resumed run has none. */
   readonly before: () => Survey | null
@@ -105,7 +105,7 @@ type IncidentSpec<T> = Omit<Extract<DecideSpec<T>, { readonly summary: unknown }
   readonly survey?: (world: ReadWorld) => Promise<Survey>
 }
 
-/** Builds the step that finds what a run has to repair. */
+/** Builds the task that finds what a run has to repair. */
 export const decideIncident = <T>(spec: IncidentSpec<T> & NoOptionalFields<T>): IncidentDecision<T> => {
   let before: Survey | null = null
   const resolve = async (world: ReadWorld) => {

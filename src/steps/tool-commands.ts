@@ -1,4 +1,4 @@
-// Formats the commands of Kafka's own tools that steps show to the operator, and Kafka's refusals for error messages.
+// Formats the commands of Kafka's own tools that tasks show to the operator, and Kafka's refusals for error messages.
 
 import { joinTruncatedBy } from '../judgement/findings.ts'
 import { buildGroupResetCall, listGroupTools } from '../model/kafka-tools.ts'

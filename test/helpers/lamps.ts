@@ -8,10 +8,10 @@ import {
   type Guard,
   type Runbook,
   type RunbookPart,
-  type Step,
+  type Task,
   verify,
-  type WriteStep,
-} from '../../src/engine/step.ts'
+  type WriteTask,
+} from '../../src/engine/task.ts'
 import { toEvidence } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import { buildLossFinding } from '../../src/model/loss.ts'
@@ -54,7 +54,7 @@ const projectLampOn = (now: Survey, lamp: string): Survey =>
 
 export interface SwitchOnOptions {
   readonly guardTimeout?: number
-  readonly effect?: WriteStep<LampTarget>['effect']
+  readonly effect?: WriteTask<LampTarget>['effect']
   readonly guards?: readonly Guard<LampTarget>[]
 }
 
@@ -63,7 +63,7 @@ export const switchOn = (
   room: LampRoom,
   lamp: string,
   { effect = 'restart', guards = [], ...timeouts }: SwitchOnOptions = {},
-): Step =>
+): Task =>
   act<LampTarget>({
     id: `switch-${lamp}`,
     title: `Switch ${lamp} on`,
@@ -97,7 +97,7 @@ export const switchOn = (
     },
   })
 
-export const verifyLight = (lamp: string): Step =>
+export const verifyLight = (lamp: string): Task =>
   verify<LampTarget>({
     id: 'verify',
     title: 'Verify the light',

@@ -1,6 +1,6 @@
 // Tests a guard by a table of situations, each with all the refusals that it must give.
 import { expect, it } from 'vitest'
-import type { Guard, GuardRefusal } from '../../src/engine/step.ts'
+import type { Guard, GuardRefusal } from '../../src/engine/task.ts'
 import { spellCommands } from '../../src/model/advice.ts'
 import type { GroupContents } from '../../src/model/contents.ts'
 import type { ClusterNode, NodeOperator, NodeWorkload } from '../../src/model/node.ts'

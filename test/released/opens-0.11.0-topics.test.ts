@@ -9,7 +9,7 @@ import { afterAll, expect, it } from 'vitest'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { resume } from '../../src/operations/resume.ts'
 import { readRunSummary } from '../../src/report/history.ts'
-import { DATA_REPORT_STEP_ID } from '../../src/steps/data-context.ts'
+import { DATA_REPORT_TASK_ID } from '../../src/steps/data-context.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { parseAcl } from '../simulated/authorizer.ts'
 import type { NotingShop } from '../simulated/noting-shop.ts'
@@ -68,7 +68,7 @@ const expectRecovery = async (shop: NotingShop, run: string) => {
   expect(offsets).toEqual({ audit: 3n, orders: 3n, payments: 3n })
 
   const { lines } = readRunSummary(shop.simulation.store, run)
-  expect(lines.findLast((line) => line.type === 'step.settled' && line.step === DATA_REPORT_STEP_ID)).toMatchObject({
+  expect(lines.findLast((line) => line.type === 'step.settled' && line.step === DATA_REPORT_TASK_ID)).toMatchObject({
     target: {
       status: 'complete',
       topics: [

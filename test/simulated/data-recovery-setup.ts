@@ -11,7 +11,7 @@ import {
   type RecoveryOptions,
   type Scenario,
 } from '../../src/scenarios/shared/scenario.ts'
-import { DATA_REPORT_STEP_ID, type DataRecoveryOptions } from '../../src/steps/data-context.ts'
+import { DATA_REPORT_TASK_ID, type DataRecoveryOptions } from '../../src/steps/data-context.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
@@ -166,7 +166,7 @@ export class Shop {
   async recover(...request: Parameters<Shop['compose']>) {
     const { deps, events } = await this.compose(...request)
     const result = await executeRun(deps)
-    const isReport = (event: RunEvent) => event.type === 'step.settled' && event.step === DATA_REPORT_STEP_ID
+    const isReport = (event: RunEvent) => event.type === 'step.settled' && event.step === DATA_REPORT_TASK_ID
     return { ...result, report: (events.find(isReport) as { readonly target?: unknown } | undefined)?.target }
   }
 }

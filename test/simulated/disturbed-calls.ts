@@ -1,7 +1,7 @@
 // Disturbs one call to a port in the recovery of a scenario's usual fault, and compares the run with an undisturbed one.
 import { compact } from '../../src/collections.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { isHarmlessEffect } from '../../src/engine/step.ts'
+import { isHarmlessEffect } from '../../src/engine/task.ts'
 import { KdrError } from '../../src/errors.ts'
 import { interceptRequests, type RequestInterceptor } from '../../src/ports/intercept.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'

@@ -1,9 +1,9 @@
 // Replaces the tasks, loops and choices of a runbook, so that a test can watch or change what they are given.
-import type { ChoicePart, ForEachPart, RunbookPart, Step } from '../../src/engine/step.ts'
+import type { ChoicePart, ForEachPart, RunbookPart, Task } from '../../src/engine/task.ts'
 
 interface PartChanges {
   /** `key` is the task's key in the journal. */
-  readonly step: (step: Step, key: string) => Step
+  readonly step: (step: Task, key: string) => Task
   readonly loop: (loop: ForEachPart) => ForEachPart
   readonly choice: (choice: ChoicePart) => ChoicePart
 }

@@ -1,9 +1,9 @@
 // Runbooks with one safeguard removed from all their steps, to check that the chaos tests would notice.
-import { isWriteStep, type Runbook, type RunbookPart, type Step } from '../../src/engine/step.ts'
+import { isWriteTask, type Runbook, type RunbookPart, type Task } from '../../src/engine/task.ts'
 
 /** `change` removes a step by returning an empty list. */
 const mutateSteps =
-  (change: (step: Step) => readonly Step[]) =>
+  (change: (step: Task) => readonly Task[]) =>
   <Options>(scenario: Runbook<Options>): Runbook<Options> => {
     const mutateParts = (parts: readonly RunbookPart[]): readonly RunbookPart[] => parts.flatMap(mutatePart)
     const mutatePart = (part: RunbookPart): readonly RunbookPart[] => {
@@ -27,7 +27,7 @@ const mutateSteps =
 
 export const withoutGuards = (guards: readonly string[]) =>
   mutateSteps((step) => [
-    isWriteStep(step) ? { ...step, guards: step.guards.filter(({ name }) => !guards.includes(name)) } : step,
+    isWriteTask(step) ? { ...step, guards: step.guards.filter(({ name }) => !guards.includes(name)) } : step,
   ])
 
 /**
@@ -37,7 +37,7 @@ export const withoutDiskComparison = mutateSteps((step) => {
   if (['elect-whole', 'elect-furthest', 'elect-longer', 'copy-replicas', 'copy-longer-replicas'].includes(step.id))
     return []
   return [
-    isWriteStep(step) && (step.id === 'start-broker' || step.id === 'start-member')
+    isWriteTask(step) && (step.id === 'start-broker' || step.id === 'start-member')
       ? { ...step, guards: step.guards.slice(0, -1) }
       : step,
   ]

@@ -9,7 +9,7 @@ import type { OperationPorts } from '../../src/operations/ports.ts'
 import { recover } from '../../src/operations/recover/recover.ts'
 import { noteLosses } from '../../src/operations/resets/notes.ts'
 import { topicScenario } from '../../src/scenarios/topic/index.ts'
-import { DATA_REPORT_STEP_ID, type DataRecoveryOptions, type TopicReport } from '../../src/steps/data-context.ts'
+import { DATA_REPORT_TASK_ID, type DataRecoveryOptions, type TopicReport } from '../../src/steps/data-context.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { Shop } from './data-recovery-setup.ts'
 import { openPorts } from './operations.ts'
@@ -41,7 +41,7 @@ export class NotingShop extends Shop {
   async recoverTopic(flags: Partial<DataRecoveryOptions> = {}, { killAfter, takeOver, onEvent }: RunTwists = {}) {
     let report: TopicReport | undefined
     const ports = await this.connect((event) => {
-      if (event.type === 'step.settled' && event.step === DATA_REPORT_STEP_ID) report = event.target as TopicReport
+      if (event.type === 'step.settled' && event.step === DATA_REPORT_TASK_ID) report = event.target as TopicReport
       onEvent?.(event)
       if (event.type === 'step.acted' && event.step === killAfter) this.simulation.kill()
     })

@@ -9,7 +9,7 @@ import { type DrillRequest, runDrill as runDrillOn } from '../../src/drill/drill
 import type { DrillReport } from '../../src/drill/report.ts'
 import type { AbandonOptions } from '../../src/engine/abandonment.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
-import type { Runbook } from '../../src/engine/step/runbook.ts'
+import type { Runbook } from '../../src/engine/task/runbook.ts'
 import { isPairRunKind } from '../../src/model/pair/pair.ts'
 import { ABANDON_RUNBOOK_ID, VERIFY_RUNBOOK_ID } from '../../src/model/run-id.ts'
 import { runAbandon } from '../../src/operations/abandon/abandon.ts'

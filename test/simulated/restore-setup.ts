@@ -3,7 +3,7 @@ import { expect } from 'vitest'
 import { createBackup } from '../../src/backup/create/create-backup.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../src/backup/format/encryption.ts'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
-import { RESTORE_REPORT_STEP_ID, type RestoreOptions, type RestoreReport } from '../../src/backup/restore/options.ts'
+import { RESTORE_REPORT_TASK_ID, type RestoreOptions, type RestoreReport } from '../../src/backup/restore/options.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { walkBatches } from '../../src/model/batches/batch.ts'
 import { decodeRecords, encodeBatches } from '../../src/model/batches/records.ts'
@@ -155,7 +155,7 @@ export const composeRestore = (
 
 export const findRestoreReport = (events: ReturnType<typeof composeRestore>['events']): RestoreReport | undefined =>
   events.flatMap((event) =>
-    event.type === 'step.settled' && event.step === RESTORE_REPORT_STEP_ID ? [event.target as RestoreReport] : [],
+    event.type === 'step.settled' && event.step === RESTORE_REPORT_TASK_ID ? [event.target as RestoreReport] : [],
   )[0]
 
 /** The offset range, then one line for each record. */

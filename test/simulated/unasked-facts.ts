@@ -1,6 +1,6 @@
 // Fails a simulated run in which a task, a guard, a loop or a choice looks at a fact that no survey was asked to read.
 // Such a fact is unknown or omitted on every cluster, so the code that depends on it would never work.
-import { isWriteStep, type Runbook, type Step } from '../../src/engine/step.ts'
+import { isWriteTask, type Runbook, type Task } from '../../src/engine/task.ts'
 import { isUnknownBecause, type Known } from '../../src/model/known.ts'
 import { DIAGNOSIS_ASPECTS, type Survey, type SurveyAspect } from '../../src/model/survey.ts'
 import type { SurveyTaker } from '../../src/survey/observe.ts'
@@ -90,7 +90,7 @@ const createTrapSetter = (reader: string, asked: readonly SurveyAspect[] = []) =
 
 const JUDGING_FUNCTIONS = ['done', 'track', 'shortfalls', 'coverage', 'loss', 'lossWindow', 'examined'] as const
 
-const trapTask = (step: Step): Step => {
+const trapTask = (step: Task): Task => {
   const reader = `the task ${step.id}`
   const traps = new Map<string, (now: Survey) => Survey>()
   const trap = (now: Survey, asked: readonly SurveyAspect[] = []): Survey => {
@@ -109,7 +109,7 @@ const trapTask = (step: Step): Step => {
     ...Object.fromEntries(
       JUDGING_FUNCTIONS.flatMap((name) => (step[name] ? [[name, withTraps<unknown>(step[name], step.aspects)]] : [])),
     ),
-    ...(isWriteStep(step) && { guards: step.guards.map((guard) => ({ ...guard, check: withTraps(guard.check) })) }),
+    ...(isWriteTask(step) && { guards: step.guards.map((guard) => ({ ...guard, check: withTraps(guard.check) })) }),
     resolve: (world) =>
       step.resolve({
         ...world,

@@ -10,7 +10,7 @@ import { listSavedSurveys, readSavedSurvey } from '../store/saved-surveys.ts'
 import { PROTECT_LEASE_KEY } from '../store/store-lock.ts'
 
 /** The id of the step whose result is `BackupsAfterRebuild`. */
-export const BACKUPS_STEP_ID = 'check-backups'
+export const BACKUPS_TASK_ID = 'check-backups'
 
 export interface BackupsAfterRebuild {
   /** `allowed`: kdr has seen no new backup yet, but nothing keeps kdr protect paused. */

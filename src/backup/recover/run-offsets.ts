@@ -9,7 +9,7 @@ import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { parseInstant } from '../../units.ts'
 import { readRestoreRun } from '../restore/restore-run.ts'
-import { FIND_JUMPS_STEP_ID, listStageStepIds, MAP_GROUPS_STEP_ID } from '../restore/step-ids.ts'
+import { FIND_JUMPS_TASK_ID, listStageTaskIds, MAP_GROUPS_TASK_ID } from '../restore/task-ids.ts'
 import type { OffsetChoice, PastOffset } from './offset-history.ts'
 
 export interface LeftGroup {
@@ -25,7 +25,7 @@ export interface LeftOffsets {
   readonly left: readonly LeftGroup[]
 }
 
-const LEAVING_STEP_IDS = [...listStageStepIds(MAP_GROUPS_STEP_ID), FIND_JUMPS_STEP_ID]
+const LEAVING_TASK_IDS = [...listStageTaskIds(MAP_GROUPS_TASK_ID), FIND_JUMPS_TASK_ID]
 
 export const formatSetLeftOffsets = (run: string | null, group: string): Message =>
   kdr('recover', 'offsets', '--group', group, '--from-run', run ?? 'RUN')
@@ -37,7 +37,7 @@ export const readLeftOffsets = (runs: RunStore, run: string, group: string): Off
   const offsets = new Map<string, PastOffset>()
   let at = 0
   for (const line of lines) {
-    if (line.type !== 'step.settled' || !LEAVING_STEP_IDS.includes(line.step)) continue
+    if (line.type !== 'step.settled' || !LEAVING_TASK_IDS.includes(line.step)) continue
     const result = decodeJournalValue(line.target) as Partial<LeftOffsets> | null
     const { offsets: own = [], isShareGroup = false } = result?.left?.find((each) => each.group === group) ?? {}
     for (const { topic, partition, offset, metadata } of own) {

@@ -420,4 +420,4 @@ export interface RestoreReport {
  * The id of the step of a run that produces the `RestoreReport`. The report is in the field `target` of that step's
  * result.
  */
-export const RESTORE_REPORT_STEP_ID = 'report-restore'
+export const RESTORE_REPORT_TASK_ID = 'report-restore'

@@ -12,17 +12,17 @@ import { RECORD_OPTIONS, type RecordOptionName } from '../../model/restore-flags
 import type { SchemaIdsInUse } from '../../model/schemas/merge.ts'
 import type { OpenedNames } from '../../model/verdict.ts'
 import { type Instant, parseInstant } from '../../units.ts'
-import { type ChosenBackup, DEFAULT_RESTORE_OPTIONS, RESTORE_REPORT_STEP_ID, type RestoreOptions } from './options.ts'
+import { type ChosenBackup, DEFAULT_RESTORE_OPTIONS, RESTORE_REPORT_TASK_ID, type RestoreOptions } from './options.ts'
 import type { RestorePlan } from './plan.ts'
 import {
-  COMMIT_GROUPS_STEP_ID,
-  LOAD_STEP_ID,
-  NOTE_SCHEMA_IDS_STEP_ID,
-  NOTE_TOPIC_IDS_STEP_ID,
-  PRESERVE_OFFSETS_STEP_ID,
+  COMMIT_GROUPS_TASK_ID,
+  LOAD_TASK_ID,
+  NOTE_SCHEMA_IDS_TASK_ID,
+  NOTE_TOPIC_IDS_TASK_ID,
+  PRESERVE_OFFSETS_TASK_ID,
   type StageIdPrefix,
-  TAKEN_TOPICS_STEP_ID,
-} from './step-ids.ts'
+  TAKEN_TOPICS_TASK_ID,
+} from './task-ids.ts'
 
 /** The scenarios whose runs load records. */
 export const RESTORE_KINDS = ['complete-loss', 'restore-backup', 'topic'] as const
@@ -99,7 +99,7 @@ export interface RestoreRun {
    */
   readonly incarnations: ReadonlyMap<string, 'seen' | 'loaded' | 'unknown'>
   readonly opened: OpenedNames
-  /** Whether the run has passed the step that sets the groups of its main stage. */
+  /** Whether the run has passed the task that sets the groups of its main stage. */
   readonly hasSetGroups: boolean
   /** Whether the run lets the lost ALLOW ACLs of its topics come back. Null for a whole restore, or if not decided. */
   readonly mayGrant: boolean | null
@@ -134,7 +134,7 @@ const readOptions = (kind: RestoreRun['kind'], journalled: unknown): RestoreOpti
   return { ...options, name: toStringOrNull(found['backup']) ?? 'latest', topics, isTopicRecovery: true }
 }
 
-/** Returns the latest result of one of these steps, provided that it has all these lists. */
+/** Returns the latest result of one of these tasks, provided that it has all these lists. */
 const findDecision = <T>(lines: readonly JournalLine[], steps: readonly string[], lists: readonly string[]) => {
   const line = lines.findLast((each) => each.type === 'step.settled' && steps.includes(each.step))
   const target = getNestedField(line, 'target')
@@ -177,7 +177,7 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
         incarnations.set(changed.id, changed.mayHaveRecords ? 'loaded' : 'seen')
     }
   }
-  /** Moves topics forward. A resume repeats steps, which moves no topic back. */
+  /** Moves topics forward. A resume repeats tasks, which moves no topic back. */
   const advance = (names: readonly string[], state: RunTopic['state'], more: Partial<RunTopic> = {}): void =>
     update(names, (topic) =>
       STATES.indexOf(topic.state) > STATES.indexOf(state) ? {} : { state, changedAt: at, ...more },
@@ -204,7 +204,7 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
   const listLoaded = () => [...loadable].filter((name) => topics.get(name)?.state !== 'written')
 
   const handlers: Record<string, LineHandler> = {
-    [`step.settled ${TAKEN_TOPICS_STEP_ID}`]: (names) => {
+    [`step.settled ${TAKEN_TOPICS_TASK_ID}`]: (names) => {
       for (const name of names) loadable.delete(name)
     },
     'step.settled find-clients': (_, target) =>
@@ -234,7 +234,7 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
         loadable.delete(name)
       }
     },
-    [`step.settled ${NOTE_TOPIC_IDS_STEP_ID}`]: (_, target) => noteIds(getNestedField(target, 'ids'), 'topic', 'id'),
+    [`step.settled ${NOTE_TOPIC_IDS_TASK_ID}`]: (_, target) => noteIds(getNestedField(target, 'ids'), 'topic', 'id'),
     'step.settled written-combine-records': (_, target) => {
       noteIds(getNestedField(target, 'topics'), 'topic', 'id')
       beforeReplacement = new Map()
@@ -252,9 +252,9 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
       create(names)
       noteIds(getNestedField(target, 'ids'), 'topic', 'id')
     },
-    // After its last verification, a restore hands over all topics, even if no step announces them.
+    // After its last verification, a restore hands over all topics, even if no task announces them.
     'step.settled verify-restore': () => advance(listLoaded(), 'verified'),
-    [`step.settled ${RESTORE_REPORT_STEP_ID}`]: (_, target) => {
+    [`step.settled ${RESTORE_REPORT_TASK_ID}`]: (_, target) => {
       noteIds(getNestedField(target, 'partitions'), 'topic', 'topicId')
       advance(listLoaded(), 'open')
     },
@@ -263,10 +263,10 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
   for (const prefix of ['', 'first-', 'written-', 'last-'] as const) {
     const load = (state: RunTopic['state']) => () => advance(listStageTopics(prefix), state, { mayHaveRecords: true })
     handlers[`step.intent ${prefix}enter-load-mode`] = (names) => advance(names, 'prepared')
-    handlers[`step.intent ${prefix}${PRESERVE_OFFSETS_STEP_ID}`] = load('loading')
-    handlers[`step.intent ${prefix}${LOAD_STEP_ID}`] = load('loading')
-    handlers[`step.settled ${prefix}${LOAD_STEP_ID}`] = load('loaded')
-    handlers[`step.nothing ${prefix}${LOAD_STEP_ID}`] = load('loaded')
+    handlers[`step.intent ${prefix}${PRESERVE_OFFSETS_TASK_ID}`] = load('loading')
+    handlers[`step.intent ${prefix}${LOAD_TASK_ID}`] = load('loading')
+    handlers[`step.settled ${prefix}${LOAD_TASK_ID}`] = load('loaded')
+    handlers[`step.nothing ${prefix}${LOAD_TASK_ID}`] = load('loaded')
     handlers[`step.settled ${prefix}find-written-topics`] = (names) => {
       for (const name of names) setAside.add(name)
       advance(names, 'written')
@@ -295,7 +295,7 @@ const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'to
 }
 
 const readTopicChoices = (lines: readonly JournalLine[], options: RestoreOptions): Map<string, RecordChoices> => {
-  /** Up to kdr 0.10.0, the result of a step was that of its only topic. */
+  /** Up to kdr 0.10.0, the result of a task was that of its only topic. */
   const indexResults = (step: string) => {
     const result = findDecision(lines, [step], [])
     const all = toArray(getNestedField(result, 'topics') ?? [result])
@@ -323,7 +323,7 @@ export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null
 
   const plan = findDecision<RestorePlan>(lines, ['check-target', 'plan-topic'], ['topics', 'partitions'])
   const chosen = findDecision<ChosenBackup>(lines, ['choose-backup'], ['archives'])
-  const schemaIds = findDecision<{ ids: SchemaIdsInUse | null } | undefined>(lines, [NOTE_SCHEMA_IDS_STEP_ID], [])
+  const schemaIds = findDecision<{ ids: SchemaIdsInUse | null } | undefined>(lines, [NOTE_SCHEMA_IDS_TASK_ID], [])
   const digests = (chosen?.archives ?? []).slice(-1).map(({ sha256 }) => sha256)
   const { topics, incarnations } = replayTopics(lines, plan ?? { topics: [], partitions: [] })
   const all = [...topics.values()]
@@ -351,7 +351,7 @@ export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null
       groups: unique(listOpenings(lines).flatMap(({ groups }) => groups)),
     },
     hasSetGroups: lines.some(
-      (line) => (line.type === 'step.settled' || line.type === 'step.nothing') && line.step === COMMIT_GROUPS_STEP_ID,
+      (line) => (line.type === 'step.settled' || line.type === 'step.nothing') && line.step === COMMIT_GROUPS_TASK_ID,
     ),
     mayGrant: findDecision<{ mayGrant?: boolean }>(lines, ['plan-acls'], [])?.mayGrant ?? null,
     isRestored:

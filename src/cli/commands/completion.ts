@@ -3,7 +3,7 @@
 // runs and faults. The shells only show them, so that all shells complete alike.
 import type { Argument, Command, Option } from 'commander'
 import { compact, omitUndefined } from '../../collections.ts'
-import { EFFECTS } from '../../engine/step.ts'
+import { EFFECTS } from '../../engine/task.ts'
 import { type ExitName, usageError } from '../../errors.ts'
 import { GUARDS } from '../../model/guards.ts'
 import { ALL_FAULTS, PAIR_DRILL_FAULTS } from '../../ports/faults.ts'

@@ -4,7 +4,7 @@
 import { compact } from '../../collections.ts'
 import { findClusterSection } from '../../config/load.ts'
 import { resolveObjectives } from '../../config/objectives.ts'
-import { toRpoTargets } from '../../engine/step.ts'
+import { toRpoTargets } from '../../engine/task.ts'
 import type { ExitName } from '../../errors.ts'
 import {
   type AchievedObjectives,

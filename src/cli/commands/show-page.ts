@@ -5,7 +5,7 @@
 import { compact } from '../../collections.ts'
 import { groupByStep } from '../../engine/outline.ts'
 import { describeOwnAction, describeOwnConditions } from '../../engine/own-steps/placement.ts'
-import { type Effect, getOwnStep, type Runbook, type RunbookPart, type Step } from '../../engine/step.ts'
+import { type Effect, getOwnStep, type Runbook, type RunbookPart, type Task } from '../../engine/task.ts'
 import { formatKdrCommand, spellCommands } from '../../model/advice.ts'
 import { escapeControlChars } from '../../model/escaping.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
@@ -104,7 +104,7 @@ const formatOwnStep = (page: RunbookPage, own: OwnStep): readonly Paragraph[] =>
   ]
 }
 
-const describeTask = ({ id, title, effect, budget }: Step): string => {
+const describeTask = ({ id, title, effect, budget }: Task): string => {
   const { expected, deadline = DEFAULT_STALL_TIMEOUT_MS, settleTimeout } = budget
   const settling = settleTimeout === undefined ? '' : `, or ${formatDuration(settleTimeout)} while it checks the result`
   const time = `usually ${formatDuration(expected)}, gives up after ${formatDuration(deadline)} without progress`

@@ -7,13 +7,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import { compact } from '../../collections.ts'
 import type { Gate, RunEvent } from '../../engine/events.ts'
-import { isDestructiveEffect, isHarmlessEffect } from '../../engine/step.ts'
+import { isDestructiveEffect, isHarmlessEffect } from '../../engine/task.ts'
 import { formatTaskTitle } from '../../engine/task-titles.ts'
 import { getGuardName } from '../../model/guards.ts'
 import { formatLocation } from '../../model/location.ts'
 import { hasUnexpectedDoubt, sumLostRecords } from '../../model/loss.ts'
 import { isOwnStepKey } from '../../model/own-steps.ts'
-import { formatFollowUp, listUrgentNeeds, type StepFindings } from '../../model/verdict.ts'
+import { formatFollowUp, listUrgentNeeds, type TaskFindings } from '../../model/verdict.ts'
 import { isOvertakenMark } from '../../report/journal-summary.ts'
 import { plural } from '../../units.ts'
 import { type HeadingOptions, Headings } from './headings.ts'
@@ -195,7 +195,7 @@ export class Checklist {
    * Formats what the operator must do before a restored topic is opened to clients. It returns each item only once.
    * A task whose result is shown, as with --first or -v, lists its items again.
    */
-  formatUrgentNeeds({ followUps }: StepFindings): readonly string[] {
+  formatUrgentNeeds({ followUps }: TaskFindings): readonly string[] {
     const { style } = this.#options
     const texts = listUrgentNeeds(followUps).map((each) => formatFollowUp(each))
     const fresh = texts.filter((text) => !this.#shownNeeds.has(text))

@@ -5,7 +5,7 @@
 // and neighbours with the same remark share a line. Journals of older releases have no numbered steps. They get the
 // titles of their phases instead.
 import type { RunEvent } from '../../engine/events.ts'
-import { isHarmlessEffect } from '../../engine/step.ts'
+import { isHarmlessEffect } from '../../engine/task.ts'
 import type { RunEventOfType } from './run-messages.ts'
 import { clipText, type TextStyle } from './text.ts'
 

@@ -3,7 +3,7 @@
 // estimate, it is what remains of the RTO.
 import { compact } from '../../collections.ts'
 import type { RunEvent } from '../../engine/events.ts'
-import { isHarmlessEffect } from '../../engine/step.ts'
+import { isHarmlessEffect } from '../../engine/task.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
 import type { Checklist } from './checklist.ts'

@@ -1,7 +1,7 @@
 // Tells how far each change of a run has got. The ending of an interrupted run needs that, because a change gets its
 // line on the screen only once kdr has seen it work.
 import type { EventSink } from '../../engine/events.ts'
-import { isHarmlessEffect } from '../../engine/step.ts'
+import { isHarmlessEffect } from '../../engine/task.ts'
 import { plural } from '../../units.ts'
 
 /** The label of a change, by the last event about it. */

@@ -5,7 +5,7 @@
 // not know whether a question is waiting, because screen.ts keeps the question below all other output.
 import type { EventSink, RunEvent } from '../../engine/events.ts'
 import type { RunResult } from '../../engine/interaction.ts'
-import type { Runbook } from '../../engine/step/runbook.ts'
+import type { Runbook } from '../../engine/task/runbook.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import { formatInstant, type Instant, type Millis } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'

@@ -22,7 +22,7 @@ import type {
   PlannedChange,
   TypedCommand,
 } from '../../engine/interaction.ts'
-import type { Effect } from '../../engine/step.ts'
+import type { Effect } from '../../engine/task.ts'
 import { usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'

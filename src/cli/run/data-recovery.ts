@@ -2,8 +2,8 @@
 // It builds their options and prints their report. It also has the report of `kdr recover complete-loss`, which lists
 // what was not restored.
 
-import { BACKUPS_STEP_ID } from '../../backup/protect/after-rebuild.ts'
-import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
+import { BACKUPS_TASK_ID } from '../../backup/protect/after-rebuild.ts'
+import { RESTORE_REPORT_TASK_ID, type RestoreReport } from '../../backup/restore/options.ts'
 import { compact, omitUndefined, sumBy, unique } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
@@ -16,7 +16,7 @@ import type { BackupStores } from '../../operations/ports.ts'
 import type { Scenario } from '../../scenarios/shared/scenario.ts'
 import { describeUnsavedPeriod, migrateTopicsReport } from '../../steps/data/report-topics.ts'
 import {
-  DATA_REPORT_STEP_ID,
+  DATA_REPORT_TASK_ID,
   type DataRecoveryOptions,
   type OffsetsReport,
   type RepairsReport,
@@ -231,11 +231,11 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
   let restoreReport: Spelt<RestoreReport> | null = null
   const sink: EventSink = (event) => {
     if (event.type !== 'step.settled' || event.target === null) return
-    if (event.step === DATA_REPORT_STEP_ID) {
+    if (event.step === DATA_REPORT_TASK_ID) {
       const report = decodeJournalValue(event.target) as DataReport
       recoveryReport = 'topic' in report ? migrateTopicsReport(report) : report
     }
-    if (event.step === RESTORE_REPORT_STEP_ID) restoreReport = decodeJournalValue(event.target) as Spelt<RestoreReport>
+    if (event.step === RESTORE_REPORT_TASK_ID) restoreReport = decodeJournalValue(event.target) as Spelt<RestoreReport>
   }
 
   const getReport = () => {
@@ -277,10 +277,10 @@ export const createRebuildReporter = (layout: AdviceLayout) => {
   let hasUnacceptedShortfall = false
   let backups: { readonly target: unknown; readonly detail: string } | undefined
   const sink: EventSink = (event) => {
-    if (event.type === 'step.settled' && event.step === BACKUPS_STEP_ID) backups = event
+    if (event.type === 'step.settled' && event.step === BACKUPS_TASK_ID) backups = event
     if (event.type === 'run.finished')
       hasUnacceptedShortfall = event.verdict.shortfalls.some(({ accepted }) => !accepted)
-    if (event.type === 'step.settled' && event.step === RESTORE_REPORT_STEP_ID)
+    if (event.type === 'step.settled' && event.step === RESTORE_REPORT_TASK_ID)
       restoreReport = decodeJournalValue(event.target) as Spelt<RestoreReport> | null
   }
 

@@ -9,7 +9,7 @@ import type { OwnStep } from '../../model/own-steps.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mayHaveMoved } from '../../operations/move/prepare.ts'
 import { listRereadLines } from '../../steps/pair/plan.ts'
-import { PAIR_REPORT_STEP_ID, type PairReport } from '../../steps/pair/switch.ts'
+import { PAIR_REPORT_TASK_ID, type PairReport } from '../../steps/pair/switch.ts'
 import { plural } from '../../units.ts'
 import { type AdviceLayout, formatLabelledValues } from '../output/text.ts'
 
@@ -71,7 +71,7 @@ export const createPairReporter = (layout: AdviceLayout = { columns: 120 }) => {
   let report: Spelt<PairReport> | null = null
   let writes: PairWrites | null = null
   const sink: EventSink = (event) => {
-    if (event.type === 'step.settled' && event.step === PAIR_REPORT_STEP_ID)
+    if (event.type === 'step.settled' && event.step === PAIR_REPORT_TASK_ID)
       report = decodeJournalValue(event.target) as Spelt<PairReport> | null
   }
 

@@ -1,10 +1,10 @@
 // Collects what a restore adds to the result of its run: its report, and the forecast of its duration.
 import type { RestoreForecast } from '../../backup/restore/forecast.ts'
-import { RESTORE_REPORT_STEP_ID, type RestoreOptions, type RestoreReport } from '../../backup/restore/options.ts'
+import { RESTORE_REPORT_TASK_ID, type RestoreOptions, type RestoreReport } from '../../backup/restore/options.ts'
 import { isPlainObject } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
-import type { RunbookPart } from '../../engine/step/runbook.ts'
+import type { RunbookPart } from '../../engine/task/runbook.ts'
 import type { Spelt } from '../../model/advice.ts'
 import { formatRestoreReport } from '../commands/backup/output.ts'
 import type { RunResultReport } from '../output/renderers.ts'
@@ -31,7 +31,7 @@ const EMPTY_RESTORE_JSON = {
 export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name' | 'what'>, layout: AdviceLayout) => {
   let report: Spelt<RestoreReport> | null = null
   const sink: EventSink = (event) => {
-    if (event.type !== 'step.settled' || event.step !== RESTORE_REPORT_STEP_ID) return
+    if (event.type !== 'step.settled' || event.step !== RESTORE_REPORT_TASK_ID) return
     const target: unknown = decodeJournalValue(event.target)
     if (isRestoreReport(target)) report = target
   }

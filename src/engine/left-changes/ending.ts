@@ -8,7 +8,7 @@ import type { FollowUp } from '../../model/verdict.ts'
 import type { RunFolder } from '../../ports/run-store.ts'
 import { seconds } from '../../units.ts'
 import type { RunContext } from '../context.ts'
-import { CREATE_SETS_STEP } from '../cut-off-sets.ts'
+import { CREATE_SETS_TASK } from '../cut-off-sets.ts'
 import { readJournal } from '../journal.ts'
 import { isRunFinal } from '../run-state.ts'
 import type { JudgedRun } from '../verdict.ts'
@@ -59,7 +59,7 @@ export const reportLeftChanges = async (context: RunContext, folder: RunFolder, 
   // Without its StatefulSet no broker starts, so that comes first, whatever else has ended the run.
   const deleted = own.find(({ kind }) => kind === 'deleted-sets')
   if (deleted === undefined) return reported
-  const keepsHint = failure?.key === CREATE_SETS_STEP || failure?.kind === 'failed'
+  const keepsHint = failure?.key === CREATE_SETS_TASK || failure?.kind === 'failed'
   return {
     ...reported,
     why: `${deleted.what}; ${end.why}`,

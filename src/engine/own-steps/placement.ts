@@ -18,8 +18,8 @@ import {
   phase,
   type RunbookPart,
   type RunbookPhase,
-  type Step,
-} from '../step.ts'
+  type Task,
+} from '../task.ts'
 
 /** The own steps of one run. */
 export interface OwnStepSet {
@@ -44,10 +44,10 @@ export const describeOwnAction = ({ action }: OwnStep): string =>
   'instruction' in action ? `by hand: ${action.instruction.replaceAll(/\s*\n\s*/g, ' ')}` : action.sentence
 
 /**
- * Wraps an own step as a `Step`, so that it can be listed, previewed and asked about like kdr's steps. Executing it
+ * Wraps an own step as a `Task`, so that it can be listed, previewed and asked about like kdr's steps. Executing it
  * still needs `OwnStepRunner`. With the answer `done` or `skip`, the step has nothing to do.
  */
-export const toRunbookStep = (own: OwnStep, answer?: OwnStepAnswer): Step => {
+export const toRunbookStep = (own: OwnStep, answer?: OwnStepAnswer): Task => {
   const { title, why, timeout, action } = own
   return ownStep({
     own,
@@ -73,7 +73,7 @@ const isOwn = (part: RunbookPart): boolean => getOwnStep(part) !== undefined
  * out whether there is anything to recover, and makes the other harmless checks of the first phase. They do come before
  * every question and before every other own step.
  */
-const placeOpeningSteps = (parts: readonly RunbookPart[], opening: readonly Step[]): readonly RunbookPart[] => {
+const placeOpeningSteps = (parts: readonly RunbookPart[], opening: readonly Task[]): readonly RunbookPart[] => {
   const [first, ...others] = parts
   const isPhase = first?.kind === 'phase'
   const firstParts = isPhase ? first.parts : parts
@@ -129,7 +129,7 @@ export const weaveOwnSteps = (
   return placeOpeningSteps(weave(runbook), select('before', RUN_ANCHOR))
 }
 
-export const buildClosingPhase = (steps: readonly Step[]): RunbookPhase =>
+export const buildClosingPhase = (steps: readonly Task[]): RunbookPhase =>
   phase('after-run', 'Your steps after the run', ...steps)
 
 /** Returns the runbook with all own steps, including those after the run. `kdr show` and dry runs use this list. */

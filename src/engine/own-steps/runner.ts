@@ -29,9 +29,9 @@ import { waitForLockRenewal } from '../expired-lock.ts'
 import type { FailureChoice } from '../interaction.ts'
 import { type JournalLine, readJournal } from '../journal.ts'
 import { recordIntent } from '../live.ts'
-import { RunHalt, StepFailure, throwIfInterrupted, toRunHalt } from '../outcome.ts'
+import { RunHalt, TaskFailure, throwIfInterrupted, toRunHalt } from '../outcome.ts'
 import { buildPreview } from '../preview.ts'
-import { isHarmlessEffect, type Step, type WriteStep } from '../step.ts'
+import { isHarmlessEffect, type Task, type WriteTask } from '../task.ts'
 import { createProgressReporter } from '../wait.ts'
 import { describeOwnAction, NO_OWN_STEPS, toRunbookStep } from './placement.ts'
 
@@ -83,7 +83,7 @@ const LOST_LINES_TEXT = 'the former holder may have run it: the last lines of it
 /** One execution of an own step. A step inside a loop is executed once for each item, such as each broker. */
 interface OwnStepTurn {
   readonly own: OwnStep
-  readonly step: Step & WriteStep<unknown>
+  readonly step: Task & WriteTask<unknown>
   /** The fields that identify this execution in the journal. */
   readonly at: { readonly step: string; readonly key: string }
   readonly facts: OwnStepFacts
@@ -153,11 +153,11 @@ export class OwnStepRunner {
     if (answer !== undefined) choice = { choice: answer, reason: `--step ${own.id}=${answer}` } as FailureChoice
     else if (state === 'open') choice = await this.#decide(turn, this.#describeInterruption(turn), true)
     else if (state === 'new' && 'prepare' in own.action && this.#mayLackSteps(lines))
-      choice = await this.#decide(turn, new StepFailure('unknown', LOST_LINES_TEXT), true)
+      choice = await this.#decide(turn, new TaskFailure('unknown', LOST_LINES_TEXT), true)
     while (choice.choice === 'retry') {
       const result = await this.#attempt(turn)
       if (result === null) return
-      choice = result instanceof StepFailure ? await this.#decide(turn, result) : result
+      choice = result instanceof TaskFailure ? await this.#decide(turn, result) : result
     }
 
     this.#context.open.delete(key)
@@ -262,10 +262,10 @@ export class OwnStepRunner {
     return process !== undefined && this.#context.deps.ownStepExecutor?.isRunning(process) === true ? process : null
   }
 
-  #describeInterruption(turn: OwnStepTurn): StepFailure {
+  #describeInterruption(turn: OwnStepTurn): TaskFailure {
     const running = this.#findRunningProcess(turn)
     const more = running === null ? '' : `; its process ${running.pid} still runs, and a retry ends it first`
-    return new StepFailure('unknown', `it was begun before the resume, and kdr cannot tell whether it worked${more}`)
+    return new TaskFailure('unknown', `it was begun before the resume, and kdr cannot tell whether it worked${more}`)
   }
 
   #formatResume({ own }: OwnStepTurn, answer: OwnStepAnswer): Message {
@@ -273,7 +273,7 @@ export class OwnStepRunner {
   }
 
   /** Journals a failure, and lets the operator or the policy choose what to do. `stop` throws `RunHalt`. */
-  async #decide(turn: OwnStepTurn, { kind, message }: StepFailure, isAfterCrash = false): Promise<FailureChoice> {
+  async #decide(turn: OwnStepTurn, { kind, message }: TaskFailure, isAfterCrash = false): Promise<FailureChoice> {
     const { journal, deps, changed, open } = this.#context
     const { own, at, signal } = turn
     const { title, optional } = own
@@ -294,14 +294,14 @@ export class OwnStepRunner {
     if (asksOperator)
       answer = await deps.failureHandler.choose({ key: at.key, title, why, hint: null, choices, own: true }, signal)
     journal.record({ type: 'failure.answered', ...at, choice: answer.choice, by: asksOperator ? 'operator' : 'policy' })
-    if (answer.choice === 'stop') throw toRunHalt(new StepFailure(kind, why, hint), changed)
+    if (answer.choice === 'stop') throw toRunHalt(new TaskFailure(kind, why, hint), changed)
     return answer
   }
 
   /**
    * Asks for approval and runs the step once. Returns null on success, a failure, or `skip` if the operator declined.
    */
-  async #attempt(turn: OwnStepTurn): Promise<StepFailure | FailureChoice | null> {
+  async #attempt(turn: OwnStepTurn): Promise<TaskFailure | FailureChoice | null> {
     const { journal, deps } = this.#context
     const { own, step, at } = turn
     const { action } = own
@@ -339,7 +339,7 @@ export class OwnStepRunner {
           error.verdict,
         )
       if (!limit.aborted || turn.signal.aborted) throw error
-      return new StepFailure('deadline', `not ticked off within ${formatDuration(own.timeout)}`)
+      return new TaskFailure('deadline', `not ticked off within ${formatDuration(own.timeout)}`)
     } finally {
       answered.abort()
     }
@@ -353,7 +353,7 @@ export class OwnStepRunner {
    * Runs the step's command or request. After the first Ctrl-C it may still finish within its timeout. It is aborted if
    * another kdr takes the run over.
    */
-  async #call(turn: OwnStepTurn, call: OwnCall): Promise<StepFailure | null> {
+  async #call(turn: OwnStepTurn, call: OwnCall): Promise<TaskFailure | null> {
     const { journal, deps, world } = this.#context
     const { own, step, at, facts } = turn
     const { ownStepExecutor: executor } = deps
@@ -366,14 +366,14 @@ export class OwnStepRunner {
       executor.check(prepared)
     } catch (error) {
       if (!(error instanceof KdrError)) throw error
-      return new StepFailure('failed', errorMessage(error))
+      return new TaskFailure('failed', errorMessage(error))
     }
 
     const running = this.#findRunningProcess(turn)
     if (!isHarmlessEffect(step.effect)) await this.#context.lock.confirm?.()
     if (this.#context.lock.isExpired?.() && !isHarmlessEffect(step.effect)) {
       const failure = await waitForLockRenewal(this.#context).then(() => null, errorMessage)
-      if (failure !== null) return new StepFailure('failed', failure)
+      if (failure !== null) return new TaskFailure('failed', failure)
     }
     await deps.sharing?.confirm('change')
     this.#recordIntent(turn)
@@ -409,9 +409,9 @@ export class OwnStepRunner {
     deps.sharing?.lost.throwIfAborted()
 
     if (state === 'timeout')
-      return new StepFailure('unknown', `no result within ${formatDuration(own.timeout)}; ${detail}`)
+      return new TaskFailure('unknown', `no result within ${formatDuration(own.timeout)}; ${detail}`)
     const excerpt = ('url' in prepared ? text.replaceAll(/\s+/g, ' ') : (text.split('\n').at(-1) ?? '')).trim()
-    return new StepFailure(
+    return new TaskFailure(
       state,
       compact([detail, excerpt !== '' && excerpt.slice(0, MAX_OWN_STEP_EXCERPT_CHARS)]).join(': '),
     )

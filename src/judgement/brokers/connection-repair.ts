@@ -2,7 +2,7 @@
 // need `--force`, or by hand. It asks the guards of the restart, so that the advised command is one that can run.
 
 import { compact } from '../../collections.ts'
-import type { GuardRefusal } from '../../engine/step.ts'
+import type { GuardRefusal } from '../../engine/task.ts'
 import { advise, formatKdrCommand, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'

@@ -2,7 +2,7 @@
 // question or before a resume. It then counts like any other broker: it keeps its replicas, and may lead.
 
 import { compact } from '../../collections.ts'
-import type { Guard, StepResolution } from '../../engine/step.ts'
+import type { Guard, TaskResolution } from '../../engine/task.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { explainUnread, hasFacts, listAllPartitions } from '../../model/facts.ts'
@@ -62,7 +62,7 @@ const findPossibleReturn = (now: Survey, ids: readonly number[], { dead }: GoneB
 }
 
 /** Resolves to the brokers of `--gone` that are still gone, which may be none. */
-export const resolveStillGone = (now: Survey, declared: GoneBrokers): StepResolution<readonly number[]> => {
+export const resolveStillGone = (now: Survey, declared: GoneBrokers): TaskResolution<readonly number[]> => {
   if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
   const gone = listStillGone(now, declared.gone)
   return refuseRegisteredBrokers(now, gone) ?? findPossibleReturn(now, gone, declared) ?? { target: gone }

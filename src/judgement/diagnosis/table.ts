@@ -1,7 +1,7 @@
 // The diagnosis table: the rules of all scenarios and the rules that no scenario repairs, in the order in which the
 // diagnosis evaluates them.
 
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { DEPENDENCY_LAYERS, type Diagnosis, type Survey } from '../../model/survey.ts'
 import { clientsAtRiskRule } from './at-risk.ts'
 import { crashingRegistryRule, crashingServerRule } from './crashing-nodes.ts'
@@ -18,7 +18,7 @@ import { unfinishedRestoreRule } from './unfinished-restore.ts'
  * `broker` is the value of `--broker`. If the answer is `blocked`, the diagnosis does not advise the scenario. If it is
  * `unknown`, the diagnosis still does, because the recovery reads more of the cluster and may then know.
  */
-export type ScenarioDecision = (now: Survey, diagnosis: Diagnosis, broker: number | null) => StepResolution<unknown>
+export type ScenarioDecision = (now: Survey, diagnosis: Diagnosis, broker: number | null) => TaskResolution<unknown>
 
 export interface ScenarioDiagnosis {
   readonly rules: readonly DiagnosisRule[]

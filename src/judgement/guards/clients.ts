@@ -2,7 +2,7 @@
 // loads it, and so process old records a second time. A producer's records would be deleted with the topic, or be mixed
 // in with those of the backup.
 import { unique } from '../../collections.ts'
-import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { Guard, GuardRefusal } from '../../engine/task.ts'
 import type { RunningGroup } from '../../model/contents.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import type { Survey } from '../../model/survey.ts'

@@ -1,6 +1,6 @@
 // Builds a guard from the facts that it needs and a check that runs only on those facts.
 
-import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { Guard, GuardRefusal } from '../../engine/task.ts'
 import { explainUnread, type Fact, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import type { GuardId } from '../../model/guards.ts'
 import { buildRefusal } from '../findings.ts'

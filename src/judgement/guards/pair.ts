@@ -9,7 +9,7 @@
 // - A "dedicated" mirror is a MirrorMaker 2 process of its own, outside a Kafka Connect cluster.
 // - A refusal with `lacksData`, such as one from `buildUnknownRefusal`, may pass when the guard is checked again.
 import { compact, unique } from '../../collections.ts'
-import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { Guard, GuardRefusal } from '../../engine/task.ts'
 import { advise, kdr, kdrNext, kdrOn } from '../../model/advice.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import type { GuardId } from '../../model/guards.ts'

@@ -4,7 +4,7 @@
 // - G2: a broker with a stale or empty disk must not become leader.
 
 import { unique } from '../../collections.ts'
-import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { Guard, GuardRefusal } from '../../engine/task.ts'
 import { advise, kdr, kdrNext, type Message, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { listAllBrokerIds, listNodesWithRole, listUnmatchedBrokerNodes, type SurveyWith } from '../../model/facts.ts'

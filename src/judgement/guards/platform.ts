@@ -7,7 +7,7 @@
 // The operator can overrule most of these refusals by giving the id to `--force`, because no records are at risk. That
 // is never possible for CLAIMS.
 
-import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { Guard, GuardRefusal } from '../../engine/task.ts'
 import { advise, asNext, type Message, shellLine } from '../../model/advice.ts'
 import type { SurveyWith } from '../../model/facts.ts'
 import type { GuardId } from '../../model/guards.ts'

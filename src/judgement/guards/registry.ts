@@ -1,7 +1,7 @@
 // The guards of a Schema Registry recovery. These prevent a restart that deletes the last working copy of the schemas,
 // and a restore over existing schemas. The operator cannot overrule them. The "manifest" is the exported list of
 // schemas that the recovery restores from.
-import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { Guard, GuardRefusal } from '../../engine/task.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { isKnownFalse, isKnownTrue, listKnownValues } from '../../model/known.ts'
 import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'

@@ -11,7 +11,7 @@
 //
 // Users know this guard as UNCLEAN. They can overrule it only by accepting the loss of each partition.
 import { unique } from '../../collections.ts'
-import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
+import type { Guard, GuardRefusal, TaskResolution } from '../../engine/task.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { listLoggedSegments } from '../../model/damaged-files/table.ts'
 import { RESTORE_EPOCHS_BY_HAND } from '../../model/damaged-files/tiering.ts'
@@ -502,7 +502,7 @@ export const checkForeignFolders = (
   { coordination, partitions }: Survey,
   { disks }: ReplicaFacts,
   broker: number,
-): StepResolution<never> | null => {
+): TaskResolution<never> | null => {
   const listing = disks.get(broker)
   if (listing?.known !== true || !partitions.known || !coordination.known || coordination.value.kind === 'kraft')
     return null

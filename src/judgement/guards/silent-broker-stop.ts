@@ -1,7 +1,7 @@
 // Adapts the advice of the guard `min-isr` to the stop of a broker that is registered, but does not answer kdr.
 
 import { compact, unique } from '../../collections.ts'
-import type { Guard } from '../../engine/step.ts'
+import type { Guard } from '../../engine/task.ts'
 import { hasFacts, listAllBrokerIds, listUnmatchedBrokerNodes } from '../../model/facts.ts'
 import { ELR_ERASURE_WARNING, formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'

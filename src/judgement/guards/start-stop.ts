@@ -7,7 +7,7 @@
 // Users know some guards by an id: G2 is the guard against stale and empty disks, and G5 protects the quorum's
 // majority. The engine runs all guards once more on a fresh reading of the cluster right before it acts.
 
-import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { Guard, GuardRefusal } from '../../engine/task.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import type { SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'

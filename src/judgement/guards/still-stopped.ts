@@ -1,7 +1,7 @@
 // The guard that checks that the applications which kdr has stopped are still stopped. A person or a tool such as Argo
 // CD may have started them again, and kdr cannot see whether such a tool is paused.
 import { unique } from '../../collections.ts'
-import type { Guard } from '../../engine/step.ts'
+import type { Guard } from '../../engine/task.ts'
 import { advise, joinAdvice, kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { valueForDisplay } from '../../model/known.ts'

@@ -2,7 +2,7 @@
 // Kubernetes node is no proof of loss, because the disk may come back. So the guard refuses unless everything on that
 // disk is also on nodes that serve. Users know it as G2, like all guards against empty disks, and cannot overrule it.
 
-import type { Guard } from '../../engine/step.ts'
+import type { Guard } from '../../engine/task.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'

@@ -1,6 +1,6 @@
 // Guards a change after which Kubernetes starts waiting pods by itself, in an order that kdr cannot choose. Each of them
 // must be safe to start first. A disk that kdr has not read may be empty.
-import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { Guard, GuardRefusal } from '../../engine/task.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { type ClusterNode, isVoter } from '../../model/node.ts'

@@ -1,7 +1,7 @@
 // The guard against a broker on the disk of another cluster, a KRaft controller on the disk of a ZooKeeper broker, and a
 // second, standalone ZooKeeper. It runs before every start, and cannot be forced. starts/zookeeper-disk.ts says what
 // proves the second case.
-import type { Guard } from '../../engine/step.ts'
+import type { Guard } from '../../engine/task.ts'
 import { listNodesWithRole } from '../../model/facts.ts'
 import { isNodeDown, runsWithoutImages } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'

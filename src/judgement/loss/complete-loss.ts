@@ -2,7 +2,7 @@
 // volume. kdr rebuilds a cluster only after this check. An unmounted path, a released volume or a stopped container is
 // no proof of loss: the data is still there, and a rebuilt cluster would not have it.
 
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { advise, adviseDoctor, asNext, formatGoneCommand, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { hasLoadModeConfigs, isInfrastructureTopic, parseAclKey } from '../../model/contents.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
@@ -311,7 +311,7 @@ export const toLossResolution = ({
   state,
   because,
   instead: hint,
-}: CompleteLossVerdict): StepResolution<'lost' | 'built'> => {
+}: CompleteLossVerdict): TaskResolution<'lost' | 'built'> => {
   if (hint === null) return { target: state }
   return state === 'kept' ? { blocked: `not everything is lost: ${because}`, hint } : { unknown: because, hint }
 }

@@ -4,7 +4,7 @@
 // that were removed from every replica which has the newest ones.
 
 import { compact, sumBy } from '../../collections.ts'
-import type { PossibleLosses } from '../../engine/step.ts'
+import type { PossibleLosses } from '../../engine/task.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { askForRecordLoss } from '../../model/typed-answers.ts'

@@ -1,7 +1,7 @@
 // Recognises followers that copy records, but more slowly than the producers write. Such a follower is not stuck, and
 // yet it never catches up.
 import { unique } from '../../collections.ts'
-import type { StepProgress } from '../../engine/step.ts'
+import type { TaskProgress } from '../../engine/task.ts'
 import { advise } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -22,7 +22,7 @@ export const createGrowingLagReporter = (timeout: Millis) => {
   const replicas = new Map<string, { end: number; grewAt: Instant; lowestLag: number }>()
   let best: { readonly left: number; readonly done: number; readonly at: Instant } | null = null
 
-  return ({ lagging, takenAt }: Survey, progress: StepProgress): StepProgress => {
+  return ({ lagging, takenAt }: Survey, progress: TaskProgress): TaskProgress => {
     const { state, left, measure, fatalReason } = progress
     if (state !== 'under-way' || left === undefined || fatalReason !== undefined || !lagging.known) return progress
     const done = measure?.done ?? 0

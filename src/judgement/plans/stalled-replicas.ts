@@ -8,7 +8,7 @@
 // leader.
 
 import { compact, sumBy, unique } from '../../collections.ts'
-import type { StepProgress } from '../../engine/step.ts'
+import type { TaskProgress } from '../../engine/task.ts'
 import { advise, joinAdvice, kdr, type Message, nameLoss } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
@@ -511,10 +511,10 @@ export const explainStallTimeout = (
  */
 export const reportStalls = (
   now: Survey,
-  progress: StepProgress,
+  progress: TaskProgress,
   stalls: readonly ReplicaStall[],
   isAwaited: (stall: ReplicaStall) => boolean,
-): StepProgress => {
+): TaskProgress => {
   if (stalls.length === 0 || progress.state === 'done') return progress
   const hopeless = stalls.filter(isHopeless)
   const hopelessFirst = unique([...hopeless, ...stalls])

@@ -11,7 +11,7 @@
 // `checkCopyAgainstDisks` then makes sure that the chosen copy is not older than the brokers' disks.
 
 import { compact, unique } from '../../collections.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { advise, adviseDoctor, kdrNext } from '../../model/advice.ts'
 import { isStrayFolder, METADATA_LOG_DIR, parseFolderTopic, type ReplicaOnDisk } from '../../model/disks.ts'
 import { listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
@@ -224,7 +224,7 @@ const mayServe = (now: SurveyWith<'members'>, { name, state }: ClusterNode): boo
 const findUnreadNode = (
   now: SurveyWith<'members'>,
   allNodes: readonly NodeMetadata[],
-): StepResolution<never> | null => {
+): TaskResolution<never> | null => {
   for (const { node, copy, replicas } of allNodes) {
     const [why] = [copy, replicas].flatMap((each) => (each.known ? [] : [each.why]))
     if (why !== undefined && (isController(node) || mayServe(now, node)))
@@ -255,7 +255,7 @@ const STRAY_ADVICE =
 export const chooseMetadataCopy = (
   now: SurveyWith<'members'>,
   allNodes: readonly NodeMetadata[],
-): StepResolution<ChosenCopy> => {
+): TaskResolution<ChosenCopy> => {
   const unread = findUnreadNode(now, allNodes)
   if (unread !== null) return unread
   const copies = listReadCopies(allNodes)
@@ -303,7 +303,7 @@ export const checkCopyAgainstDisks = (
   allNodes: readonly NodeMetadata[],
   { node: source, copy }: NodeCopy,
   { partitions }: MetadataLogContent,
-): StepResolution<never> | null => {
+): TaskResolution<never> | null => {
   const rows = new Map(partitions.map((row) => [formatPartition(row), row]))
   const replicas = listReplicas(allNodes).map((each) => {
     const row = rows.get(formatPartition(each.replica))

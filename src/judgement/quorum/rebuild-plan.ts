@@ -10,7 +10,7 @@
 // A "combined" node is both broker and controller. It must start to bring the quorum back, so kdr cannot keep its
 // replicas from being elected by starting it later.
 import { compact, unique } from '../../collections.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { METADATA_LOG_DIR, mayBeUnmounted, type ReplicaOnDisk } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type {
@@ -110,7 +110,7 @@ const planIdentity = (target: NodeCopy, clusterId: string, voters: readonly Meta
 }
 
 /** Returns why this node cannot get the copy, or null if it can. */
-export const findInstallObstacle = ({ target }: Survey, { node, copy }: NodeCopy): StepResolution<never> | null => {
+export const findInstallObstacle = ({ target }: Survey, { node, copy }: NodeCopy): TaskResolution<never> | null => {
   const [whyUnreadable] = node.volumes.flatMap(({ state }) => (state.known ? [] : [state.why]))
   if (
     whyUnreadable !== undefined &&
@@ -143,7 +143,7 @@ export const findInstallObstacle = ({ target }: Survey, { node, copy }: NodeCopy
 const findUnmatchedVoter = (
   controllers: readonly NodeCopy[],
   voters: readonly MetadataVoter[],
-): StepResolution<never> | null => {
+): TaskResolution<never> | null => {
   const withoutId = controllers.filter((each) => findNodeId(each, voters) === null).map(({ node }) => node)
   if (withoutId.length > 0)
     return {
@@ -304,7 +304,7 @@ export const planQuorumRebuild = (
   chosen: ChosenCopy,
   content: MetadataLogContent,
   keepsMajority = false,
-): StepResolution<QuorumRebuildPlan> => {
+): TaskResolution<QuorumRebuildPlan> => {
   const copies = listReadCopies(allNodes)
   const controllers = copies.filter(({ node }) => isController(node))
   const targets = [...copies.filter(({ node }) => chosen.diverged.includes(node)), ...controllers]

@@ -2,7 +2,7 @@
 // that are not in the agreeing majority are called "odd". kdr may replace their data only with that of such a majority.
 
 import { compact } from '../../collections.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { advise, adviseDoctor, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { hasFacts } from '../../model/facts.ts'
@@ -143,7 +143,7 @@ export const findEnsembleSplit = (now: Survey): EnsembleSplit | null => {
 }
 
 /** Returns why a recovery cannot go on with this split, or null if there is none, or kdr may repair it. */
-export const refuseSplitRepair = (now: Survey): StepResolution<never> | null => {
+export const refuseSplitRepair = (now: Survey): TaskResolution<never> | null => {
   const split = findEnsembleSplit(now)
   if (split === null || split.cure === null) return null
   return split.lacksData ? { unknown: split.because, hint: split.cure } : { blocked: split.because, hint: split.cure }

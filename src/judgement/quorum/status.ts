@@ -1,7 +1,7 @@
 // Judges the metadata quorum (ZooKeeper or KRaft). `getQuorumStatus` says which nodes run, serve, and still have the
 // cluster's metadata on their disks. `classifyQuorumFailure` chooses the recovery that follows from that.
 import { compact, compareNames, unique } from '../../collections.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { advise, adviseDoctor, adviseOnUnknown, type Message, shellLine } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
@@ -372,7 +372,7 @@ const classifyForeignEnsemble = (
   now: SurveyWith<'members'>,
   quorum: QuorumStatus,
   { own, because }: ForeignEnsemble,
-): StepResolution<QuorumFailure> => {
+): TaskResolution<QuorumFailure> => {
   const restartedByPlatform = listNodesWithRole(now, 'zookeeper').filter(
     ({ restartPolicy }) => restartPolicy === 'always',
   )
@@ -390,7 +390,7 @@ const classifyForeignEnsemble = (
  * Refuses the quorum's recovery if there is a quorum, and the only failed nodes are both broker and controller. The
  * recovery for brokers handles those, because it checks whether their replicas may start.
  */
-const deferToBrokerRecovery = (broken: readonly QuorumNode[]): StepResolution<never> => {
+const deferToBrokerRecovery = (broken: readonly QuorumNode[]): TaskResolution<never> => {
   const verb = broken.length === 1 ? 'is' : 'are'
   return {
     blocked: `there is a quorum without ${joinTruncatedNames(broken)}, which ${verb} both broker and controller`,
@@ -398,7 +398,7 @@ const deferToBrokerRecovery = (broken: readonly QuorumNode[]): StepResolution<ne
 }
 
 /** Explains that every node of the platform serves. The quorum may still count on a node that the platform has lost. */
-const explainNoBrokenNode = (now: SurveyWith<'coordination'>, quorum: QuorumStatus): StepResolution<never> => {
+const explainNoBrokenNode = (now: SurveyWith<'coordination'>, quorum: QuorumStatus): TaskResolution<never> => {
   const view = now.coordination.value
   if (view.kind === 'zookeeper' && (!view.clusterId.known || view.clusterId.value === null))
     return {
@@ -423,7 +423,7 @@ const explainNoBrokenNode = (now: SurveyWith<'coordination'>, quorum: QuorumStat
  * Returns the recovery that the quorum needs, or why none can begin. `hasMetadataCopy` says whether the operator has
  * supplied a copy of the metadata to restore from. `QUORUM_CASES` lists the possible cases.
  */
-export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): StepResolution<QuorumFailure> => {
+export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): TaskResolution<QuorumFailure> => {
   const status = getQuorumStatus(now)
   if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: adviseOnUnknown(status) }
   const quorum = status.value

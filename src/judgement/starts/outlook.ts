@@ -2,7 +2,7 @@
 // what keeps the platform from starting it. The engine decides from that whether the node can still come
 // (engine/awaited-nodes.ts).
 
-import type { AwaitedNodes, NodeOutlook } from '../../engine/step.ts'
+import type { AwaitedNodes, NodeOutlook } from '../../engine/task.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { isKnownAs, isKnownTrue, known, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import {

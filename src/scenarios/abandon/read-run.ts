@@ -2,7 +2,7 @@
 import { readAbandonAttempt, readJournalsOf } from '../../engine/abandonment.ts'
 import { type JournalLine, readJournal } from '../../engine/journal.ts'
 import { readTemporaryChanges } from '../../engine/left-changes/journal.ts'
-import { isHarmlessEffect } from '../../engine/step.ts'
+import { isHarmlessEffect } from '../../engine/task.ts'
 import { toSharedIdentity } from '../../model/node.ts'
 import { isPairRunKind, PAIR_RUN_KINDS } from '../../model/pair/pair.ts'
 import { ABANDON_RUNBOOK_ID } from '../../model/run-id.ts'

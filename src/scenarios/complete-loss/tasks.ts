@@ -7,7 +7,7 @@
 // - To "unmanage" a topic is to tell a Kubernetes operator, such as Strimzi's, to leave it alone during the restore.
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import type { Tasks } from '../../engine/outline.ts'
-import type { RunbookPart, Step } from '../../engine/step.ts'
+import type { RunbookPart, Task } from '../../engine/task.ts'
 import { stillStoppedGuard } from '../../judgement/guards/still-stopped.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
@@ -139,7 +139,7 @@ export const wireCompleteLoss = (sources: ScenarioSources) => {
 }
 
 /** Returns the tasks that load the records of a stage, compare them, and give the topics their final settings. */
-const loadStage = (stage: WatchedStage, schemaIds: SchemaIdSkip): readonly Step[] => [
+const loadStage = (stage: WatchedStage, schemaIds: SchemaIdSkip): readonly Task[] => [
   preserveOffsets(stage),
   loadRecords(stage),
   stage.written.step,
@@ -150,7 +150,7 @@ const loadStage = (stage: WatchedStage, schemaIds: SchemaIdSkip): readonly Step[
   restoreUnknownConfigs(stage),
 ]
 
-const restoreGroupsOfStage = (stage: WatchedStage): readonly Step[] => [
+const restoreGroupsOfStage = (stage: WatchedStage): readonly Task[] => [
   stage.groups.step,
   commitGroupOffsets(stage.groups, stage),
 ]

@@ -1,5 +1,5 @@
 // Builds the tasks of the recovery from a full disk, which steps.ts arranges into numbered steps.
-import type { Decision, Step } from '../../engine/step.ts'
+import type { Decision, Task } from '../../engine/task.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { listServingWithFullDisk } from '../../judgement/plans/reassignment.ts'
 import { known } from '../../model/known.ts'
@@ -27,8 +27,8 @@ const describeFullAgain = (now: Survey, failed: Decision<FailedBroker>): string 
   return full && `the disk is full again: ${full}. Find out what fills it; the resumed run then makes room again`
 }
 
-/** Returns a copy of the step that fails as soon as the disk is full again. */
-const failWhenDiskFull = (step: Step, failed: Decision<FailedBroker>): Step => ({
+/** Returns a copy of the task that fails as soon as the disk is full again. */
+const failWhenDiskFull = (step: Task, failed: Decision<FailedBroker>): Task => ({
   ...step,
   done: (now, target) => {
     const progress = step.done(now, target)

@@ -10,7 +10,7 @@
 //   clusters that the move has begun.
 import { pick } from '../../collections.ts'
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
-import { type Decision, type Guard, isWriteStep, type Runbook, type Step } from '../../engine/step.ts'
+import { type Decision, type Guard, isWriteTask, type Runbook, type Task } from '../../engine/task.ts'
 import { DEFAULT_HEALTH_THRESHOLDS, type HealthThresholds } from '../../judgement/findings.ts'
 import { canDrainGuard, replayReadGuard, seedsReadGuard, strandedSavedGuard } from '../../judgement/guards/pair.ts'
 import { getPairRecord } from '../../judgement/pair.ts'
@@ -71,12 +71,12 @@ const toFoundApplications = ({ applications }: PairMove['source']): Pick<Decisio
 }
 
 /** Returns the task that stops the source's applications, if it has any. It adapts the task that a rebuild uses. */
-const stopSourceApplications = (move: PairMove, writeBlockGuards: readonly Guard<unknown>[]): readonly Step[] => {
+const stopSourceApplications = (move: PairMove, writeBlockGuards: readonly Guard<unknown>[]): readonly Task[] => {
   if (move.source.applications.length === 0) return []
 
   const step = stopApplications(toFoundApplications(move.source), null)
   const title = `Stop the applications of ${move.incoming.source.cluster}`
-  const resolve: Step['resolve'] = async (world) => {
+  const resolve: Task['resolve'] = async (world) => {
     const resolution = await step.resolve(world)
     // In an unplanned failover, the source's platform may be lost too. That must not hold up the failover.
     return move.kind === 'failover' && 'unknown' in resolution
@@ -87,10 +87,10 @@ const stopSourceApplications = (move: PairMove, writeBlockGuards: readonly Guard
   const stop = onSource(move, { ...step, title, why: 'They would go on using the side that is left.', resolve })
   // Also give this step the safety checks of the write block, which comes next. If one of those refused only after the
   // applications had stopped, the refusal would leave an outage behind.
-  return [isWriteStep(stop) ? { ...stop, guards: [...stop.guards, ...writeBlockGuards] } : stop]
+  return [isWriteTask(stop) ? { ...stop, guards: [...stop.guards, ...writeBlockGuards] } : stop]
 }
 
-const startTargetApplications = ({ target }: PairMove): readonly Step[] => {
+const startTargetApplications = ({ target }: PairMove): readonly Task[] => {
   const health = new Map(target.applications.map(({ name, health }) => [name, health]))
   return health.size === 0
     ? []
@@ -136,7 +136,7 @@ const buildSharedMoveTasks = (move: PairMove, { thresholds }: PairRunOptions) =>
     rights: copyRights(move, readSettings).map(beforeSwitch),
     stopMirror: asPartOfMove(move, stopMirror(move, { id: 'stop-mirror', which: 'incoming', why: whyStopMirror })),
     /** Returns the tasks from the cut to the end. The tasks in `afterCut` come right after the cut. */
-    switchOver: (...afterCut: readonly Step[]): PairTasks => ({
+    switchOver: (...afterCut: readonly Task[]): PairTasks => ({
       copyToTarget: [
         cut.step,
         ...afterCut,

@@ -1,7 +1,7 @@
 // Builds the run with which `kdr recover` begins while the namespace or volume claims are being deleted. It only keeps
 // their volumes, and so recovers nothing yet.
 import { arrangeTasks, defineNumberedSteps, type Tasks, toOutline } from '../../engine/outline.ts'
-import { createReceipt, type Runbook } from '../../engine/step.ts'
+import { createReceipt, type Runbook } from '../../engine/task.ts'
 import { KEEP_VOLUMES_RUNBOOK_ID } from '../../model/run-id.ts'
 import { adviseAfterRetain, type RetainResult, type VolumeDeletion } from '../../model/volume-deletion.ts'
 import { describeRetained, retainDeletedVolumes } from '../../steps/disks/retain-volumes.ts'

@@ -2,7 +2,7 @@
 // afterwards, the run ends there, and leaves that node to its own recovery.
 
 import { joinTruncated, unique } from '../../collections.ts'
-import { type Decision, decide, perform, type Step, type StepProgress } from '../../engine/step.ts'
+import { type Decision, decide, perform, type Task, type TaskProgress } from '../../engine/task.ts'
 import { hasQuorum, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { listNames } from '../../judgement/findings.ts'
 import { noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
@@ -76,7 +76,7 @@ const listWaitingNodes = (now: Survey): readonly ClusterNode[] =>
   valueForDisplay(now.members, []).filter(({ name }) => planCreation(now).waiting.includes(name))
 
 /** A disk pod does not need the missing object. It starts only if the start of some waiting pod depends on a disk. */
-const inspectWaitingNodes = (): Step =>
+const inspectWaitingNodes = (): Task =>
   buildDiskInspection({
     id: 'look-at-waiting-claims',
     title: 'Look at the disks of the waiting pods',
@@ -88,7 +88,7 @@ const inspectWaitingNodes = (): Step =>
     },
   })
 
-const createObjects = (disks: ReplicaDisks): Step =>
+const createObjects = (disks: ReplicaDisks): Task =>
   perform<ObjectCreation, null>({
     id: 'create-needed-objects',
     title: 'Create the missing objects from the deployment',
@@ -143,7 +143,7 @@ interface NodeWait {
   readonly brokers: readonly number[]
 }
 
-const checkNodesServe = (now: Survey, { since }: NodeWait): StepProgress => {
+const checkNodesServe = (now: Survey, { since }: NodeWait): TaskProgress => {
   if (areServersUp(now)) return { state: 'done', detail: 'every broker serves, with a quorum' }
   const failing = listFailingNodes(now)
   const detail = failing.length === 0 ? 'not every broker serves' : `not serving: ${joinTruncated(listNames(failing))}`

@@ -2,7 +2,7 @@
 // restarted, so the broker stays slow, and the usual verification of the whole cluster could not pass.
 
 import { compact } from '../../collections.ts'
-import { type Decision, decide, doneWith, type Step, verify } from '../../engine/step.ts'
+import { type Decision, decide, doneWith, type Task, verify } from '../../engine/task.ts'
 import {
   adviseOnSlowBroker,
   countFollowedPartitions,
@@ -18,7 +18,7 @@ import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions } from '..
 import { formatPartition } from '../../model/partitions.ts'
 import { sendCanaryRecords } from '../../steps/canary.ts'
 import { explainUnlistedBrokers, findCoordinationProblem } from '../../steps/outage/failed-broker.ts'
-import { buildLeaderMoveStep } from '../../steps/partitions/repair-replicas.ts'
+import { buildLeaderMoveTask } from '../../steps/partitions/repair-replicas.ts'
 import { timeBrokers } from '../../steps/polling.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Millis, plural, seconds } from '../../units.ts'
@@ -66,8 +66,8 @@ const checkSlowBroker = (broker: number, ifNeeded: boolean): Decision<SlowBroker
     summary: () => (ifNeeded ? `broker ${broker} is still slow` : `you have named broker ${broker} as slow`),
   })
 
-const moveLeadersOffSlowBroker = (slow: Decision<SlowBrokerFinding>): Step =>
-  buildLeaderMoveStep({
+const moveLeadersOffSlowBroker = (slow: Decision<SlowBrokerFinding>): Task =>
+  buildLeaderMoveTask({
     id: 'leave-slow-broker',
     title: 'Move the leaderships off the slow broker',
     why: 'Clients wait for a slow leader. As the last replica, it does not get its leaderships back from Kafka.',
@@ -92,7 +92,7 @@ const moveLeadersOffSlowBroker = (slow: Decision<SlowBrokerFinding>): Step =>
   })
 
 /** Builds the step that says whether writes are fast again. The canary has given the broker time to leave its ISRs. */
-const verifyWriteTimes = (broker: number, limit: Millis): Step =>
+const verifyWriteTimes = (broker: number, limit: Millis): Task =>
   verify<null>({
     id: 'verify-write-times',
     title: 'Check that writes are fast again',

@@ -2,7 +2,7 @@
 // both use this.
 
 import { compact } from '../../collections.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { isBrokerUp, isLockedOut } from '../../judgement/brokers/status.ts'
 import {
   describeHangingTransactions,
@@ -33,7 +33,7 @@ export interface StuckPartitions {
 }
 
 /** Finds out why partitions are stuck. If none is, the run is blocked, unless `ifNeeded` asks it to only verify. */
-export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResolution<StuckPartitions> => {
+export const resolveStuckPartitions = (now: Survey, ifNeeded = false): TaskResolution<StuckPartitions> => {
   const coordination = findCoordinationProblem(now)
   if (coordination !== null) return coordination
   if (isLockedOut(now)) return { blocked: 'no broker accepts a new connection' }

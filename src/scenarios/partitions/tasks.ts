@@ -2,7 +2,7 @@
 // abort hanging transactions are defined here too.
 
 import type { Tasks } from '../../engine/outline.ts'
-import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { act, type Decision, decide, inspect, type Task } from '../../engine/task.ts'
 import { findMissedFact } from '../../judgement/brokers/status.ts'
 import {
   describeHangingTransactions,
@@ -128,7 +128,7 @@ const describeAbort = ({ partition, producerId, openSince, mayBeCommitted }: Han
     ? 'The producer may have committed them'
     : 'No coordinator reports a commit, and the leader has not changed since')
 
-const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
+const abortHangingTransactions = (found: Decision<TransactionAborts>): Task => {
   const listStillOpen = (open: readonly OpenTransaction[], { transactions }: TransactionAborts) =>
     transactions.filter((each) => listHangingTransactions(open).some((one) => isSameTransaction(each, one)))
   return act<TransactionAborts>({
@@ -194,7 +194,7 @@ const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
 }
 
 /** Builds the check that no log cleaner has stopped. The common verification does not look at cleaners. */
-const requireCleanersWork = (): Step =>
+const requireCleanersWork = (): Task =>
   inspect<string>({
     id: 'demand-cleaners',
     title: 'Check that no log cleaner has stopped',

@@ -4,7 +4,7 @@
 import { RESTORE_RTO_MS } from '../../backup/restore/forecast.ts'
 import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options.ts'
 import { arrangeTasks, defineNumberedSteps, type Tasks, toOutline } from '../../engine/outline.ts'
-import type { Runbook } from '../../engine/step.ts'
+import type { Runbook } from '../../engine/task.ts'
 import { RETENTION_RUNBOOK_ID } from '../../report/journal-summary.ts'
 import { cacheChainOpener } from '../../steps/restore/context.ts'
 import {

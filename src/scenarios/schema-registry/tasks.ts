@@ -4,7 +4,7 @@
 // come back from it in one of two ways. A "replay" appends its records to the registry's topic. An "import" sends its
 // schemas through the registry's REST API, if the manifest has no records or kdr may not write to the topic.
 
-import { createReceipt } from '../../engine/step.ts'
+import { createReceipt } from '../../engine/task.ts'
 import { registryDependencyGuard } from '../../judgement/guards/registry.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import { subtractSchemas } from '../../judgement/schema-registry.ts'

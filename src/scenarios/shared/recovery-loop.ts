@@ -302,7 +302,7 @@ const listNodesFailedAgain = (survey: Survey, attempts: readonly RecoveryAttempt
     .flatMap(({ name }) => (started.includes(name) ? [name] : []))
 }
 
-const findFailedStep = ({ events }: RecoveryAttempt) => events.findLast((event) => event.type === 'step.failed')
+const findFailedTask = ({ events }: RecoveryAttempt) => events.findLast((event) => event.type === 'step.failed')
 
 /**
  * Tells whether a node is down that the run has not dealt with:
@@ -313,7 +313,7 @@ const findFailedStep = ({ events }: RecoveryAttempt) => events.findLast((event) 
 const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => {
   const [running, started] = [listRunningNodeNames(survey), listStartedNodes(attempt)]
   // A new run would stop at the same node of the quorum, before it comes to any broker.
-  const requiredNode = findFailedStep(attempt)?.requiredNode
+  const requiredNode = findFailedTask(attempt)?.requiredNode
   const isBlockedByQuorumNode = ({ name, roles }: ClusterNode) =>
     requiredNode !== undefined && (name === requiredNode || roles.join() === 'broker')
   const postponedBrokers = listWaitingBrokers(survey).map((broker) => findBrokerNode(survey, broker))
@@ -330,7 +330,7 @@ const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => 
  * so the one for several brokers would be refused too.
  */
 const isFirstStartRefused = (attempt: RecoveryAttempt, survey: Survey): boolean => {
-  const failed = findFailedStep(attempt)
+  const failed = findFailedTask(attempt)
   return (
     failed?.step === 'start-broker' &&
     failed.kind === 'refused' &&
@@ -349,7 +349,7 @@ const awaitsRepair = (
 ): boolean => {
   if (last === undefined || hasMissedFailure(last, survey) || findRunEnd(last)?.advice?.command !== null) return false
   if (last.request.scenario !== scenario) return scenario === 'multi-broker' && isFirstStartRefused(last, survey)
-  return last.request.broker === broker && (last.exit === 'refused' || findFailedStep(last)?.kind === 'blocked')
+  return last.request.broker === broker && (last.exit === 'refused' || findFailedTask(last)?.kind === 'blocked')
 }
 
 const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unknown: 'unknown', locked: 'locked' }

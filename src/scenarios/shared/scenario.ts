@@ -6,7 +6,7 @@ import type { PartitionBackupFinder } from '../../backup/choose/partition-backup
 import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options.ts'
 import { refuseSupersededRun } from '../../backup/restore/past-restores.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
-import { type Outline, type Runbook, type RunbookPart, UndecidedError } from '../../engine/step.ts'
+import { type Outline, type Runbook, type RunbookPart, UndecidedError } from '../../engine/task.ts'
 import { adviseOnGivenUpNodes } from '../../judgement/brokers/gone-brokers.ts'
 import { adviseOnSlowBroker } from '../../judgement/diagnosis/slow-brokers.ts'
 import type { ScenarioDiagnosis } from '../../judgement/diagnosis/table.ts'

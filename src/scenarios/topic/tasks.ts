@@ -5,7 +5,7 @@ import { listLifeLines } from '../../backup/recover/describe-lives.ts'
 import { describeRecoveryOrigin } from '../../backup/recover/recipe.ts'
 import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
-import { createReceipt } from '../../engine/step.ts'
+import { createReceipt } from '../../engine/task.ts'
 import { cacheTopicCombiner, combineTopicRecords, type RecoveredTopic } from '../../steps/data/combine-records.ts'
 import { omitObstructed } from '../../steps/data/each-topic.ts'
 import { findTopicIncidents } from '../../steps/data/find-topic.ts'
@@ -57,7 +57,7 @@ type Combiner = ReturnType<typeof cacheTopicCombiner>
 const NO_TOPICS: readonly string[] = []
 
 /**
- * Builds the steps that decide what each topic gets. Each of them may leave out topics, and so may the replacement and
+ * Builds the tasks that decide what each topic gets. Each of them may leave out topics, and so may the replacement and
  * the load. `restore` has the topics that are still part of the run, and `planned` those that were before the
  * replacement. `watched` is `restore` with the check for writes of clients.
  */
@@ -115,7 +115,7 @@ const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['ope
   const replaced = { options, open, chosen, plan: narrowPlan(plan, unreplaced.value, 'except') }
   const { restore: watched, written } = watchClientWrites(replaced)
   const listWritten = (): readonly string[] => written.valueOrNull()?.topics ?? []
-  // The steps after the load get no `watch`: with it, they would leave running groups to a later step.
+  // The tasks after the load get no `watch`: with it, they would leave running groups to a later task.
   const restore = { ...replaced, plan: watched.plan }
   return {
     incidents,

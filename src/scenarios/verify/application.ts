@@ -5,7 +5,7 @@
 // `probeFailures` says why such a step could not run.
 
 import { topicGlobToRegExp } from '../../backup/read/topic-selection.ts'
-import type { Decision } from '../../engine/step.ts'
+import type { Decision } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { describeFailedGroupCoordinators } from '../../judgement/diagnosis/coordinators.ts'
 import { buildDiagnosisFacts, toCheckOutcome } from '../../judgement/diagnosis/rules.ts'
@@ -47,7 +47,7 @@ import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { findAbortedTails } from '../../survey/aborted-tails.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import {
-  buildVerifyStep,
+  buildVerifyTask,
   mergeVerifyChecks,
   skipVerifyCheck,
   toVerifyChecks,
@@ -272,7 +272,7 @@ export const verifyApplications = (
   probeFailures: ProbeFailures,
   findMemberless: MemberlessGroupFinder = async () => [],
 ): Decision<VerifyPartReport> =>
-  buildVerifyStep('application', options, {
+  buildVerifyTask('application', options, {
     title: 'Check applications and consumer lag',
     why: 'A healthy cluster does not help while consumers are stuck.',
     budget: {

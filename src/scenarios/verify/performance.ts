@@ -1,6 +1,6 @@
 // Holds the part of `kdr verify` that checks performance. It compares a limited load test with the result of an earlier
 // verification (the baseline), and the metrics of Prometheus with those of last week.
-import type { Decision } from '../../engine/step.ts'
+import type { Decision } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { checkLoadTest, checkMetricTrends, type LoadTestResult, type MetricTrend } from '../../judgement/performance.ts'
 import { spellCommands } from '../../model/advice.ts'
@@ -9,7 +9,7 @@ import { type Known, known, unknown } from '../../model/known.ts'
 import type { MetricsReader } from '../../ports/services.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildVerifyStep, type VerifyPartReport, type VerifySetup } from './report.ts'
+import { buildVerifyTask, type VerifyPartReport, type VerifySetup } from './report.ts'
 
 /** The PromQL range for the hour around the same time of last week, which ends half an hour less than 7 days ago. */
 const LAST_WEEK_RANGE = '[1h:5m] offset 167h30m'
@@ -84,7 +84,7 @@ export const verifyPerformance = (
   measured: LoadTestHolder,
   probeFailures: ProbeFailures,
 ): Decision<VerifyPartReport> =>
-  buildVerifyStep('performance', options, {
+  buildVerifyTask('performance', options, {
     title: 'Compare the speed with what it was',
     why: 'After a recovery, a cluster may work and still be much slower than before.',
     budget: { expected: seconds(3) },

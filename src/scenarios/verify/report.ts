@@ -1,7 +1,7 @@
 // Holds what the three parts of `kdr verify` share: the options, the report of each part, the commands with which a
 // person can repeat each check, and the step that journals a part's report.
 
-import { type Decision, decide } from '../../engine/step.ts'
+import { type Decision, decide } from '../../engine/task.ts'
 import { listSizeOmissions } from '../../judgement/diagnosis/diagnose.ts'
 import {
   computeOverallGrade,
@@ -229,7 +229,7 @@ interface VerifyPartFindings extends VerifyChecks {
   readonly manualCommands?: ReadonlyMap<string, readonly string[]>
 }
 
-interface VerifyStepSpec {
+interface VerifyTaskSpec {
   readonly title: string
   readonly why: string
   readonly budget: { readonly expected: Millis; readonly deadline?: Millis }
@@ -246,7 +246,7 @@ export const summarizeChecks = (checks: readonly GradedCheck[]): Message => {
 }
 
 /** The id of the step that has the report of this part. */
-export const getVerifyStepId = (part: VerifyPart): string => `judge-${part}`
+export const getVerifyTaskId = (part: VerifyPart): string => `judge-${part}`
 
 /** The options of a verification, and the operation that diagnoses its cluster. */
 export interface VerifySetup extends VerifyOptions {
@@ -254,13 +254,13 @@ export interface VerifySetup extends VerifyOptions {
 }
 
 /** Builds the step of one part. It runs `judge`, adds the commands for a check by hand, and journals the report. */
-export const buildVerifyStep = (
+export const buildVerifyTask = (
   part: VerifyPart,
   options: VerifySetup,
-  { title, why, budget, judge }: VerifyStepSpec,
+  { title, why, budget, judge }: VerifyTaskSpec,
 ): Decision<VerifyPartReport> =>
   decide<VerifyPartReport>({
-    id: getVerifyStepId(part),
+    id: getVerifyTaskId(part),
     title,
     why,
     budget,

@@ -4,7 +4,7 @@
 
 import { pick } from '../../collections.ts'
 import { arrangeTasks, defineNumberedSteps, type Tasks, toOutline } from '../../engine/outline.ts'
-import { type Runbook, type Step, verify } from '../../engine/step.ts'
+import { type Runbook, type Task, verify } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { computeOverallGrade, describeChecksWithGrade, type GradedCheck } from '../../judgement/findings.ts'
 import { advise, kdrNext, type Message } from '../../model/advice.ts'
@@ -103,7 +103,7 @@ const adviseDiagnose = (): Message => advise`${kdrNext('diagnose')} says what to
 /**
  * Builds the last step, which fails the run if a check has failed, and ends it as unknown if a check could not be done.
  */
-const requireAllPassed = (checks: () => readonly GradedCheck[]): Step =>
+const requireAllPassed = (checks: () => readonly GradedCheck[]): Task =>
   verify<{ readonly checks: number }>({
     id: 'demand-health',
     title: 'Check that nothing has failed and nothing is unknown',

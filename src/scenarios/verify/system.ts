@@ -4,7 +4,7 @@
 // Tests such as the canary are called probes.
 
 import { unique } from '../../collections.ts'
-import type { Decision } from '../../engine/step.ts'
+import type { Decision } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { buildDiagnosisFacts, toCheckOutcome } from '../../judgement/diagnosis/rules.ts'
 import { connectFailureRule } from '../../judgement/diagnosis/services.ts'
@@ -36,7 +36,7 @@ import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { loadSchemaManifest } from '../../steps/registry/assess.ts'
 import { seconds } from '../../units.ts'
 import {
-  buildVerifyStep,
+  buildVerifyTask,
   mergeVerifyChecks,
   skipVerifyCheck,
   toVerifyChecks,
@@ -236,7 +236,7 @@ export const verifySystem = (
   kafka: KafkaMetadataReader,
   probeFailures: ProbeFailures,
 ): Decision<VerifyPartReport> =>
-  buildVerifyStep('system', options, {
+  buildVerifyTask('system', options, {
     title: 'Check nodes, quorum, partitions, disks and services',
     why: 'Every pod can be ready while partitions lack replicas, tasks have failed, or a disk is almost full.',
     budget: { expected: seconds(10) },

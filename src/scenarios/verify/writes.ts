@@ -1,6 +1,6 @@
 // Builds the short verification that `kdr recover` makes of a cluster that needs no recovery.
 import { arrangeTasks, defineNumberedSteps, type Tasks, toOutline } from '../../engine/outline.ts'
-import { type Receipt, type Runbook, type Step, verify } from '../../engine/step.ts'
+import { type Receipt, type Runbook, type Task, verify } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { listLeaderFirst } from '../../judgement/schema-registry.ts'
 import { kdr } from '../../model/advice.ts'
@@ -15,7 +15,7 @@ const WRITES = { id: 'writes', title: 'Writes' }
 const step = defineNumberedSteps<Record<'test' | 'judge', Tasks>>()
 const STEPS = [step('test-writes', 'Test writes', WRITES, (t) => [t.test, t.judge])]
 
-const requireNoFailedWrite = (receipt: Receipt<WriteTest>): Step =>
+const requireNoFailedWrite = (receipt: Receipt<WriteTest>): Task =>
   verify<WriteTest>({
     id: 'demand-writes',
     title: 'Check that no write has failed',

@@ -3,14 +3,14 @@
 // metadata would be lost.
 //
 // Each branch is a list of tasks. A "snapshot" is the operator's copy of a ZooKeeper server's data (`--snapshot`).
-import { choose, forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
+import { choose, forEach, type RunbookPart, SAMPLE_NAME, type Task } from '../../engine/task.ts'
 import { QUORUM_CASES } from '../../judgement/quorum/status.ts'
 import { copyRunningSurvivorData, copySurvivorData } from '../../steps/quorum/evidence.ts'
 import {
   handOverLostEnsemble,
   listEmptyQuorumNodes,
   listFailedNodesWithData,
-  type QuorumStepInputs,
+  type QuorumTaskInputs,
   sortNodesForStart,
 } from '../../steps/quorum/failed-quorum.ts'
 import { repairQuorumNode } from '../../steps/quorum/repair-node.ts'
@@ -34,7 +34,7 @@ type NodeSelector = typeof listEmptyQuorumNodes
 const repairEachNode = (
   id: string,
   title: string,
-  inputs: QuorumStepInputs,
+  inputs: QuorumTaskInputs,
   select: NodeSelector,
   after: readonly RunbookPart[] = [],
 ): RunbookPart =>
@@ -52,7 +52,7 @@ const repairEachNode = (
   })
 
 /** Repairs the failed nodes that have their data, and then those with an empty disk. */
-const repairAllNodes = (id: string, inputs: QuorumStepInputs): readonly RunbookPart[] => [
+const repairAllNodes = (id: string, inputs: QuorumTaskInputs): readonly RunbookPart[] => [
   repairEachNode(
     `${id}-with-data`,
     'each node with its data: reconnect, stop what is frozen, start, wait',
@@ -74,7 +74,7 @@ type SnapshotDecision = ReturnType<typeof compareSnapshotWithDisks>
  * disks, stop the cluster, install the snapshot on one node, and start that node before the others.
  */
 const restoreFromSnapshot = (
-  inputs: QuorumStepInputs,
+  inputs: QuorumTaskInputs,
   snapshot: ZkSnapshotFiles | null,
   snapshotPlan: SnapshotDecision,
 ): readonly RunbookPart[] => {
@@ -111,13 +111,13 @@ const restoreFromSnapshot = (
 }
 
 /** The tasks that record the partitions' leader epochs before the repair, and compare them afterwards. */
-type EpochSteps = Record<'record' | 'compare', Step>
+type EpochTasks = Record<'record' | 'compare', Task>
 
 /**
  * Builds the tasks for an ensemble in which one node has its data, which the empty nodes then take. The leader epochs
  * show whether that data was complete.
  */
-const repairFromSurvivor = (inputs: QuorumStepInputs, epochs: EpochSteps): readonly RunbookPart[] => {
+const repairFromSurvivor = (inputs: QuorumTaskInputs, epochs: EpochTasks): readonly RunbookPart[] => {
   const survivor = copySurvivorData(inputs)
   return [
     survivor.step,
@@ -140,8 +140,8 @@ const repairFromSurvivor = (inputs: QuorumStepInputs, epochs: EpochSteps): reado
 }
 
 interface RepairInputs {
-  readonly inputs: QuorumStepInputs
-  readonly epochs: EpochSteps
+  readonly inputs: QuorumTaskInputs
+  readonly epochs: EpochTasks
   readonly snapshot: ZkSnapshotFiles | null
   readonly snapshotPlan: SnapshotDecision
   /** The tasks that rebuild a KRaft quorum from a copy of its log. */

@@ -3,7 +3,7 @@
 // `declareQuorumDecisions` creates the decisions, and `wireQuorum` passes them to the other tasks.
 
 import { compact } from '../../collections.ts'
-import type { Step } from '../../engine/step.ts'
+import type { Task } from '../../engine/task.ts'
 import { checkQuorumHealth, QUORUM_CASES, type QuorumRecoveryCase } from '../../judgement/quorum/status.ts'
 import { buildLossFinding } from '../../model/loss.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
@@ -164,7 +164,7 @@ const declareQuorumDecisions = (
       : (rebuild.doubt() ?? confirmed.doubt())
   // Journal any doubt about the metadata as soon as the quorum is back. A later run could no longer see what the
   // metadata may lack.
-  const replicasAfter: Step = {
+  const replicasAfter: Task = {
     ...disks.record('compare-replicas').step,
     loss: () => buildLossFinding('metadata', 'the quorum', { doubts: compact([doubt()]) }),
   }

@@ -2,7 +2,7 @@
 
 import type { JournalLine } from '../../engine/journal.ts'
 import { isRunFinal, replayJournal } from '../../engine/run-state.ts'
-import { inspect, perform, type Step } from '../../engine/step.ts'
+import { inspect, perform, type Task } from '../../engine/task.ts'
 import { kdr } from '../../model/advice.ts'
 import type { TemporaryChange } from '../../model/left-changes.ts'
 import { isAboutAffectedGroups } from '../../model/verdict.ts'
@@ -32,7 +32,7 @@ const BUDGET = { expected: seconds(1) }
 const countIntents = (lines: readonly JournalLine[]): number =>
   lines.filter(({ type }) => type === 'step.intent').length
 
-export const checkRunUnfinished = ({ id, lines, readAgain }: AbandonedRun): Step =>
+export const checkRunUnfinished = ({ id, lines, readAgain }: AbandonedRun): Task =>
   inspect<{ readonly run: string }>({
     id: 'abandon-check-run',
     title: 'Check that the run is unfinished',
@@ -54,7 +54,7 @@ const MOVE_WARNING =
   'the move stays half-done: kdr does not reverse it, and a cluster that refuses writes goes on refusing them'
 
 /** The intent of this task closes the run, unless an earlier change has: see engine/abandonment.ts. */
-export const closeRun = ({ id, lines, changes }: AbandonedRun): Step =>
+export const closeRun = ({ id, lines, changes }: AbandonedRun): Task =>
   perform<{ readonly run: string }, null>({
     id: CLOSE_RUN_ID,
     title: 'Close the run',

@@ -6,7 +6,7 @@ import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { ABANDONED_COPY_CHAIN_PREFIX } from '../../backup/read/chain-ids.ts'
 import { listSavedEnds } from '../../backup/recover/client-writes.ts'
 import type { ArchiveSource, RestoreChain } from '../../backup/restore/options.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { hasCode, KdrError, onKdrError } from '../../errors.ts'
 import { isIdPlaceholder } from '../../model/schema-registry.ts'
 import { parseSchemaRecord } from '../../model/schemas/records.ts'
@@ -178,7 +178,7 @@ export const resolveDeletableTopics = async (
   world: ReadWorld,
   restore: AbandonedRestore,
   sources: CopySources,
-): Promise<StepResolution<readonly DeletableTopic[]>> => {
+): Promise<TaskResolution<readonly DeletableTopic[]>> => {
   // The survey's own search for producers skips the topics of a restore, so watch them here.
   const before = await world.survey(TOPIC_ASPECTS)
   await world.clock.sleep(TOPIC_SILENCE_MS)

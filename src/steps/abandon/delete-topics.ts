@@ -6,7 +6,7 @@
 // No task relies on the result of an earlier one. Each reads the cluster and the store, so a resume may begin anywhere.
 
 import { compact, joinTruncated, unique } from '../../collections.ts'
-import { type Guard, inspect, perform, type Step } from '../../engine/step.ts'
+import { type Guard, inspect, perform, type Task } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -103,7 +103,7 @@ const savedGuard = (restore: AbandonedRestore): Guard<Deletion> =>
 
 const lacksCopy = ({ needsCopy, copy }: DeletableTopic): boolean => needsCopy !== null && copy === null
 
-const saveTopics = (restore: AbandonedRestore, sources: CopySources): Step =>
+const saveTopics = (restore: AbandonedRestore, sources: CopySources): Task =>
   perform<Deletion, { readonly name: string; readonly records: number }>({
     id: 'abandon-save-topics',
     title: 'Save the topics before their deletion',
@@ -183,7 +183,7 @@ const describeStayingTopics = (topics: readonly RestoredTopic[]): readonly strin
     reason === null ? [] : `these topics stay, because ${REASONS_TO_STAY[reason]}: ${joinDeletedTopicNames(same)}`,
   )
 
-const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producersStopped: boolean): Step =>
+const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producersStopped: boolean): Task =>
   perform<Deletion & { readonly staying: readonly string[] }, number>({
     id: 'abandon-delete-topics',
     title: 'Delete the topics of the unfinished restore',
@@ -227,7 +227,7 @@ const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producers
     summary: (count) => `${plural(count, 'topic')} deleted`,
   })
 
-const requireTopicsDeleted = (restore: AbandonedRestore): Step =>
+const requireTopicsDeleted = (restore: AbandonedRestore): Task =>
   inspect<null>({
     id: REQUIRE_DELETED_ID,
     title: 'Check that the topics are deleted',
@@ -254,7 +254,7 @@ export const listDeletionTasks = (
   restore: AbandonedRestore,
   sources: CopySources,
   producersStopped: boolean,
-): readonly Step[] => [
+): readonly Task[] => [
   saveTopics(restore, sources),
   deleteTopics(restore, sources, producersStopped),
   requireTopicsDeleted(restore),

@@ -12,7 +12,7 @@ import {
 } from '../../backup/restore/topic-configs.ts'
 import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
 import { KEEP_TOPICS_ID } from '../../engine/abandonment.ts'
-import { act, perform, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, perform, type Task, type TaskResolution } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
@@ -269,13 +269,13 @@ const listKeptTopicConsequences = (restore: AbandonedRestore, kept: KeptTopics):
   ])
 }
 
-export const keepTopics = (restore: AbandonedRestore): Step => {
+export const keepTopics = (restore: AbandonedRestore): Task => {
   /**
    * The figures are counted once for a set of topics. Running clients change them, and kdr would ask again and again.
    */
   let counted: { readonly key: string; readonly target: KeptTopics } | null = null
 
-  const resolve = async (world: ReadWorld): Promise<StepResolution<KeptTopics>> => {
+  const resolve = async (world: ReadWorld): Promise<TaskResolution<KeptTopics>> => {
     const now = await world.survey(ASPECTS)
     const found = findRestoredTopics(restore, now)
     if (!('target' in found)) return found
@@ -356,7 +356,7 @@ export const keepTopics = (restore: AbandonedRestore): Step => {
  * Ends the load mode of the topics that the restore has neither created nor loaded. A later restore would not do that
  * if its backup lacks them.
  */
-export const resetUnloadedTopics = (restore: AbandonedRestore): Step =>
+export const resetUnloadedTopics = (restore: AbandonedRestore): Task =>
   act<{ readonly topics: readonly string[] }>({
     id: 'abandon-reset-settings',
     title: 'Restore the settings of the topics that stay',

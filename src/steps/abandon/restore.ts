@@ -13,7 +13,7 @@ import {
 import { compact, unique } from '../../collections.ts'
 import { KEEP_TOPICS_ID, readAbandonAttempt, type TopicChoice } from '../../engine/abandonment.ts'
 import type { JournalLine } from '../../engine/journal.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import type { FenceNames } from '../../judgement/client-fence.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { toSharedIdentity } from '../../model/node.ts'
@@ -226,7 +226,7 @@ const findReasonToStay = (
 }
 
 /** Finds the topics of the restore in a survey with `TOPIC_ASPECTS`. */
-export const findRestoredTopics = (restore: AbandonedRestore, now: Survey): StepResolution<RestoredTopics> => {
+export const findRestoredTopics = (restore: AbandonedRestore, now: Survey): TaskResolution<RestoredTopics> => {
   if (!hasFacts(now, 'contents')) return explainUnread(now, 'contents')
   const [present, absent]: [RestoredTopic[], string[]] = [[], []]
   for (const journalled of listTopicsWithRecordLoad(restore)) {

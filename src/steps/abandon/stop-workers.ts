@@ -2,7 +2,7 @@
 
 import { stopShardedLoads } from '../../backup/restore/shard-lease.ts'
 import { buildRunLoadPrefix, listShardedLoads, type ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
-import { perform, type Step } from '../../engine/step.ts'
+import { perform, type Task } from '../../engine/task.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import { buildSharedLoadPorts, readClusterId } from '../restore/shards/coordinator.ts'
@@ -10,7 +10,7 @@ import type { AbandonedRestore } from './restore.ts'
 
 const BUDGET = { expected: seconds(10), deadline: minutes(15) }
 
-export const stopWorkers = ({ run }: AbandonedRestore, sharing: ShardedLoadSetup): Step => {
+export const stopWorkers = ({ run }: AbandonedRestore, sharing: ShardedLoadSetup): Task => {
   const listLoads = async (world: ReadWorld, signal: AbortSignal) => {
     // A cluster without an id cannot have a sharded load.
     const cluster = await readClusterId(world, signal)

@@ -8,7 +8,7 @@ import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { hasUnlimitedRetention } from '../../backup/restore/topic-configs.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import type { AbandonOptions } from '../../engine/abandonment.ts'
-import { inspect, type Step } from '../../engine/step.ts'
+import { inspect, type Task } from '../../engine/task.ts'
 import { onKdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
@@ -81,7 +81,7 @@ const refusePredecessors = async (world: ReadWorld, restore: AbandonedRestore, c
   return null
 }
 
-const findTopics = (restore: AbandonedRestore, choice: Choice): Step =>
+const findTopics = (restore: AbandonedRestore, choice: Choice): Task =>
   inspect<{ readonly summary: string }>({
     id: 'abandon-find-topics',
     title: 'Find the topics of the restore',
@@ -180,7 +180,7 @@ const adviseOnBackups = (restore: AbandonedRestore): FollowUp<Message> | false =
   return mayBePaused && adviseOnPause(restore, 'the run has not recorded its restore in the store')
 }
 
-const reportTopics = (restore: AbandonedRestore, choice: Choice, sources: CopySources): Step =>
+const reportTopics = (restore: AbandonedRestore, choice: Choice, sources: CopySources): Task =>
   inspect<readonly FollowUp<Message>[]>({
     id: 'abandon-report-topics',
     title: 'List the saved copies and the topics that stay',
@@ -205,7 +205,7 @@ const reportTopics = (restore: AbandonedRestore, choice: Choice, sources: CopySo
  * Gives topics back to their Kubernetes operator. After `--topics delete`, only finished topics go back: the operator
  * would create the deleted ones again, and would apply a retention to the half-loaded ones.
  */
-const returnTopics = (restore: AbandonedRestore, choice: Choice): readonly Step[] =>
+const returnTopics = (restore: AbandonedRestore, choice: Choice): readonly Task[] =>
   manageKeptTopics('abandon-', (now) => {
     // A rebuild leaves every declared topic unmanaged, also those that its backup lacks.
     if (choice === 'keep' || (choice === null && hasChangedTopics(restore)))
@@ -217,7 +217,7 @@ const returnTopics = (restore: AbandonedRestore, choice: Choice): readonly Step[
   })
 
 /** Lifts the fence, except from the topics that are left to another restore, and from the groups that read them. */
-const liftAbandonedFence = (restore: AbandonedRestore, choice: Choice): Step => {
+const liftAbandonedFence = (restore: AbandonedRestore, choice: Choice): Task => {
   const { fence, topics, readers, takenOver, unfinishedElsewhere, opened, completedBy } = restore
   const closed = choice === 'keep' ? unfinishedElsewhere : takenOver
   const waiting = new Set(readers.flatMap((each) => (each.topics.some((one) => closed.has(one)) ? [each.group] : [])))
@@ -249,7 +249,7 @@ export const buildTopicTasks = (
   run: AbandonedRun,
   { topics: choice, producersStopped }: AbandonOptions,
   { sharing, ...sources }: CopySources & { readonly sharing?: ShardedLoadSetup },
-): Readonly<Record<'findTopics' | 'settleTopics', readonly Step[]>> => {
+): Readonly<Record<'findTopics' | 'settleTopics', readonly Task[]>> => {
   const restore = readAbandonedRestore(run)
   if (restore === null) return { findTopics: [], settleTopics: [] }
   const { shards = 1, pods } = restore.options

@@ -3,7 +3,7 @@
 
 import { matchRunTopic, type RestoreRun, readRestoreRun } from '../../backup/restore/restore-run.ts'
 import type { AbandonOptions } from '../../engine/abandonment.ts'
-import type { Step } from '../../engine/step.ts'
+import type { Task } from '../../engine/task.ts'
 import { findUnfinishedRestore } from '../../judgement/diagnosis/unfinished-restore.ts'
 import { joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
 import { explainUnread, hasFacts, listAllPartitions } from '../../model/facts.ts'
@@ -52,7 +52,7 @@ const findApplicationStartObstacle = (restored: RestoreRun | null, now: Survey):
   return offline.length === 0 ? null : { blocked: `no broker leads ${joinTruncatedBy(offline, formatPartition)}` }
 }
 
-export const startStoppedApplications = (context: UndoContext, options: AbandonOptions): readonly Step[] => {
+export const startStoppedApplications = (context: UndoContext, options: AbandonOptions): readonly Task[] => {
   const { run } = context
   const restore = readAbandonedRestore(run)
   const blocked = explainWaiting(run, restore, options)

@@ -4,7 +4,7 @@
 // other start decides which data survives, and so belongs to a recovery.
 
 import { pick } from '../../collections.ts'
-import { forEach, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
+import { forEach, type RunbookPart, type Task, type TaskProgress, type TaskResolution } from '../../engine/task.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { hasQuorum, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncatedBy, listNames } from '../../judgement/findings.ts'
@@ -34,7 +34,7 @@ import { type RecreateSetsTarget, restoreOrderedPodStart } from '../brokers/pod-
 import { checkBrokerRejoined, REJOIN_TIMEOUT_MS } from '../brokers/start.ts'
 import { checkRegistrationGone } from '../brokers/stop.ts'
 import {
-  buildStartStep,
+  buildStartTask,
   getNodeState,
   isAutoRestarting,
   observeNode,
@@ -72,7 +72,7 @@ const findBrokerObstacle = async (
   world: ReadWorld,
   broker: number,
   disks: ReplicaDisks,
-): Promise<StepResolution<never> | null> => {
+): Promise<TaskResolution<never> | null> => {
   // A broker that starts while its old registration exists exits again.
   const isExpired = (now: Survey) => checkRegistrationGone(now, broker).state === 'done'
   const now = await surveyUntil(world, isExpired, { timeout: minutes(1) })
@@ -98,7 +98,7 @@ interface RestartTarget extends StartTarget, QuorumGuardTarget {
   readonly broker: number
 }
 
-const checkNodeBack = (now: Survey, target: RestartTarget, role: RestartedRole | undefined): StepProgress => {
+const checkNodeBack = (now: Survey, target: RestartTarget, role: RestartedRole | undefined): TaskProgress => {
   const { member, broker } = target
   if (broker >= 0) return checkBrokerRejoined(now, target)
   const state = getNodeState(findNodeByName(now, member))
@@ -111,8 +111,8 @@ const checkNodeBack = (now: Survey, target: RestartTarget, role: RestartedRole |
     : { state: 'under-way', detail: `${member} is starting` }
 }
 
-const startRestartedNode = (name: string, role: RestartedRole | undefined, disks: ReplicaDisks): Step =>
-  buildStartStep<RestartTarget>({
+const startRestartedNode = (name: string, role: RestartedRole | undefined, disks: ReplicaDisks): Task =>
+  buildStartTask<RestartTarget>({
     id: 'abandon-start-node',
     title: 'Start the node that the run has stopped',
     why: 'The run was restarting this node, and ended between the stop and the start.',
@@ -151,7 +151,7 @@ const startRestartedNode = (name: string, role: RestartedRole | undefined, disks
   })
 
 /** Gives tasks with the same id their own keys. */
-const forEachName = (id: string, title: string, names: readonly string[], build: (name: string) => readonly Step[]) => {
+const forEachName = (id: string, title: string, names: readonly string[], build: (name: string) => readonly Task[]) => {
   const items = names.map((name) => ({ key: name, title: name, parts: build(name) }))
   return items.length === 0 ? [] : [forEach({ id, title, sample: () => items[0]?.parts ?? [], items: () => items })]
 }
@@ -170,7 +170,7 @@ const createDeletedSets = (context: UndoContext): readonly RunbookPart[] => {
   })
 }
 
-const restorePodOrder = (context: UndoContext, disks: ReplicaDisks): readonly Step[] => {
+const restorePodOrder = (context: UndoContext, disks: ReplicaDisks): readonly Task[] => {
   const names = listLeftItems(context.changes, 'parallel-sets').map(({ name }) => name)
   // With OrderedReady, a pod that the run has just asked for could be held back, and start later without its guards.
   const hasCreatedPods = (now: Survey) =>
@@ -179,7 +179,7 @@ const restorePodOrder = (context: UndoContext, disks: ReplicaDisks): readonly St
       (node) => names.includes(getNodeStatefulSet(node)?.name ?? '') && isWaitingFor(node, 'NotCreated'),
     )
   // The recovery finds the sets by their brokers, whose ids kdr does not see while a set has no pods.
-  const resolve = async (world: ReadWorld): Promise<StepResolution<RecreateSetsTarget>> => {
+  const resolve = async (world: ReadWorld): Promise<TaskResolution<RecreateSetsTarget>> => {
     const now = await surveyUntil(world, hasCreatedPods, { timeout: minutes(1) })
     if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
     const pods = now.members.value.flatMap((node) => {

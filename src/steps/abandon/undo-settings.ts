@@ -1,7 +1,7 @@
 // Takes back the temporary settings of an abandoned run. Unclean election stays off, as it does after a finished run,
 // and a suspended retention stays, because Kafka would delete restored records.
 import { findRaisedBackoff } from '../../engine/left-changes/check.ts'
-import { act, doneWith, perform, type Step } from '../../engine/step.ts'
+import { act, doneWith, perform, type Task } from '../../engine/task.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -17,11 +17,11 @@ import { seconds } from '../../units.ts'
 import { noReassignmentGuard } from '../partitions/reassign.ts'
 import { assignReplicas, type ReplicaAssignment } from '../partitions/repair-replicas.ts'
 import { removeReplicationThrottle } from '../partitions/throttle.ts'
-import { buildLeaveImportStep } from '../registry/import.ts'
+import { buildLeaveImportTask } from '../registry/import.ts'
 import { formatReassignCommand } from '../tool-commands.ts'
 import { type Obstacle, type UndoContext, undoIfSafe } from './undo.ts'
 
-const removeThrottles = (context: UndoContext): readonly Step[] => {
+const removeThrottles = (context: UndoContext): readonly Task[] => {
   const throttled = listLeftItems(context.changes, 'throttles')
   const findObstacle = (now: Survey): Obstacle => {
     if (!hasFacts(now, 'reassigning')) return explainUnread(now, 'reassigning')
@@ -34,7 +34,7 @@ const removeThrottles = (context: UndoContext): readonly Step[] => {
   return undoIfSafe(context, { kind: 'throttles', action: 'remove the throttle', findObstacle }, step)
 }
 
-const restoreReplicas = ({ changes }: UndoContext): Step =>
+const restoreReplicas = ({ changes }: UndoContext): Task =>
   act<{ readonly orders: readonly ReplicaAssignment[] }>({
     id: 'abandon-restore-replicas',
     title: 'Give the partitions their replicas back',
@@ -73,7 +73,7 @@ const restoreReplicas = ({ changes }: UndoContext): Step =>
 /** `value` is null for the default. */
 type BrokerBackoff = { readonly name: string; readonly value: string | null }
 
-const restoreCleanerBackoff = ({ changes }: UndoContext): Step => {
+const restoreCleanerBackoff = ({ changes }: UndoContext): Task => {
   const { key, defaultValue } = CLEANER_BACKOFF
   return perform<{ readonly brokers: readonly BrokerBackoff[] }, void>({
     id: 'abandon-restore-backoff',
@@ -107,8 +107,8 @@ const restoreCleanerBackoff = ({ changes }: UndoContext): Step => {
   })
 }
 
-const leaveAbandonedImportMode = ({ run, changes }: UndoContext): Step =>
-  buildLeaveImportStep(async (world) => {
+const leaveAbandonedImportMode = ({ run, changes }: UndoContext): Task =>
+  buildLeaveImportTask(async (world) => {
     const ofImport = run.lines.filter((line) => 'step' in line && line.step === 'import-schemas')
     if (!ofImport.some(({ type }) => type === 'step.acted' || type === 'step.settled'))
       return { blocked: 'the import is unfinished, so new schemas could get the ids of lost ones' }
@@ -119,7 +119,7 @@ const leaveAbandonedImportMode = ({ run, changes }: UndoContext): Step =>
     return { target: { url, mode } }
   })
 
-export const undoSettings = (context: UndoContext): readonly Step[] => [
+export const undoSettings = (context: UndoContext): readonly Task[] => [
   ...removeThrottles(context),
   ...undoIfSafe(context, { kind: 'changed-replicas', action: 'assign the replicas again' }, restoreReplicas(context)),
   ...undoIfSafe(

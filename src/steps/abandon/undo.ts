@@ -4,7 +4,7 @@ import { compact } from '../../collections.ts'
 import { describeRefusal, runGuards } from '../../engine/approval.ts'
 import { checkLeftChanges, listLeftAspects } from '../../engine/left-changes/check.ts'
 import { describeLeftChanges } from '../../engine/left-changes/describe.ts'
-import { inspect, isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
+import { inspect, isWriteTask, type Task, type TaskResolution } from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { advise, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
@@ -25,7 +25,7 @@ export interface UndoContext {
 }
 
 /** Why a change must stay, or null if nothing speaks against taking it back. */
-export type Obstacle = Extract<StepResolution<never>, { blocked: Message } | { unknown: Message }> | null
+export type Obstacle = Extract<TaskResolution<never>, { blocked: Message } | { unknown: Message }> | null
 
 interface UndoRule {
   readonly kind: LeftKind
@@ -48,12 +48,12 @@ const isInOutage = (now: Survey): boolean =>
   (hasFacts(now, 'members') && !listNodesWithRole(now, 'broker').some(({ state }) => isKnownAs(state, 'running')))
 
 /** Returns no task if the run has made no such change. */
-export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, step: Step): readonly Step[] => {
+export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, step: Task): readonly Task[] => {
   const { kind, item, findObstacle } = rule
   const ofKind = changes.filter((each) => each.kind === kind)
-  if (ofKind.length === 0 || !isWriteStep(step)) return []
+  if (ofKind.length === 0 || !isWriteTask(step)) return []
 
-  const findTarget = async (world: ReadWorld, now: Survey): Promise<StepResolution<unknown>> => {
+  const findTarget = async (world: ReadWorld, now: Survey): Promise<TaskResolution<unknown>> => {
     const left = checkLeftChanges(ofKind, now).filter(
       ({ state, items }) => state !== 'gone' && (item === undefined || items.some(({ name }) => name === item)),
     )
@@ -70,7 +70,7 @@ export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, st
     return refused.lacksData ? { unknown: describeRefusal(refused) } : { blocked: describeRefusal(refused) }
   }
 
-  const resolve: Step['resolve'] = async (world) => {
+  const resolve: Task['resolve'] = async (world) => {
     reasons.delete(rule)
     const now = await world.survey()
     const resolution = await findTarget(world, now)
@@ -88,7 +88,7 @@ export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, st
 const UNFINISHED_MOVE = 'an unfinished move, so a mirror may still run, and both clusters may take writes'
 
 /** Builds the task that shows, before any question, what the run has left. */
-export const showLeftChanges = ({ changes, unfinishedMove }: AbandonedRun): Step =>
+export const showLeftChanges = ({ changes, unfinishedMove }: AbandonedRun): Task =>
   inspect<{ readonly left: readonly string[] }>({
     id: 'abandon-find-changes',
     title: 'Find the temporary changes of the run',
@@ -111,7 +111,7 @@ export const showLeftChanges = ({ changes, unfinishedMove }: AbandonedRun): Step
   })
 
 /** Builds the task that says why changes stay. The ending lists them with their commands. */
-export const explainKeptChanges = ({ run, reasons }: UndoContext): Step =>
+export const explainKeptChanges = ({ run, reasons }: UndoContext): Task =>
   inspect<{ readonly kept: readonly string[] }>({
     id: 'abandon-explain-changes',
     title: 'List the changes that are not safe to undo',

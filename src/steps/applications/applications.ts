@@ -1,4 +1,4 @@
-// The steps that stop and start the applications in a rebuild after a complete loss. kdr stops them while the cluster
+// The tasks that stop and start the applications in a rebuild after a complete loss. kdr stops them while the cluster
 // is empty, because they would create topics with wrong settings, and write to topics that are being restored.
 // Afterwards it starts them in order, each after the previous one is healthy. If an application does not come back, the
 // report names it, and the others start without it.
@@ -7,7 +7,7 @@
 // is an entry of the configuration that selects several applications.
 
 import { pick, unique } from '../../collections.ts'
-import { act, type Decision, decide, doneWith, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Decision, decide, doneWith, type Guard, type Task, type TaskProgress } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
 import { connectFailureRule } from '../../judgement/diagnosis/services.ts'
@@ -92,13 +92,13 @@ const describeApplications = ({ applications, missing }: FoundApplications): str
   return missing.length === 0 ? found : `${found}; missing: ${joinTruncated(missing)}`
 }
 
-/** Builds the step that finds the applications. `order` has their names in start order, and may be empty. */
+/** Builds the task that finds the applications. `order` has their names in start order, and may be empty. */
 export const discoverApplications = (order: readonly string[]): ApplicationsDecision => ({
   startErrors: new Map(),
   ...decide<FoundApplications>({
     id: 'find-applications',
     title: 'Find the applications that use Kafka',
-    // Hide the usual result, because the question before the next step lists the applications anyway.
+    // Hide the usual result, because the question before the next task lists the applications anyway.
     isRoutine: ({ applications, missing }) =>
       applications.length > 0 && missing.length === 0 && applications.every(({ count }) => count !== null),
     why: 'kdr counts their instances before it stops them, and later starts the same number again.',
@@ -260,7 +260,7 @@ const warnOfSchemasInMemory = (
 export const checkApplicationsStopped = (
   now: ApplicationSurvey,
   { applications }: Pick<StopApplicationsTarget, 'applications'>,
-): StepProgress => {
+): TaskProgress => {
   const notScaled = applications.filter(({ name }) => isApplicationScaledUp(now, name)).map(({ name }) => name)
   if (notScaled.length > 0)
     return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
@@ -279,7 +279,7 @@ export const checkApplicationsStopped = (
     : { state: 'under-way', detail: `${joinTruncated(running.map(({ name }) => name))} is still stopping` }
 }
 
-/** Says why a step must not run because the cluster is no longer lost, or returns null. */
+/** Says why a task must not run because the cluster is no longer lost, or returns null. */
 export type StillLostCheck = (
   world: ReadWorld,
   stepId: string,
@@ -287,7 +287,7 @@ export type StillLostCheck = (
 
 const STOP_APPLICATIONS_ID = 'hold-applications'
 
-/** What the step that stops the applications needs to know if it is part of a rebuild. */
+/** What the task that stops the applications needs to know if it is part of a rebuild. */
 interface RebuildState {
   /** Whether every record is back, so that no application needs to stop. */
   readonly isRestored: () => boolean
@@ -295,11 +295,11 @@ interface RebuildState {
   readonly memory: Decision<RegistryMemory>
 }
 
-/** Builds the step that stops the applications. `rebuild` is null in a failover, which does not start them again. */
+/** Builds the task that stops the applications. `rebuild` is null in a failover, which does not start them again. */
 export const stopApplications = (
   found: Pick<Decision<FoundApplications>, 'value'>,
   rebuild: RebuildState | null,
-): Step =>
+): Task =>
   act<StopApplicationsTarget>({
     id: STOP_APPLICATIONS_ID,
     title: 'Stop the applications until Kafka has its data again',
@@ -371,7 +371,7 @@ export type ApplicationHealthUrls = ReadonlyMap<string, readonly string[]>
 const APPLICATION_READY_TIMEOUT_MS: Millis = minutes(10)
 const APPLICATION_READY_INTERVAL_MS = seconds(2)
 
-interface ApplicationRoleSpec extends Pick<Step, 'id' | 'title' | 'why'> {
+interface ApplicationRoleSpec extends Pick<Task, 'id' | 'title' | 'why'> {
   /** The aspects of a survey that `findProblem` needs. */
   readonly aspects: readonly SurveyAspect[]
   /** Returns why the service does not work although its instances are ready, or null if it works. */
@@ -500,17 +500,17 @@ const groupByPattern = (
 }
 
 interface EarlyStart {
-  /** The step's id, which must differ from that of the usual start. */
+  /** The task's id, which must differ from that of the usual start. */
   readonly id: string
   /** Returns why these applications cannot start yet, or null if they can. */
   readonly findObstacle: (world: ReadWorld) => Promise<string | null>
 }
 
 /**
- * Builds the step that starts the stopped applications of one role, in order. The options:
+ * Builds the task that starts the stopped applications of one role, in order. The options:
  * - `mustRun` is for a failover or failback. An application that has exited by itself is then started too, because it
  *   may have ended long ago. Its dependencies are not started, because one may be a MirrorMaker that must stay stopped.
- * - `early` is for a start while some topics are not restored yet. The step then does nothing if it would also have to
+ * - `early` is for a start while some topics are not restored yet. The task then does nothing if it would also have to
  *   start another Kafka client as a dependency.
  */
 export const startApplications = (
@@ -518,7 +518,7 @@ export const startApplications = (
   found: Pick<ApplicationsDecision, 'value'> & Partial<ApplicationsDecision>,
   healthUrls: ApplicationHealthUrls,
   { mustRun = false, early }: { readonly mustRun?: boolean; readonly early?: EarlyStart } = {},
-): Step => {
+): Task => {
   const spec = ROLE_SPECS[role]
   const isStopped = (now: ApplicationSurvey, name: string): boolean => {
     const application = findSurveyedApplication(now, name)

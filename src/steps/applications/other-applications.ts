@@ -1,4 +1,4 @@
-// The steps of a rebuild for the workloads that use the cluster, but that kdr does not stop by itself: those of other
+// The tasks of a rebuild for the workloads that use the cluster, but that kdr does not stop by itself: those of other
 // namespaces, those that the configuration leaves out, and those that kdr cannot scale. They may be another team's, so
 // kdr stops one only if the operator types its name. It lists all with their commands, and none of them blocks the run.
 import { joinTruncated, unique } from '../../collections.ts'
@@ -11,8 +11,8 @@ import {
   inspect,
   type RunbookPart,
   SAMPLE_NAME,
-  type Step,
-} from '../../engine/step.ts'
+  type Task,
+} from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { describeOtherApplication, describeUnsearched } from '../../judgement/other-applications.ts'
 import { known, mapKnown } from '../../model/known.ts'
@@ -153,7 +153,7 @@ interface StopOtherTarget {
   readonly applications: readonly Pick<KafkaApplication, 'name' | 'role' | 'version' | 'replicas'>[]
 }
 
-const stopOtherApplication = (other: OtherApplication, { checkStillLost }: RebuildProgress): Step => {
+const stopOtherApplication = (other: OtherApplication, { checkStillLost }: RebuildProgress): Task => {
   const { name } = other
   const read = (world: ReadWorld) =>
     world.platform.rebuild?.others?.read(name, world.clock.deadline(OTHERS_TIMEOUT_MS, world.interruptSignal))
@@ -215,8 +215,8 @@ const stopOtherApplication = (other: OtherApplication, { checkStillLost }: Rebui
   })
 }
 
-/** Builds the step whose follow-ups replace those of the search, once the records are back. */
-const reportOtherApplications = (others: Decision<OtherApplications>): Step =>
+/** Builds the task whose follow-ups replace those of the search, once the records are back. */
+const reportOtherApplications = (others: Decision<OtherApplications>): Task =>
   inspect<readonly FollowUp[]>({
     id: REPORT_ID,
     title: 'List the workloads that kdr has not stopped',
@@ -256,7 +256,7 @@ const SAMPLE: OtherApplication = {
 export const planOtherApplications = (
   found: Decision<FoundApplications>,
   progress: RebuildProgress,
-): { readonly find: Step; readonly stop: RunbookPart; readonly report: Step } => {
+): { readonly find: Task; readonly stop: RunbookPart; readonly report: Task } => {
   const others = findOtherApplications(found, progress)
   const stop = forEach({
     id: 'other-applications',

@@ -1,7 +1,7 @@
-// The steps that check whether every application works again after a rebuild, and say what to do if one does not.
+// The tasks that check whether every application works again after a rebuild, and say what to do if one does not.
 
 import { compact } from '../../collections.ts'
-import { inspect, perform, type Step } from '../../engine/step.ts'
+import { inspect, perform, type Task } from '../../engine/task.ts'
 import { errorMessage, hasCode, KdrError, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import type { Message } from '../../model/advice.ts'
@@ -46,7 +46,7 @@ const listSwitchedOff = ({ applications }: FoundApplications, now: SurveyWith<'a
   )
 
 /**
- * Returns the applications that should be running: those that an earlier step has found or missed, and those that the
+ * Returns the applications that should be running: those that an earlier task has found or missed, and those that the
  * rebuild of the cluster has created since. One that a person has stopped is not among them.
  */
 export const listExpectedApplications = (
@@ -87,7 +87,7 @@ const withRepeatedHealthRequests = (world: WriteWorld): WriteWorld => {
 }
 
 /**
- * Builds the step that checks the health of each application, and records the failures in `problems`. Without
+ * Builds the task that checks the health of each application, and records the failures in `problems`. Without
  * `asksAgain`, one missed answer is a failure.
  */
 export const checkApplicationHealth = (
@@ -95,7 +95,7 @@ export const checkApplicationHealth = (
   healthUrls: ApplicationHealthUrls,
   problems: ApplicationProblems,
   { asksAgain = true } = {},
-): Step =>
+): Task =>
   perform<ApplicationNamesTarget, number>({
     id: 'ask-applications',
     title: 'Ask every application whether it is healthy',
@@ -141,8 +141,8 @@ const adviseOnStoppedServices = ({ deployment }: Survey): readonly FollowUp[] =>
   return names.length === 0 ? [] : [{ text, command: null }]
 }
 
-/** Builds the step that stops the run while an application is not back. The data stays, and the run can be resumed. */
-export const requireApplicationsBack = (found: ApplicationsDecision, problems: ApplicationProblems): Step =>
+/** Builds the task that stops the run while an application is not back. The data stays, and the run can be resumed. */
+export const requireApplicationsBack = (found: ApplicationsDecision, problems: ApplicationProblems): Task =>
   inspect<ApplicationNamesTarget & { readonly others?: string; readonly down: readonly FollowUp[] }>({
     id: 'demand-applications',
     title: 'Check that every application is back',
@@ -268,12 +268,12 @@ export const findSwitchedOffAt = (
     healthUrls.get(name)?.some((each) => urlToHostPort(each) === urlToHostPort(url)),
   )?.name
 
-/** Builds the step. `findStopped` returns the application behind a URL, if it is meant to stay stopped. */
+/** Builds the task. `findStopped` returns the application behind a URL, if it is meant to stay stopped. */
 export const sendTestEvent = (
   event: Omit<TestEventTarget, 'id'> | null,
   problems: ApplicationProblems,
   findStopped?: (url: string, now: Survey) => string | undefined,
-): Step =>
+): Task =>
   perform<TestEventTarget, string | null>({
     id: 'send-event',
     title: 'Send one test event and find it in its topic',

@@ -2,7 +2,7 @@
 //
 // The groups of the plan are only a prediction. Right before each start, `waitForRivals` and `noRaceGuard` check on the
 // cluster that the broker shares no partition with a starting one for which their order matters.
-import { type Guard, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
+import { type Guard, type Task, type TaskProgress, waitFor } from '../../engine/task.ts'
 import { staysUnreachable } from '../../judgement/brokers/silent-broker.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'
 import { describeClientAccess } from '../../judgement/diagnosis/impact.ts'
@@ -36,7 +36,7 @@ export const watchArrivals = (): BrokerArrivals => {
   const lastProgress = new Map<number, { readonly at: Instant; readonly activities: Set<string | undefined> }>()
   const failures = new Map<number, 'exited' | 'overdue'>()
 
-  const isOverdue = (now: Survey, broker: number, { state, activity }: StepProgress): boolean => {
+  const isOverdue = (now: Survey, broker: number, { state, activity }: TaskProgress): boolean => {
     const last = lastProgress.get(broker)
     if (last !== undefined && state !== 'done' && (activity === undefined || last.activities.has(activity)))
       return state === 'under-way' && now.brokers.known && now.takenAt - last.at >= REJOIN_TIMEOUT_MS
@@ -50,7 +50,7 @@ export const watchArrivals = (): BrokerArrivals => {
   const quietStarts = new Map<number, ReturnType<typeof watchQuietStart>>()
 
   /** Explains the start of a silent broker that stands still. Without a quorum, every start does. */
-  const explainStall = (now: Survey, failed: FailedBroker, progress: StepProgress): Message | null => {
+  const explainStall = (now: Survey, failed: FailedBroker, progress: TaskProgress): Message | null => {
     if (!failed.wasSilent || progress.state === 'done' || !hasQuorum(now)) {
       quietStarts.delete(failed.broker)
       return null
@@ -61,7 +61,7 @@ export const watchArrivals = (): BrokerArrivals => {
     return stall === null ? null : advise`${stall.fatalReason}; ${stall.repair}. ${describeClientAccess(now)}`
   }
 
-  const continueWithout = (broker: number, kind: 'exited' | 'overdue', why: Message): StepProgress => {
+  const continueWithout = (broker: number, kind: 'exited' | 'overdue', why: Message): TaskProgress => {
     failures.set(broker, kind)
     return {
       state: 'done',
@@ -132,7 +132,7 @@ export const noRaceGuard = (race: StartRace): Guard<{ readonly broker: number }>
       : buildUnknownRefusal(BLANK_DISK_GUARD, because, labelBroker(target), 'resume the run, which waits for them')
   })
 
-export const waitForRivals = (race: StartRace): Step =>
+export const waitForRivals = (race: StartRace): Task =>
   waitFor<null>({
     id: 'await-earlier',
     waitsFor: 'rejoin',

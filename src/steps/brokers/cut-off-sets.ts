@@ -1,8 +1,8 @@
 // Creates a StatefulSet that an earlier process of this run has deleted, and could not create again (see pod-order.ts).
 // This is the first task of a resume, because kdr does not see the brokers that have neither a pod nor a StatefulSet.
-import { CREATE_SETS_STEP, listUnseenSets } from '../../engine/cut-off-sets.ts'
+import { CREATE_SETS_TASK, listUnseenSets } from '../../engine/cut-off-sets.ts'
 import { findRedactedText } from '../../engine/journal-values.ts'
-import { perform, type Step } from '../../engine/step.ts'
+import { perform, type Task } from '../../engine/task.ts'
 import { joinTruncatedNames } from '../../judgement/findings.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -13,9 +13,9 @@ interface SavedSets {
   readonly sets: readonly { readonly name: string; readonly path: string }[]
 }
 
-export const createCutOffSets = (): Step =>
+export const createCutOffSets = (): Task =>
   perform<SavedSets, void>({
-    id: CREATE_SETS_STEP,
+    id: CREATE_SETS_TASK,
     title: 'Create the StatefulSet that this run has deleted',
     why: 'The run was cut off while it recreated the StatefulSet. Without it, Kubernetes starts no broker.',
     effect: 'change',

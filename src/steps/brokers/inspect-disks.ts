@@ -1,6 +1,6 @@
 // Chooses the stopped brokers whose volume claims kdr reads before it starts one, to learn which broker each claim
 // belongs to and whether it still has its data.
-import type { Step } from '../../engine/step.ts'
+import type { Task } from '../../engine/task.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { noEmptyDiskLeaderGuard } from '../../judgement/guards/partitions.ts'
 import { isWaitingFor } from '../../judgement/survey-views.ts'
@@ -56,10 +56,10 @@ const surveyUntilDiagnosed = (world: ReadWorld): Promise<Survey> =>
   })
 
 /**
- * Builds the step that reads the disks of brokers without a pod. With `single`, it reads only that broker's disk, and
+ * Builds the task that reads the disks of brokers without a pod. With `single`, it reads only that broker's disk, and
  * only if its start depends on it. A disk that cannot be read is dealt with later, by the safety checks of the start.
  */
-export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step =>
+export const inspectBrokerDisks = (single?: FailedBrokerInputs): Task =>
   buildDiskInspection({
     id: 'look-at-disks',
     title: 'Look at the disks of brokers that do not run',

@@ -1,14 +1,14 @@
-// Steps for a cluster whose pods are created by a Kubernetes operator, such as Strimzi. In this file, "operator" always
+// Tasks for a cluster whose pods are created by a Kubernetes operator, such as Strimzi. In this file, "operator" always
 // means that program. It restarts every node that kdr stops, and no pod comes back while it is stuck or down. So these
-// steps:
+// tasks:
 // 1. pause the operator before kdr holds a node (`pauseOperatorToHold`);
 // 2. restart the operator if it is stuck or not running, and wait for it (`ensureOperatorCreatesPods`);
 // 3. end kdr's pause and let the held nodes start when the recovery is over (`giveOperatorBack`).
 //
-// A run on a cluster without such an operator has none of these steps.
+// A run on a cluster without such an operator has none of these tasks.
 //
 // `disks` has what the run has read of the replicas on the brokers' disks, which the safety checks of a start need.
-import { act, doneWith, forEach, nothingUnless, type RunbookPart, type Step, waitFor } from '../../engine/step.ts'
+import { act, doneWith, forEach, nothingUnless, type RunbookPart, type Task, waitFor } from '../../engine/task.ts'
 import { errorMessage, hasCode, onCode } from '../../errors.ts'
 import { joinTruncated, listNames } from '../../judgement/findings.ts'
 import { recordLossOnNodesGuard } from '../../judgement/guards/replicas.ts'
@@ -51,17 +51,17 @@ const findUnreadOperator = ({ members }: SurveyWith<'members'>) =>
 interface OperatorTarget {
   /** Any node that the operator runs. The platform finds the operator through it. */
   readonly member: string
-  /** The nodes that the step holds down or starts. */
+  /** The nodes that the task holds down or starts. */
   readonly members: readonly string[]
   readonly sentence: string
   readonly command: string
 }
 
 /**
- * Builds the step that ends a pause which this or an earlier run has set, and releases the held nodes. A pause that a
+ * Builds the task that ends a pause which this or an earlier run has set, and releases the held nodes. A pause that a
  * person has set stays in place.
  */
-export const unpauseOperator = (disks: ReplicaDisks): Step =>
+export const unpauseOperator = (disks: ReplicaDisks): Task =>
   act<OperatorTarget & { readonly endsPause: boolean }>({
     id: 'unpause-operator',
     title: 'Give back what kdr has paused or held down',
@@ -111,11 +111,11 @@ export const unpauseOperator = (disks: ReplicaDisks): Step =>
     }),
   })
 
-/** Builds the step that pauses the operator. `listToHold` returns the nodes that the next step will hold down. */
+/** Builds the task that pauses the operator. `listToHold` returns the nodes that the next task will hold down. */
 const pauseOperator = (
   listToHold: (now: SurveyWith<'members' | 'brokers'>) => readonly string[],
   disks: ReplicaDisks,
-): Step =>
+): Task =>
   act<OperatorTarget>({
     id: 'pause-operator',
     title: 'Pause the operator',
@@ -160,8 +160,8 @@ const isOperatorDown = (now: SurveyWith<'members'>): boolean => {
 const listPodsToHold = (now: SurveyWith<'members'>): readonly string[] =>
   isOperatorDown(now) ? listNames(listUncreatedNodes(now)) : []
 
-/** Builds the step that holds the nodes without a pod, so that kdr can later start them one at a time. */
-const holdMissingPods = (disks: ReplicaDisks): Step =>
+/** Builds the task that holds the nodes without a pod, so that kdr can later start them one at a time. */
+const holdMissingPods = (disks: ReplicaDisks): Task =>
   act<{ readonly members: readonly string[] }>({
     id: 'hold-missing-pods',
     title: 'Hold down the nodes that have no pod',
@@ -204,11 +204,11 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
   })
 
 /**
- * Builds the step that restarts the operator if it is down or stuck. It counts as stuck if within 30 s it has not done
- * what `need` names: confirm the pause, or create the missing pods. If it only holds back a change, the step prints the
+ * Builds the task that restarts the operator if it is down or stuck. It counts as stuck if within 30 s it has not done
+ * what `need` names: confirm the pause, or create the missing pods. If it only holds back a change, the task prints the
  * command.
  */
-const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
+const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Task => {
   /** kdr waits for the operator only once, although the engine calls `resolve` again after the approval. */
   let hasWaited = false
   /** The result of the restart. It is not journalled: a resumed run checks again whether the operator is stuck. */
@@ -253,7 +253,7 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
         await getOperatorWriter(world).restart(member, signal)
         result = { detail: 'the operator runs again' }
       } catch (error) {
-        // kdr lacks the permission. The next step prints the command for a person who has it, and waits.
+        // kdr lacks the permission. The next task prints the command for a person who has it, and waits.
         if (!hasCode(error, 'forbidden')) throw error
         result = { detail: `NOT RESTARTED: ${errorMessage(error)}`, warning: 'followed-up' }
       }
@@ -270,11 +270,11 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
 }
 
 /**
- * Builds the step that waits until the operator has confirmed the pause or created the pods, and shows how to restart
+ * Builds the task that waits until the operator has confirmed the pause or created the pods, and shows how to restart
  * it meanwhile. kdr waits rather than fail, because a failed run ends its pause, and the operator would then get stuck
  * again after its restart.
  */
-const waitForOperator = (need: OperatorNeed): Step => {
+const waitForOperator = (need: OperatorNeed): Task => {
   const describeWait = (now: SurveyWith<'members'>): Message | null => {
     const problem = findOperatorProblem(now, need)
     const isAwaited = need === 'pause' || listHeldNodes(now).length + listUncreatedNodes(now).length > 0
@@ -323,7 +323,7 @@ const withOperator = (id: string, title: string, parts: readonly RunbookPart[], 
   })
 
 /**
- * Returns the steps that make sure that the operator is able to create pods. Place them before any step that deletes a
+ * Returns the tasks that make sure that the operator is able to create pods. Place them before any task that deletes a
  * pod or waits for one. Use the id `operator-again` for a second check, after the run has held nodes.
  */
 export const ensureOperatorCreatesPods = (
@@ -340,7 +340,7 @@ export const ensureOperatorCreatesPods = (
   )
 }
 
-/** Returns the steps that pause the operator. They belong before any step that calls `holdNodeDown`. */
+/** Returns the tasks that pause the operator. They belong before any task that calls `holdNodeDown`. */
 export const pauseOperatorToHold = (
   listToHold: (now: SurveyWith<'members' | 'brokers'>) => readonly string[],
   disks: ReplicaDisks,
@@ -351,6 +351,6 @@ export const pauseOperatorToHold = (
     waitForOperator('pause'),
   ])
 
-/** Returns the step that ends kdr's pause of the operator. It belongs after the nodes are back. */
+/** Returns the task that ends kdr's pause of the operator. It belongs after the nodes are back. */
 export const giveOperatorBack = (disks: ReplicaDisks): RunbookPart =>
   withOperator('operator-back', "end kdr's pause", [unpauseOperator(disks)])

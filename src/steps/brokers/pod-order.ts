@@ -13,10 +13,10 @@ import {
   decide,
   doneWith,
   type Guard,
-  type Step,
-  type StepProgress,
+  type Task,
+  type TaskProgress,
   waitFor,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated, listNames } from '../../judgement/findings.ts'
@@ -183,7 +183,7 @@ const findUnreadPod = (now: Survey, brokers: readonly number[]) =>
 
 const NO_POD_WAITS = 'no pod waits for a lower ordinal'
 
-/** Builds the step that finds the dead brokers whose pods wait for a pod with a lower ordinal. */
+/** Builds the task that finds the dead brokers whose pods wait for a pod with a lower ordinal. */
 export const checkPodOrder = (outage: Decision<BrokerOutage>, forSpeed: boolean): Decision<PodOrderCheck> =>
   decide<PodOrderCheck>({
     id: 'check-order',
@@ -259,19 +259,19 @@ const buildRecreateTarget = (now: Survey, { blocked }: PodOrderCheck, ordered: b
   }
 }
 
-interface PolicyChangeSpec extends Pick<Step, 'id' | 'title' | 'why'> {
+interface PolicyChangeSpec extends Pick<Task, 'id' | 'title' | 'why'> {
   readonly policy: 'Parallel' | 'OrderedReady'
   readonly nothing: string
   /** Returns a test of whether a node of `PodOrderCheck` needs the change now. */
   readonly buildNeedCheck: (now: PodSurvey) => (node: ClusterNode) => boolean
 }
 
-/** Builds a step that recreates the affected StatefulSets with another podManagementPolicy, keeping their pods. */
-const buildPolicyChangeStep = (
+/** Builds a task that recreates the affected StatefulSets with another podManagementPolicy, keeping their pods. */
+const buildPolicyChangeTask = (
   order: Pick<Decision<PodOrderCheck>, 'value'>,
   disks: ReplicaDisks,
   { policy, nothing, buildNeedCheck, ...spec }: PolicyChangeSpec,
-): Step =>
+): Task =>
   act<RecreateSetsTarget>({
     ...spec,
     effect: 'delete',
@@ -355,14 +355,14 @@ const TO_PARALLEL = {
 } as const
 
 /**
- * Builds the step that recreates a StatefulSet whose order does not fit the starts, or `forSpeed` if the operator asks.
+ * Builds the task that recreates a StatefulSet whose order does not fit the starts, or `forSpeed` if the operator asks.
  */
 export const allowParallelPodStart = (
   order: Decision<PodOrderCheck>,
   { outage, disks }: { readonly outage: Decision<BrokerOutage>; readonly disks: ReplicaDisks },
   forSpeed: boolean,
-): Step =>
-  buildPolicyChangeStep(order, disks, {
+): Task =>
+  buildPolicyChangeTask(order, disks, {
     ...TO_PARALLEL,
     buildNeedCheck: (now) => {
       if (forSpeed) return (node) => listPodsInTheWay(now, node, true).length > 0
@@ -376,7 +376,7 @@ export const allowParallelPodStart = (
  */
 const POD_READY_TIMEOUT_MS = minutes(3)
 
-const checkMinReadyPassed = (now: Survey, pods: readonly string[]): StepProgress => {
+const checkMinReadyPassed = (now: Survey, pods: readonly string[]): TaskProgress => {
   const young = pods.flatMap((name) => findNodeByName(now, name) ?? []).filter(({ minReadyLeft }) => minReadyLeft)
   if (young.length === 0)
     return { state: 'done', detail: 'no running pod with a lower ordinal is unready', routine: true }
@@ -385,7 +385,7 @@ const checkMinReadyPassed = (now: Survey, pods: readonly string[]): StepProgress
   return { state: 'under-way', detail, left: remaining, remaining }
 }
 
-const waitForLowerPods = (broker: number): Step =>
+const waitForLowerPods = (broker: number): Task =>
   waitFor<{ readonly pods: readonly string[]; readonly since: Instant }>({
     id: 'await-lower-pods',
     title: 'Wait until the pods with lower ordinals are ready',
@@ -412,21 +412,21 @@ const waitForLowerPods = (broker: number): Step =>
   })
 
 /**
- * Returns the steps that recreate the StatefulSet right before this broker's start, if a lower pod has not become
+ * Returns the tasks that recreate the StatefulSet right before this broker's start, if a lower pod has not become
  * ready. They must precede the scaling: a pod that is left waiting would start at some later time, without the guards.
  */
-export const unblockPod = (order: Decision<PodOrderCheck>, disks: ReplicaDisks, broker: number): readonly Step[] => {
+export const unblockPod = (order: Decision<PodOrderCheck>, disks: ReplicaDisks, broker: number): readonly Task[] => {
   const mayWait = order.valueOrNull()?.blocked.some(({ members }) => members.some((each) => each.broker === broker))
   if (mayWait === false) return []
   const buildNeedCheck = (now: PodSurvey) => (node: ClusterNode) =>
     node.name === findBrokerNode(now, broker)?.name &&
     isWaitingFor(node, 'ScaledDown') &&
     listPodsInTheWay(now, node).length > 0
-  return [waitForLowerPods(broker), buildPolicyChangeStep(order, disks, { ...TO_PARALLEL, buildNeedCheck })]
+  return [waitForLowerPods(broker), buildPolicyChangeTask(order, disks, { ...TO_PARALLEL, buildNeedCheck })]
 }
 
-export const restoreOrderedPodStart = (order: Pick<Decision<PodOrderCheck>, 'value'>, disks: ReplicaDisks): Step =>
-  buildPolicyChangeStep(order, disks, {
+export const restoreOrderedPodStart = (order: Pick<Decision<PodOrderCheck>, 'value'>, disks: ReplicaDisks): Task =>
+  buildPolicyChangeTask(order, disks, {
     id: 'order-ordinals',
     title: 'Let the StatefulSet start its pods in order again',
     why: 'Its manifest says OrderedReady. Kubernetes refuses that manifest while the StatefulSet has another policy.',

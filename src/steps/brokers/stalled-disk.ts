@@ -2,7 +2,7 @@
 // the end of the old process or the start of the new one. The stop has already moved the leaders, so the operator needs
 // to know whether clients work again.
 
-import type { Decision, Step, StepProgress } from '../../engine/step.ts'
+import type { Decision, Task, TaskProgress } from '../../engine/task.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseDiskRepair } from '../../judgement/brokers/silent-broker.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
@@ -35,7 +35,7 @@ const explainQuietStart = ({ broker, member }: FailedBroker) => ({
 /** Watches the start of one broker that was silent. The watch explains a start that stands still, and else returns null. */
 export const watchQuietStart = () => {
   const measureQuiet = createQuietTimer()
-  return (now: Survey, failed: FailedBroker, progress: StepProgress) => {
+  return (now: Survey, failed: FailedBroker, progress: TaskProgress) => {
     const node = findNodeByName(now, failed.member)
     // An error that the log repeats names another cause, and a pod may wait for its image or its volume. Without
     // the log, kdr cannot see whether the broker is loading its partitions.
@@ -48,10 +48,10 @@ export const watchQuietStart = () => {
   }
 }
 
-/** Amends a step that starts the failed broker or waits for it. It changes nothing unless that broker was silent. */
-export const endIfDiskStalls = (step: Step, failed: Decision<FailedBroker>): Step => {
+/** Amends a task that starts the failed broker or waits for it. It changes nothing unless that broker was silent. */
+export const endIfDiskStalls = (step: Task, failed: Decision<FailedBroker>): Task => {
   const explainIfQuiet = watchQuietStart()
-  const addClientAccess = (progress: StepProgress, now: Survey): StepProgress =>
+  const addClientAccess = (progress: TaskProgress, now: Survey): TaskProgress =>
     progress.fatalReason === undefined || !failed.value().wasSilent
       ? progress
       : { ...progress, fatalReason: advise`${progress.fatalReason}. ${describeClientAccess(now)}` }
@@ -74,7 +74,7 @@ export const endIfDiskStalls = (step: Step, failed: Decision<FailedBroker>): Ste
     done: (now, target) => {
       const own = step.done(now, target)
       if (!failed.value().wasSilent || own.state === 'done') return own
-      const progress: StepProgress =
+      const progress: TaskProgress =
         own.fatalReason === undefined ? { ...own, ...explainIfQuiet(now, failed.value(), own) } : own
       return addClientAccess(progress, now)
     },

@@ -1,10 +1,10 @@
 // Brings a failed broker back: starts it unless its platform does, or reconnects a Docker container that runs without
 // its network. Then waits until the broker has rejoined the cluster.
 //
-// A `fatalReason` in a step's progress ends the wait with a failure.
+// A `fatalReason` in a task's progress ends the wait with a failure.
 
 import { compact, omitUndefined } from '../../collections.ts'
-import { type Decision, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
+import { type Decision, type Task, type TaskProgress, waitFor } from '../../engine/task.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findExitCause } from '../../judgement/brokers/exit-cause.ts'
 import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
@@ -38,8 +38,8 @@ import {
 } from '../../survey/projection.ts'
 import { type Instant, minutes, seconds } from '../../units.ts'
 import {
-  buildReconnectStep,
-  buildStartStep,
+  buildReconnectTask,
+  buildStartTask,
   getNodeState,
   isAutoRestarting,
   type NodeTarget,
@@ -97,7 +97,7 @@ export const checkBrokerRejoined: typeof checkBrokerStart = (now, failed) => {
 const checkBrokerStart = (
   now: Survey,
   { broker, member: name }: Pick<FailedBroker, 'broker' | 'member'>,
-): StepProgress => {
+): TaskProgress => {
   const node = findNodeByName(now, name)
   if (node === undefined || !node.state.known) return { state: 'unknown', detail: `${name} could not be read` }
   if (needsNewPod(now, node)) return { state: 'not-started', detail: `${name} still has its old revision` }
@@ -171,10 +171,10 @@ export const REJOIN_TIMEOUT_MS = minutes(15)
 
 export interface ArrivalWatch {
   readonly onStart: (broker: number) => void
-  /** Like `checkBrokerRejoined`, but also done if the broker has failed to start. A later step reports it as missing. */
-  readonly check: (now: Survey, broker: FailedBroker) => StepProgress
+  /** Like `checkBrokerRejoined`, but also done if the broker has failed to start. A later task reports it as missing. */
+  readonly check: (now: Survey, broker: FailedBroker) => TaskProgress
   /** Notes that the broker cannot come, and returns the progress with which the run goes on without it. */
-  readonly giveUp: (now: Survey, broker: number, failed: StepProgress) => StepProgress
+  readonly giveUp: (now: Survey, broker: number, failed: TaskProgress) => TaskProgress
   /** The brokers that have failed to start. The list only grows, so that no start moves before a pending wait. */
   readonly listFailed: () => readonly number[]
 }
@@ -199,7 +199,7 @@ export const waitForBrokerRejoin = ({
   from: failedBroker,
   arrivals,
   isInGroup,
-}: FailedBrokerInputs & OutageOptions): Step =>
+}: FailedBrokerInputs & OutageOptions): Task =>
   waitFor<FailedBroker>({
     id: 'await-rejoin',
     waitsFor: 'rejoin',
@@ -215,7 +215,7 @@ export const waitForBrokerRejoin = ({
     resolve: async (world) => {
       const { broker } = failedBroker.value()
       const now = await world.survey()
-      // In a group, no other step reports that the broker is back.
+      // In a group, no other task reports that the broker is back.
       return (!isInGroup || isProjected(now)) && checkBrokerRejoined(now, failedBroker.value()).state === 'done'
         ? { nothing: `broker ${broker} is registered` }
         : { target: failedBroker.value() }
@@ -244,10 +244,10 @@ export const formatRepairQuestion = ({ line, repair }: RepairQuestion): readonly
 ]
 
 /**
- * The log lines whose cause the operator has confirmed as repaired, by broker id. The outer key is the step that
+ * The log lines whose cause the operator has confirmed as repaired, by broker id. The outer key is the task that
  * identified the failure, which keeps the confirmations of different runs apart. They are not journalled.
  */
-const confirmedRepairs = new WeakMap<Step, Map<number, string>>()
+const confirmedRepairs = new WeakMap<Task, Map<number, string>>()
 
 const recordConfirmedRepair = ({ step }: Decision<unknown>, broker: number, { line }: RepairQuestion): void => {
   confirmedRepairs.set(step, (confirmedRepairs.get(step) ?? new Map<number, string>()).set(broker, omitDigits(line)))
@@ -288,21 +288,21 @@ const describeBrokerStart = ({ broker, member, disk, question }: StartBrokerTarg
   return { sentence: `${start}: was it repaired?`, changes: [...formatRepairQuestion(question), outcome] }
 }
 
-/** Builds the step that starts the failed broker, unless its platform does, and waits until it has rejoined. */
+/** Builds the task that starts the failed broker, unless its platform does, and waits until it has rejoined. */
 export const startFailedBroker = ({
   from: failedBroker,
   disks,
   guards = brokerStartGuards(),
   arrivals,
   isInGroup = false,
-}: BrokerStartInputs & OutageOptions): Step => {
+}: BrokerStartInputs & OutageOptions): Task => {
   /**
    * Whether this kdr process has tried to start the broker. A failed start before a resume does not count, because the
    * operator may have repaired its cause since.
    */
   let tried = false
   let isUnanswered = false
-  return buildStartStep<StartBrokerTarget>({
+  return buildStartTask<StartBrokerTarget>({
     id: 'start-broker',
     waitsFor: 'rejoin',
     awaits: awaitFirstAnswer(
@@ -355,7 +355,7 @@ export const startFailedBroker = ({
       }
 
       if (isBrokerUp(now, broker)) return { nothing: `${name} runs and serves` }
-      // The node runs a new process, or one that only needs more time. The next step waits for it.
+      // The node runs a new process, or one that only needs more time. The next task waits for it.
       if (hasNewIncarnation(now, failedBroker.value()) || classifyFailure(now, broker).restart === 'wait')
         return { nothing: `${name} runs` }
       return { blocked: `${name} is ${state}: stop it first, then start it` }
@@ -395,18 +395,18 @@ export const startFailedBroker = ({
 const EXPIRY_DELAY_MS = seconds(3)
 
 /**
- * Builds the step that reconnects a broker to its network. The broker answers at once, but its old session may still
- * expire afterwards, and later steps would then see it as failed. So the step is done only when the broker has
+ * Builds the task that reconnects a broker to its network. The broker answers at once, but its old session may still
+ * expire afterwards, and later tasks would then see it as failed. So the task is done only when the broker has
  * registered again, or has kept its registration for a whole session timeout.
  */
 export const reconnectBroker = ({
   from: failedBroker,
   disks,
   guards = brokerStartGuards(),
-}: BrokerStartInputs): Step => {
+}: BrokerStartInputs): Task => {
   let hasSessionEnded = false
   let connectedAt: Instant | undefined
-  return buildReconnectStep<NodeTarget & { readonly broker: number; readonly status: string }>({
+  return buildReconnectTask<NodeTarget & { readonly broker: number; readonly status: string }>({
     id: 'reconnect-broker',
     title: 'Reconnect the broker to its network',
     brief: true,

@@ -1,8 +1,8 @@
-// The steps that stop a failed broker which still runs, and wait until its old registration has expired. An earlier
-// step has decided which broker that is (failed-broker.ts or outage.ts).
+// The tasks that stop a failed broker which still runs, and wait until its old registration has expired. An earlier
+// task has decided which broker that is (failed-broker.ts or outage.ts).
 
 import { compact } from '../../collections.ts'
-import { type Guard, nothingUnless, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
+import { type Guard, nothingUnless, type Task, type TaskProgress, waitFor } from '../../engine/task.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseConnectionRepair, planConnectionRepair } from '../../judgement/brokers/connection-repair.ts'
 import { nameFailureKind } from '../../judgement/brokers/failure-rules.ts'
@@ -38,7 +38,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectBroker, projectBrokerDown } from '../../survey/projection.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import {
-  buildStopStep,
+  buildStopTask,
   getNodeState,
   type NodeTarget,
   observeNode,
@@ -56,7 +56,7 @@ import { isBrokerSilent, surveyAfterSilence, watchForRelapse } from '../outage/r
 import { createRejoinWait } from '../polling.ts'
 import type { ReplicaDisks } from '../replicas/replica-disks.ts'
 
-/** The inputs of a step that may start the broker. */
+/** The inputs of a task that may start the broker. */
 export interface BrokerStartInputs extends FailedBrokerInputs {
   readonly disks: ReplicaDisks
   readonly guards?: readonly Guard<{ readonly broker: number }>[]
@@ -156,8 +156,8 @@ const findUnreadFault = (now: Survey, id: number, isWanted: Known<boolean> | und
   return findUnread(`whether broker ${id} needs a restart, and leaves it running`, compact(facts).filter(mayStillCome))
 }
 
-/** Builds the step that stops a broker which is hung or keeps failing. It leaves a recovered broker running. */
-export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
+/** Builds the task that stops a broker which is hung or keeps failing. It leaves a recovered broker running. */
+export const stopFailedBroker = (inputs: BrokerStopInputs): Task => {
   const { from: failedBroker, disks, guards = brokerStopGuards(), isRestartWanted, mayStopSilent = false } = inputs
   const surveyAfterWakeUp = createWakeUpWait()
   // The engine calls `resolve` again after the operator has answered. Across these calls, kdr remembers whether the
@@ -165,7 +165,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
   const history = { serving: false, relapse: false }
   let isLogUnread = false
   let hasSurvivedKill = false
-  return buildStopStep<StopBrokerTarget>({
+  return buildStopTask<StopBrokerTarget>({
     id: 'stop-remains',
     title: 'Stop the hung broker',
     brief: true,
@@ -291,10 +291,10 @@ interface RegistrationExpiryTarget {
 }
 
 /**
- * Builds the step that waits for the old registration to expire. With ZooKeeper, a broker's ephemeral znode outlives
+ * Builds the task that waits for the old registration to expire. With ZooKeeper, a broker's ephemeral znode outlives
  * its process until the session ends, and an earlier start exits with NODEEXISTS.
  */
-export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerInputs): Step =>
+export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerInputs): Task =>
   waitFor<RegistrationExpiryTarget>({
     id: 'await-expiry',
     title: 'Wait until the old registration of the broker has expired',
@@ -330,7 +330,7 @@ export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerIn
     done: (now, { broker }) => checkRegistrationGone(now, broker),
   })
 
-export const checkRegistrationGone = (now: Survey, broker: number): StepProgress => {
+export const checkRegistrationGone = (now: Survey, broker: number): TaskProgress => {
   if (!now.brokers.known)
     return (
       checkQuorumRoute(now) ?? { state: 'unknown', detail: `the registrations could not be read: ${now.brokers.why}` }

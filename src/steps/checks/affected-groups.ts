@@ -3,7 +3,7 @@
 // at the end of the recovery. It only prints the commands that set them back, because only the owner of an application
 // knows whether it may process records twice.
 import { compact, unique } from '../../collections.ts'
-import { forEach, inspect, type LossWarning, type RunbookPart, type Step } from '../../engine/step.ts'
+import { forEach, inspect, type LossWarning, type RunbookPart, type Task } from '../../engine/task.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import {
   type AffectedGroup,
@@ -29,7 +29,7 @@ import { type Millis, minutes, seconds } from '../../units.ts'
 import { readLeaderEpochEndOffsets } from '../replicas/replica-disks.ts'
 import { formatResetOffsetsCommand } from '../tool-commands.ts'
 import type { LossMeter } from './loss-meter.ts'
-import { adviseOnRepairs, FIND_AFFECTED_STEP_ID } from './repair-records.ts'
+import { adviseOnRepairs, FIND_AFFECTED_TASK_ID } from './repair-records.ts'
 
 /** The timeout for reading the groups before kdr asks the operator. It is short, because coordinators may be down. */
 const QUESTION_TIMEOUT_MS = seconds(5)
@@ -152,9 +152,9 @@ const askLeaders = async (
   }
 }
 
-const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Step =>
+const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Task =>
   inspect<{ readonly affected: readonly AffectedGroup[]; readonly followUps: readonly FollowUp<Message>[] }>({
-    id: FIND_AFFECTED_STEP_ID,
+    id: FIND_AFFECTED_TASK_ID,
     title: 'Find the consumer groups that skip new records',
     why: 'New records get the offsets of lost ones. A group that had read those offsets does not read them again.',
     budget: { expected: seconds(2), deadline: minutes(10) },
@@ -189,7 +189,7 @@ const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Step =>
   })
 
 /**
- * Returns the step that finds the affected groups. It comes last in a recovery, so that consumers which ran through the
+ * Returns the task that finds the affected groups. It comes last in a recovery, so that consumers which ran through the
  * outage have committed their positions. It is skipped if every partition kept a leader.
  */
 export const checkAffectedGroups = ({ loss }: { readonly loss: LossMeter }): RunbookPart => {

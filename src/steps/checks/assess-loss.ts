@@ -2,7 +2,7 @@
 // a backup or another cluster. This file asks the brokers where their logs diverge from the baseline, and finds earlier
 // restores in the journals of past runs. `assessLoss` then computes the result.
 import type { RolledBackOffsets } from '../../backup/resets/rolled-back-logs.ts'
-import { RESTORE_REPORT_STEP_ID, type RestoredPartition, type RestoreReport } from '../../backup/restore/options.ts'
+import { RESTORE_REPORT_TASK_ID, type RestoredPartition, type RestoreReport } from '../../backup/restore/options.ts'
 import type { RunEvent } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
 import { assessLoss, type LossAssessment } from '../../judgement/loss/assess.ts'
@@ -73,7 +73,7 @@ export const findRestoresInEvents = (
   restoredAt: Instant,
 ): readonly RestoredPartitionReport[] =>
   events.flatMap((event) => {
-    if (event.type !== 'step.settled' || event.step !== RESTORE_REPORT_STEP_ID) return []
+    if (event.type !== 'step.settled' || event.step !== RESTORE_REPORT_TASK_ID) return []
     const target: unknown = decodeJournalValue(event.target)
     return isJournalledRestoreReport(target) ? toRestoredRows(target, restoredAt) : []
   })

@@ -1,6 +1,6 @@
 // Looks for transactions that will never end, because their markers were lost while a partition had no leader, or in an
 // election. Consumers with read_committed wait for them forever, without an error.
-import { inspect, type Step } from '../../engine/step.ts'
+import { inspect, type Task } from '../../engine/task.ts'
 import {
   describeHangingTransactions,
   isSameTransaction,
@@ -44,7 +44,7 @@ export const describeUnclear = ({ producerId, partition }: Pick<OpenTransaction,
  * Builds the check that fails a recovery if a transaction is proven to hang. Its repair is a recovery of its own, so the
  * check comes last, when this run has nothing else to do. A transaction that is only open fails nothing.
  */
-export const checkHangingTransactions = (): Step =>
+export const checkHangingTransactions = (): Task =>
   inspect<{ readonly brokers: readonly number[] }>({
     id: 'look-for-hanging',
     title: 'Look for hanging transactions',
@@ -53,7 +53,7 @@ export const checkHangingTransactions = (): Step =>
     resolve: async (world) => {
       const survey = () => world.survey(['brokers', 'partitions', 'transactions'])
       const first = await survey()
-      // A dry run has one survey for all steps, which may lack the transactions.
+      // A dry run has one survey for all tasks, which may lack the transactions.
       if (isProjected(first) || isUnknownBecause(first.transactions, 'not-asked'))
         return { nothing: 'kdr looks for hanging transactions once the brokers are back' }
       const lack = findLack(first, 'transactions')

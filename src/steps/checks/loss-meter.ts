@@ -2,7 +2,7 @@
 // epochs and end offsets of the logs (see partitions/replica-disks.ts). At the verification, the meter asks the leaders
 // where those epochs end now. The difference is the loss.
 import { unique } from '../../collections.ts'
-import type { Decision, Step } from '../../engine/step.ts'
+import type { Decision, Task } from '../../engine/task.ts'
 import { type HealthCheck, joinTruncated, passCheck } from '../../judgement/findings.ts'
 import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
 import {
@@ -72,10 +72,10 @@ export const markAsLossy = (
 }
 
 /**
- * Wraps the step that records a run's first baseline, so that it answers `unknown` while it misses partitions that the
+ * Wraps the task that records a run's first baseline, so that it answers `unknown` while it misses partitions that the
  * run has read `before`. The journal keeps a baseline, and one without them ends every recovery as a possible loss.
  */
-export const requireFullBaseline = ({ step }: Decision<RecordLossBaseline>, before: () => Survey | null): Step => ({
+export const requireFullBaseline = ({ step }: Decision<RecordLossBaseline>, before: () => Survey | null): Task => ({
   ...step,
   resolve: async (world: ReadWorld) => {
     const resolution = await step.resolve(world)
@@ -87,8 +87,8 @@ export const requireFullBaseline = ({ step }: Decision<RecordLossBaseline>, befo
   },
 })
 
-/** Builds the step that records the partitions after the first starts, if no broker could show them before. */
-export const completeBaseline = (disks: ReplicaDisks): Step => {
+/** Builds the task that records the partitions after the first starts, if no broker could show them before. */
+export const completeBaseline = (disks: ReplicaDisks): Task => {
   const { step } = disks.record('compare-replicas')
   const isComplete = () => disks.baselines().some(({ inSync }) => inSync !== null)
   return {

@@ -1,7 +1,7 @@
 // The check that follows the last change of a recovery, which is the election of the preferred leaders. It counts the
 // old records that any election has taken, be it kdr's or Kafka's own. It also names the running replicas whose
 // election would do that later.
-import { inspect, nothingUnless, type Step } from '../../engine/step.ts'
+import { inspect, nothingUnless, type Task } from '../../engine/task.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { findStopRefusal } from '../../judgement/diagnosis/at-risk.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -101,7 +101,7 @@ const summarizeOldRecordLoss = ({ lost, trimmed }: OldRecordsCheck): string =>
 const hasFindings = ({ lost, trimmed }: OldRecordsCheck): boolean => Object.keys(lost).length + trimmed.length > 0
 
 /** `through` returns the brokers that the run has recovered. */
-export const checkOldRecords = (disks: ReplicaDisks, through: () => readonly number[]): Step =>
+export const checkOldRecords = (disks: ReplicaDisks, through: () => readonly number[]): Task =>
   inspect<OldRecordsCheck>({
     id: 'check-old-records',
     title: 'Check that no replica lacks old records',

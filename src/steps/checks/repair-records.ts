@@ -10,8 +10,8 @@ import { ABANDON_RUNBOOK_ID } from '../../model/run-id.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 
-export const FIND_AFFECTED_STEP_ID = 'find-affected-groups'
-export const SET_BACK_STEP_ID = 'set-groups-back'
+export const FIND_AFFECTED_TASK_ID = 'find-affected-groups'
+export const SET_BACK_TASK_ID = 'set-groups-back'
 
 export interface SetBackTarget {
   readonly offsets: readonly OffsetRepair[]
@@ -65,7 +65,7 @@ export const adviseOnRepairs = (affected: readonly AffectedGroup[]): readonly Fo
 /** Lists the lines that name affected groups. If the run has checked the groups, its ending only repeats that. */
 const selectNamingLines = (lines: readonly JournalLine[]) => {
   const checks = lines.flatMap((line) =>
-    line.type === 'step.settled' && line.step === FIND_AFFECTED_STEP_ID ? { at: line.at, named: line.followUps } : [],
+    line.type === 'step.settled' && line.step === FIND_AFFECTED_TASK_ID ? { at: line.at, named: line.followUps } : [],
   )
   return checks.length > 0
     ? checks
@@ -104,8 +104,8 @@ export const listJournalledFindings = ({ run, lines }: JournalledRun): readonly 
 /** Lists the offsets that a run has set back: those of each group that Kafka has accepted, and those seen in place. */
 export const listPastRepairs = ({ run, lines }: JournalledRun): readonly PastRepair[] =>
   lines.flatMap((line) =>
-    (line.type === 'step.settled' && line.step === SET_BACK_STEP_ID) ||
-    (line.type === 'change.confirmed' && line.task === SET_BACK_STEP_ID)
+    (line.type === 'step.settled' && line.step === SET_BACK_TASK_ID) ||
+    (line.type === 'change.confirmed' && line.task === SET_BACK_TASK_ID)
       ? (decodeJournalValue(line.target) as SetBackTarget).offsets.map((at) => ({
           ...at,
           run,

@@ -1,8 +1,8 @@
 // Two helpers of `kdr verify`. The first is its load test, which writes to a temporary topic for a short time. The
-// second is a wrapper that makes a step report its failure and lets the run continue, because `kdr verify`, unlike a
+// second is a wrapper that makes a task report its failure and lets the run continue, because `kdr verify`, unlike a
 // recovery, goes on after a failed test.
 
-import { isWriteStep, perform, type Step, type StepResolution } from '../../engine/step.ts'
+import { isWriteTask, perform, type Task, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import type { LoadTestResult } from '../../judgement/performance.ts'
 import type { Message } from '../../model/advice.ts'
@@ -81,8 +81,8 @@ const measureThroughput = async (
   }
 }
 
-/** Builds the load test's step. `onResult` gets the result, or the reason why there is none. */
-export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadTestResult>) => void): Step =>
+/** Builds the load test's task. `onResult` gets the result, or the reason why there is none. */
+export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadTestResult>) => void): Task =>
   perform<CanaryTarget, LoadTestResult | string>({
     id: 'send-load',
     title: 'Measure how fast the brokers store records',
@@ -131,30 +131,30 @@ export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadT
       typeof load === 'string' ? load : `${formatBytes(load.bytesPerSecond)}/s, p99 ${formatDuration(load.p99)}`,
   })
 
-/** The reasons why test steps failed, by step id. */
+/** The reasons why test tasks failed, by task id. */
 export type ProbeFailures = Map<string, Message>
 
-/** Wraps a step so that it records a refusal or an error in `failures`, and lets the run continue. */
-export const reportInsteadOfFailing = (step: Step, failures: ProbeFailures): Step => {
-  const skip = (why: Message): StepResolution<unknown> => {
+/** Wraps a task so that it records a refusal or an error in `failures`, and lets the run continue. */
+export const reportInsteadOfFailing = (step: Task, failures: ProbeFailures): Task => {
+  const skip = (why: Message): TaskResolution<unknown> => {
     failures.set(step.id, why)
     return { nothing: why }
   }
 
   const tolerant = {
     ...step,
-    resolve: async (world: ReadWorld): Promise<StepResolution<unknown>> => {
+    resolve: async (world: ReadWorld): Promise<TaskResolution<unknown>> => {
       const resolution = await step.resolve(world)
       if ('blocked' in resolution) return skip(resolution.blocked)
       return 'unknown' in resolution ? skip(resolution.unknown) : resolution
     },
-    done: (...args: Parameters<Step['done']>) => {
-      // The step always counts as done. The reason why it would have failed becomes its result.
+    done: (...args: Parameters<Task['done']>) => {
+      // The task always counts as done. The reason why it would have failed becomes its result.
       const { detail, fatalReason = detail } = step.done(...args)
       return { state: 'done' as const, detail: fatalReason }
     },
   }
-  if (!isWriteStep(step)) return tolerant as Step
+  if (!isWriteTask(step)) return tolerant as Task
 
   return {
     ...tolerant,
@@ -164,5 +164,5 @@ export const reportInsteadOfFailing = (step: Step, failures: ProbeFailures): Ste
       failures.set(step.id, result)
       return undefined
     },
-  } as Step
+  } as Task
 }

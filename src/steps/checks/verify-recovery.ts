@@ -1,9 +1,9 @@
 // The last checks of a recovery. `verifyRecovery` checks the cluster's health and measures the loss; the recovery time
-// is measured up to that step. `checkStability` then watches that the cluster stays healthy. A check whose result
+// is measured up to that task. `checkStability` then watches that the cluster stays healthy. A check whose result
 // is unknown never counts as passed.
 
 import { compact, unique } from '../../collections.ts'
-import { type Decision, decide, type Step, type StepProgress, verify } from '../../engine/step.ts'
+import { type Decision, decide, type Task, type TaskProgress, verify } from '../../engine/task.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { doesBrokerAnswer } from '../../judgement/diagnosis/rules.ts'
 import { type HealthCheck, type HealthThresholds, isFailedOrUnknown, joinTruncated } from '../../judgement/findings.ts'
@@ -98,8 +98,8 @@ const describeVerification = (brokers: readonly number[]): string =>
     ? 'check that the whole cluster is healthy'
     : `check that ${nameBrokers(brokers)} and the whole cluster are healthy`
 
-/** Builds the step that waits until all health checks pass, and then reports how many records were lost. */
-export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
+/** Builds the task that waits until all health checks pass, and then reports how many records were lost. */
+export const verifyRecovery = (criteria: RecoveryCriteria): Task => {
   const { through, extraAspects = [], loss } = criteria
   const checks = createHealthChecker(criteria)
   return verify<{ readonly brokers: readonly number[] }>({
@@ -153,12 +153,12 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
   })
 }
 
-/** Turns the health checks into the step's progress. `remarks` names the checks that were skipped or only warn. */
+/** Turns the health checks into the task's progress. `remarks` names the checks that were skipped or only warn. */
 const summarizeVerification = (
   now: Survey,
   brokers: readonly number[],
   all: readonly HealthCheck[],
-): StepProgress & { readonly remarks: Message } => {
+): TaskProgress & { readonly remarks: Message } => {
   const needed = all.filter(({ id }) => !ADVISORY_CHECKS.has(id))
   const checks = needed.filter(({ result }) => result !== 'NOT_CHECKED')
   const advisory = describeAdvisories(all.filter(({ id }) => ADVISORY_CHECKS.has(id) && id !== LEADER_BALANCE_CHECK))
@@ -219,12 +219,12 @@ const describeFlapping = (now: Survey, brokers: readonly number[]): string | und
   brokers.flatMap((id) => findBrokerById(now, id)?.flaps?.because ?? [])[0]
 
 /**
- * Builds the step that requires the cluster to be healthy in every survey for a whole interval. After an unhealthy
+ * Builds the task that requires the cluster to be healthy in every survey for a whole interval. After an unhealthy
  * survey, the interval begins again. A broker that is flapping (failing and returning repeatedly) may stay up for
- * longer than the interval, so the step also waits until no broker counts as flapping. The time of this step does not
+ * longer than the interval, so the task also waits until no broker counts as flapping. The time of this task does not
  * count towards the recovery time.
  */
-export const checkStability = (criteria: StabilityCriteria): Step => {
+export const checkStability = (criteria: StabilityCriteria): Task => {
   const { through, extraAspects = [], interval, roles = [] } = criteria
   const runChecks = createHealthChecker(criteria)
   const listProblems = (checks: readonly HealthCheck[]) =>
@@ -331,7 +331,7 @@ const getBrokerIncarnation = (now: Survey, id: number): string | null => {
   return incarnation?.known === true ? incarnation.value.toString() : null
 }
 
-// The step below journals the problems that existed before the run and that it does not repair, so that a resumed run
+// The task below journals the problems that existed before the run and that it does not repair, so that a resumed run
 // can still excuse them.
 
 type PriorProblemInputs = Pick<RecoveryCriteria, 'through' | 'before'> & {
@@ -340,8 +340,8 @@ type PriorProblemInputs = Pick<RecoveryCriteria, 'through' | 'before'> & {
 }
 
 /**
- * Builds the step that records the problems which existed before the run. Place it right after the step that decides
- * what the run repairs. If an older release without this step began the run, the problems are recorded at the resume.
+ * Builds the task that records the problems which existed before the run. Place it right after the task that decides
+ * what the run repairs. If an older release without this task began the run, the problems are recorded at the resume.
  */
 export const recordPriorProblems = ({
   through,

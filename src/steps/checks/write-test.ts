@@ -3,7 +3,7 @@
 // and removes it. It registers no schema, because that could take the id of a lost one.
 
 import { compact, joinTruncated, pick } from '../../collections.ts'
-import { type ActWorld, perform, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
+import { type ActWorld, perform, type Receipt, type Task, type TaskResolution } from '../../engine/task.ts'
 import { errorCode, errorMessage, hasCode, unlessAborted } from '../../errors.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { listKnownValues } from '../../model/known.ts'
@@ -115,7 +115,7 @@ interface WriteTestSpec {
   readonly select: (
     now: Survey,
     world: ReadWorld,
-  ) => readonly RegistryInstance[] | Exclude<StepResolution<never>, { target: never }>
+  ) => readonly RegistryInstance[] | Exclude<TaskResolution<never>, { target: never }>
 }
 
 /** Says what the test has shown, with one sentence for each part. */
@@ -127,7 +127,7 @@ export const describeWriteTest = ({ kafka, registry }: WriteTest): readonly stri
   )
 
 /** Builds the task. A failed write does not fail it: the result is in `receipt`. */
-export const testWrites = ({ id, of, receipt, retryFor, select }: WriteTestSpec): Step =>
+export const testWrites = ({ id, of, receipt, retryFor, select }: WriteTestSpec): Task =>
   perform<WriteTestTarget, WriteTest>({
     id,
     title: 'Test a write',

@@ -1,8 +1,8 @@
-// The first step of `kdr recover offsets --after-loss`. It reads what recoveries and `kdr assess` have found, and where
+// The first task of `kdr recover offsets --after-loss`. It reads what recoveries and `kdr assess` have found, and where
 // the named groups are now. src/judgement/loss/group-repairs.ts then decides which of them go back.
 import { minOffset } from '../../backup/format/offsets.ts'
 import { sumBy, unique } from '../../collections.ts'
-import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, type TaskResolution } from '../../engine/task.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import {
   type GroupFinding,
@@ -36,7 +36,7 @@ const readPresentOffsets = async (
   findings: readonly GroupFinding[],
   { topics }: Awaited<ReturnType<typeof readTopicIds>>,
   signal: AbortSignal,
-): Promise<StepResolution<PresentOffsets>> => {
+): Promise<TaskResolution<PresentOffsets>> => {
   const existing = findings.filter(({ topic, partition }) => partition < (topics.get(topic)?.partitions.length ?? 0))
   if (existing.length === 0) return { target: new Map() }
   const wanted = new Set(existing.map(toGroupPartitionKey))
@@ -86,7 +86,7 @@ export const describeSuspicion = ({ group, suspicion }: GroupRepair): string =>
     : `group ${group} is only suspected of having skipped records`
 
 /** Explains why no group goes back although some are still beyond a cut. */
-const refuseRepairs = (groups: readonly GroupRepair[]): StepResolution<never> => {
+const refuseRepairs = (groups: readonly GroupRepair[]): TaskResolution<never> => {
   const suspected = groups.filter(({ suspicion }) => suspicion !== null)
   const reasons = [...suspected.map(describeSuspicion), ...groups.flatMap(({ warnings }) => warnings)]
   const [first] = suspected
@@ -102,7 +102,7 @@ const resolveRepairs = async (
   world: ReadWorld,
   named: string | null,
   readFindings: GroupFindingsReader,
-): Promise<StepResolution<ReturnType<RepairPlan['value']>>> => {
+): Promise<TaskResolution<ReturnType<RepairPlan['value']>>> => {
   const signal = world.clock.deadline(hours(1))
   const { findings: all, repairs, unread } = await readFindings(signal)
   if (unread.length > 0) return { unknown: unread.join('; '), hint: kdr('diagnose') }
@@ -148,7 +148,7 @@ const resolveRepairs = async (
 
 const readNoGroupFindings: GroupFindingsReader = async () => ({ findings: [], repairs: [], unread: [] })
 
-/** Builds the step that chooses the groups and their offsets. `named` is the group of `--group`. */
+/** Builds the task that chooses the groups and their offsets. `named` is the group of `--group`. */
 export const chooseRepairs = (named: string | null, readFindings = readNoGroupFindings): RepairPlan =>
   decide<ReturnType<RepairPlan['value']>>({
     id: 'choose-repairs',

@@ -1,5 +1,5 @@
-// The step of `kdr recover topic` that reads the backups and the saved copy of each topic, and counts the records to
-// restore, append and remove. The result is one backup in memory, which the steps of a restore load.
+// The task of `kdr recover topic` that reads the backups and the saved copy of each topic, and counts the records to
+// restore, append and remove. The result is one backup in memory, which the tasks of a restore load.
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
 import { type OpenedStore, readManifestOnce, readOnce, withSharedReads } from '../../backup/read/opened-store.ts'
@@ -19,7 +19,7 @@ import type { RestoreChain } from '../../backup/restore/options.ts'
 import { describeRetention } from '../../backup/restore/topic-configs.ts'
 import { compact, joinTruncated, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
-import { type Decision, decide, type Receipt } from '../../engine/step.ts'
+import { type Decision, decide, type Receipt } from '../../engine/task.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
@@ -84,7 +84,7 @@ type TopicToCombine = TopicIncident & Pick<CombinedRecords, 'saved'>
 
 /**
  * Returns functions that combine the backups of topics with their saved copies. They cache the last result of each
- * topic, because a run is preceded by a dry run that needs the same work, and every step of the load opens the result.
+ * topic, because a run is preceded by a dry run that needs the same work, and every task of the load opens the result.
  */
 export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
   const cached = new Map<string, { readonly key: string; readonly combined: CombinedTopic }>()
@@ -217,7 +217,7 @@ const describeCombinedRecords = ({ topics, obstacles }: CombinedTopics, incident
 
 type CombinedTopics = ResolvedTopics<CombinedRecords>
 
-/** Reads the result of the step in a journal. Up to kdr 0.10.0, it had the counts of one topic, without its name. */
+/** Reads the result of the task in a journal. Up to kdr 0.10.0, it had the counts of one topic, without its name. */
 export const migrateCombinedTopics = (journalled: object, topic = ''): CombinedTopics => {
   if (!('restored' in journalled)) return journalled as CombinedTopics
   const records = { topic, notes: [], purged: null, unreadBy: [], ...journalled }
@@ -230,7 +230,7 @@ interface CombineSources {
   readonly combiner: ReturnType<typeof cacheTopicCombiner>
 }
 
-/** Builds the step that reads and checks every record of the recovered topics before anything is deleted. */
+/** Builds the task that reads and checks every record of the recovered topics before anything is deleted. */
 export const combineTopicRecords = (
   { name, toTime, retainedOnly }: DataRecoveryOptions,
   { incidents, saveResult, combiner }: CombineSources,

@@ -3,7 +3,7 @@
 
 import { withSharedReads } from '../../backup/read/opened-store.ts'
 import { indexGroupsByTopic } from '../../backup/recover/append-records.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { adviseOnUnknown } from '../../model/advice.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -25,7 +25,7 @@ export const listCommitsSinceCopy = async (
   world: ReadWorld,
   openStore: RecoveryStoreOpener,
   copies: readonly ComparedCopy[],
-): Promise<StepResolution<readonly LateCommit[]>> => {
+): Promise<TaskResolution<readonly LateCommit[]>> => {
   // The guard of the deletion judges a copy that lacks groups.
   const compared = copies.flatMap(({ saved, ...copy }) => (saved?.onlyGroups === null ? [{ ...copy, saved }] : []))
   if (compared.length === 0) return { target: [] }

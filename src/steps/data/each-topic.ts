@@ -1,6 +1,6 @@
-// Lets a step of `kdr recover topic` work on many topics, so that one which cannot be recovered holds up no other.
+// Lets a task of `kdr recover topic` work on many topics, so that one which cannot be recovered holds up no other.
 import { joinTruncated } from '../../collections.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, spellCommands } from '../../model/advice.ts'
 import { onRefusal } from '../../model/missed-answers.ts'
@@ -9,7 +9,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import type { TopicObstacle } from '../data-context.ts'
 
 /** With `isIntact`, the topic needs no recovery. */
-export type TopicResolution<T> = StepResolution<T> & { readonly isIntact?: boolean }
+export type TopicResolution<T> = TaskResolution<T> & { readonly isIntact?: boolean }
 
 export interface ResolvedTopics<T> {
   readonly topics: readonly T[]
@@ -19,19 +19,19 @@ export interface ResolvedTopics<T> {
 
 const PARALLEL_RECOVERED_TOPICS = 8
 
-const explainResolution = (result: Exclude<StepResolution<unknown>, { readonly target: unknown }> | KdrError) => {
+const explainResolution = (result: Exclude<TaskResolution<unknown>, { readonly target: unknown }> | KdrError) => {
   if (result instanceof KdrError) return result.text
   if ('blocked' in result) return result.blocked
   return 'unknown' in result ? result.unknown : result.nothing
 }
 
-/** Resolves each topic. If none can go on, the step ends as it would for the first of them alone. */
+/** Resolves each topic. If none can go on, the task ends as it would for the first of them alone. */
 export const resolveEachTopic = async <Item extends { readonly topic: string }, T>(
   { selection }: Pick<ReadWorld, 'selection'>,
   items: readonly Item[],
   resolve: (item: Item) => Promise<TopicResolution<T>>,
   signal: AbortSignal,
-): Promise<StepResolution<ResolvedTopics<T>>> => {
+): Promise<TaskResolution<ResolvedTopics<T>>> => {
   const keepError = onRefusal(signal, (error) => {
     if (error instanceof KdrError) return error
     throw error

@@ -6,7 +6,7 @@ import { isSameCluster, type TargetIdentity } from '../../model/node.ts'
 import { formatRunId, isRunOfScenario } from '../../model/run-id.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import type { Instant } from '../../units.ts'
-import { DATA_REPORT_STEP_ID, type DataRecoveryOptions, listNamedTopics, type TopicsReport } from '../data-context.ts'
+import { DATA_REPORT_TASK_ID, type DataRecoveryOptions, listNamedTopics, type TopicsReport } from '../data-context.ts'
 
 /** Returns their ids, oldest first. `own` is the run that is resumed. */
 export const findEarlierRecoveries = (
@@ -24,7 +24,7 @@ export const findEarlierRecoveries = (
     const [started] = lines
     if (started?.type !== 'run.started' || !isSameCluster(target, started.identity)) continue
     const named = listNamedTopics((started.options as { readonly data: DataRecoveryOptions }).data)
-    const report = lines.findLast((line) => line.type === 'step.settled' && line.step === DATA_REPORT_STEP_ID)
+    const report = lines.findLast((line) => line.type === 'step.settled' && line.step === DATA_REPORT_TASK_ID)
     if (report?.type === 'step.settled') {
       const { notRecovered = [] } = report.target as Partial<TopicsReport>
       for (const topic of named) if (!notRecovered.some((each) => each.topic === topic)) open.delete(topic)

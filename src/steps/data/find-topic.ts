@@ -1,4 +1,4 @@
-// The first step of `kdr recover topic`, which brings back deleted topics or purged records, or takes topics back to an
+// The first task of `kdr recover topic`, which brings back deleted topics or purged records, or takes topics back to an
 // earlier time. For each topic, it chooses the backups to restore, and finds the periods that no backup covers. The
 // "live topic" is the topic of that name which the cluster has now. kdr backs it up before replacing it; that backup is
 // the "saved copy".
@@ -22,7 +22,7 @@ import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import type { PastRestore } from '../../backup/restore/past-restores.ts'
 import { getTopicChoices, toRecordChoices } from '../../backup/restore/restore-run.ts'
 import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
-import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, type TaskResolution } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
@@ -339,7 +339,7 @@ const resolveIncidents = async (
   world: ReadWorld,
   options: DataRecoveryOptions,
   openStore: RecoveryStoreOpener,
-): Promise<StepResolution<TopicIncidents>> => {
+): Promise<TaskResolution<TopicIncidents>> => {
   const signal = world.clock.deadline(hours(1))
   const names = listNamedTopics(options)
   const opened = withSharedReads(await openStore())
@@ -359,7 +359,7 @@ const resolveIncidents = async (
   return resolveEachTopic(world, items, ({ topic }) => resolveIncident(world, topic, options, facts, signal), signal)
 }
 
-/** Reads the result of the step in a journal. Up to kdr 0.10.0, it was a single incident, which lacks some fields. */
+/** Reads the result of the task in a journal. Up to kdr 0.10.0, it was a single incident, which lacks some fields. */
 export const migrateTopicIncidents = (
   journalled: object,
   { retainedOnly }: Pick<DataRecoveryOptions, 'retainedOnly'> = {},
@@ -410,7 +410,7 @@ const findTopicDeletion = (topics: readonly TopicIncident[]): Deletion | undefin
   return backedUpAt && before ? { backedUpAt, before } : undefined
 }
 
-/** Builds the step that chooses the backups from which the topics are recovered. */
+/** Builds the task that chooses the backups from which the topics are recovered. */
 export const findTopicIncidents = (
   options: DataRecoveryOptions,
   openStore: RecoveryStoreOpener,

@@ -1,4 +1,4 @@
-// The step of `kdr recover topic --restore-purged` that names the groups which have jumped over the purged records. It
+// The task of `kdr recover topic --restore-purged` that names the groups which have jumped over the purged records. It
 // moves none of them, because such a group would then also read the newer records twice.
 import { minOffset } from '../../backup/format/offsets.ts'
 import { openStoredTopic } from '../../backup/read/opened-store.ts'
@@ -7,9 +7,9 @@ import { formatSetLeftOffsets, type LeftGroup, type LeftOffsets } from '../../ba
 import { withTopicLoads } from '../../backup/recover/topic-loads.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { RestoreArchive } from '../../backup/restore/options.ts'
-import { FIND_JUMPS_STEP_ID } from '../../backup/restore/step-ids.ts'
+import { FIND_JUMPS_TASK_ID } from '../../backup/restore/task-ids.ts'
 import { joinTruncated, joinTruncatedBy, sumBy } from '../../collections.ts'
-import { type Decision, decide, type Step } from '../../engine/step.ts'
+import { type Decision, decide, type Task } from '../../engine/task.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
 import type { Message } from '../../model/advice.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -132,9 +132,9 @@ const listJumpFollowUps = ({ run, left, unread }: JumpedGroups): readonly Follow
       }))
     : [{ text: `check whether a group has jumped over the purged records. kdr could not (${unread})`, command: null }]
 
-export const findJumpedGroups = (restore: RestoreContext, sources: JumpSources): Step =>
+export const findJumpedGroups = (restore: RestoreContext, sources: JumpSources): Task =>
   decide<JumpedGroups>({
-    id: FIND_JUMPS_STEP_ID,
+    id: FIND_JUMPS_TASK_ID,
     title: 'Look for groups that have jumped over the purged records',
     brief: true,
     why: 'A consumer whose next record is gone continues at a later one, and would never read the restored records.',

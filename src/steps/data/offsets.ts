@@ -1,5 +1,5 @@
-// The steps of `kdr recover offsets`, which sets the offsets of a consumer group back to those of a backup or a saved
-// survey. The steps choose the old offsets, commit them, read them back and report. They change no topic.
+// The tasks of `kdr recover offsets`, which sets the offsets of a consumer group back to those of a backup or a saved
+// survey. The tasks choose the old offsets, commit them, read them back and report. They change no topic.
 import { getBackupStatus } from '../../backup/format/manifest.ts'
 import { compareByPartition, minOffset } from '../../backup/format/offsets.ts'
 import type { OpenedStore } from '../../backup/read/opened-store.ts'
@@ -18,11 +18,11 @@ import {
   act,
   type Decision,
   decide,
-  type Step,
-  type StepProgress,
-  type StepResolution,
+  type Task,
+  type TaskProgress,
+  type TaskResolution,
   verify,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
 import {
@@ -47,7 +47,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
 import { formatExactUtcTime, formatInstant, formatUtcTime, hours, type Instant, plural, seconds } from '../../units.ts'
 import {
-  DATA_REPORT_STEP_ID,
+  DATA_REPORT_TASK_ID,
   type DataRecoveryOptions,
   type OffsetsReport,
   type RecoveryStoreOpener,
@@ -122,7 +122,7 @@ const checkPastOffsets = async (
   { store }: OpenedStore,
   snapshot: OffsetSnapshot,
   signal: AbortSignal,
-): Promise<StepResolution<{ readonly valid: readonly PastOffset[]; readonly warnings: readonly Message[] }>> => {
+): Promise<TaskResolution<{ readonly valid: readonly PastOffset[]; readonly warnings: readonly Message[] }>> => {
   const { offsets: past, name } = snapshot
   const { topics, hidden } = await readTopicIds(world, past, signal)
   if (hidden !== undefined)
@@ -191,7 +191,7 @@ const resolveOffsetPlan = async (
   world: ReadWorld,
   { name: group, toTime, backup, fromRun }: DataRecoveryOptions,
   openStore: RecoveryStoreOpener,
-): Promise<StepResolution<OffsetPlan>> => {
+): Promise<TaskResolution<OffsetPlan>> => {
   const signal = world.clock.deadline(hours(1))
   const openedStore = await openStore()
   const groups = getAccessPart(await world.survey(), 'groups')
@@ -259,7 +259,7 @@ const resolveOffsetPlan = async (
   }
 }
 
-/** Builds the step that chooses the backup or saved survey whose offsets the group gets back. */
+/** Builds the task that chooses the backup or saved survey whose offsets the group gets back. */
 export const chooseOffsets = (options: DataRecoveryOptions, openStore: RecoveryStoreOpener): Decision<OffsetPlan> =>
   decide<OffsetPlan>({
     id: 'choose-offsets',
@@ -296,7 +296,7 @@ const listUnsetOffsets = (now: Survey, { group, offsets }: OffsetPlan): readonly
 }
 
 /** Returns the progress of the commit, which is done when the group has every planned offset. */
-const checkOffsetsSet = (now: Survey, plan: OffsetPlan): StepProgress => {
+const checkOffsetsSet = (now: Survey, plan: OffsetPlan): TaskProgress => {
   const unset = listUnsetOffsets(now, plan)
   if (unset === null) return { state: 'unknown', detail: 'consumer groups could not be read' }
   if (unset.length > 0)
@@ -339,7 +339,7 @@ export const projectCommittedOffsets = (
     }
   })
 
-export const setOffsets = (plan: Decision<OffsetPlan>, toTime: Instant | null): Step =>
+export const setOffsets = (plan: Decision<OffsetPlan>, toTime: Instant | null): Task =>
   act<{ readonly group: string; readonly offsets: readonly OffsetChange[] }>({
     id: 'set-offsets',
     closes: 'itself',
@@ -379,7 +379,7 @@ export const setOffsets = (plan: Decision<OffsetPlan>, toTime: Instant | null): 
     done: (now) => checkOffsetsSet(now, plan.value()),
   })
 
-export const verifyOffsets = (plan: Decision<OffsetPlan>): Step =>
+export const verifyOffsets = (plan: Decision<OffsetPlan>): Task =>
   verify<{ readonly partitions: number }>({
     id: 'verify-offsets',
     title: 'Read the offsets again',
@@ -391,7 +391,7 @@ export const verifyOffsets = (plan: Decision<OffsetPlan>): Step =>
     resolve: async () => ({ target: { partitions: plan.value().offsets.length } }),
     preview: ({ partitions }) => `compare ${plural(partitions, 'committed offset')}`,
     done: (now) => {
-      // The previous step has seen the old offsets in place. A higher offset means that consumers have started again.
+      // The previous task has seen the old offsets in place. A higher offset means that consumers have started again.
       const moved = listUnsetOffsets(now, plan.value()) ?? []
       return moved.length > 0 && moved.every(({ before, offset }) => before !== null && before > offset)
         ? { state: 'done', detail: `${plan.value().group} had its old offsets, and has committed higher ones since` }
@@ -399,9 +399,9 @@ export const verifyOffsets = (plan: Decision<OffsetPlan>): Step =>
     },
   })
 
-export const reportOffsets = (plan: Decision<OffsetPlan>): Step =>
+export const reportOffsets = (plan: Decision<OffsetPlan>): Task =>
   decide<OffsetsReport>({
-    id: DATA_REPORT_STEP_ID,
+    id: DATA_REPORT_TASK_ID,
     title: 'Say where the group continues',
     why: 'The group reads again what it had processed between that time and the reset.',
     budget: { expected: seconds(1) },

@@ -1,9 +1,9 @@
-// The steps of `kdr recover offsets --after-loss` that set the chosen groups back, read their offsets again and report.
+// The tasks of `kdr recover offsets --after-loss` that set the chosen groups back, read their offsets again and report.
 // They leave an offset alone that its group has changed since the plan, so that a resume sets no group back twice.
 import { getBackupStatus } from '../../backup/format/manifest.ts'
 import { unique } from '../../collections.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
-import { act, decide, type Step, type StepProgress, verify } from '../../engine/step.ts'
+import { act, decide, type Task, type TaskProgress, verify } from '../../engine/task.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
 import { type OffsetRepair, toGroupPartitionKey } from '../../judgement/loss/group-repairs.ts'
@@ -14,8 +14,8 @@ import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { plural, seconds } from '../../units.ts'
-import { adviseOnSuspectedGroups, SET_BACK_STEP_ID, type SetBackTarget } from '../checks/repair-records.ts'
-import { DATA_REPORT_STEP_ID, type RepairsReport } from '../data-context.ts'
+import { adviseOnSuspectedGroups, SET_BACK_TASK_ID, type SetBackTarget } from '../checks/repair-records.ts'
+import { DATA_REPORT_TASK_ID, type RepairsReport } from '../data-context.ts'
 import { getAccessPart } from '../restore/context.ts'
 import { formatResetOffsetsCommand } from '../tool-commands.ts'
 import { describeSuspicion, type PlannedRepair, type RepairPlan } from './choose-repairs.ts'
@@ -57,7 +57,7 @@ const checkOffsets = (
   now: Survey,
   offsets: readonly OffsetRepair[],
   isInPlace: (at: OffsetRepair) => boolean,
-): StepProgress => {
+): TaskProgress => {
   const wrong = refreshOffsetRepairs(now, offsets)?.filter((at) => !isInPlace(at))
   if (wrong === undefined) return { state: 'unknown', detail: UNREAD_GROUPS }
   return wrong.length > 0
@@ -72,14 +72,14 @@ const checkOffsets = (
 const listJournalledOffsets = ({ incident }: ReadWorld): ReadonlySet<string> =>
   new Set(
     incident
-      .listChanges(SET_BACK_STEP_ID)
+      .listChanges(SET_BACK_TASK_ID)
       .filter(({ isDone, isOwn }) => isDone && isOwn)
       .flatMap(({ target }) => (decodeJournalValue(target) as SetBackTarget).offsets.map(toGroupPartitionKey)),
   )
 
-export const setGroupsBack = (plan: RepairPlan): Step =>
+export const setGroupsBack = (plan: RepairPlan): Task =>
   act<SetBackTarget>({
-    id: SET_BACK_STEP_ID,
+    id: SET_BACK_TASK_ID,
     closes: 'itself',
     title: 'Set the groups back',
     brief: true,
@@ -134,7 +134,7 @@ export const setGroupsBack = (plan: RepairPlan): Step =>
         const commits = own.map((at) => ({ ...at, metadata: at.metadata ?? '', leaderEpoch: -1 }))
         await world.change.restore.commitOffsets(group, commits, signal)
         // The next group may fail, and this one may have read on before a resume.
-        world.journalConfirmedChange(SET_BACK_STEP_ID, { offsets: own } satisfies SetBackTarget)
+        world.journalConfirmedChange(SET_BACK_TASK_ID, { offsets: own } satisfies SetBackTarget)
       }
     },
     expect: (now, { offsets }) =>
@@ -153,7 +153,7 @@ const listSetOffsets = async (world: ReadWorld, plan: RepairPlan): Promise<reado
   return listPlanned(plan).filter((at) => keys.has(toGroupPartitionKey(at)))
 }
 
-export const verifyRepairs = (plan: RepairPlan): Step =>
+export const verifyRepairs = (plan: RepairPlan): Task =>
   verify<SetBackTarget>({
     id: 'verify-repairs',
     title: 'Read the offsets again',
@@ -167,7 +167,7 @@ export const verifyRepairs = (plan: RepairPlan): Step =>
       return offsets.length > 0 ? { target: { offsets } } : { nothing: 'kdr has seen no group at its cut' }
     },
     preview: ({ offsets }) => `compare ${plural(offsets.length, 'committed offset')}`,
-    // The previous step has seen the offsets in place. A higher offset means that consumers have started again.
+    // The previous task has seen the offsets in place. A higher offset means that consumers have started again.
     done: (now, { offsets }) => checkOffsets(now, offsets, ({ before, offset }) => before >= offset),
   })
 
@@ -194,9 +194,9 @@ const buildRepairsReport = (groups: readonly PlannedRepair[], set: readonly Offs
   return { status, repairs, suspected, warnings }
 }
 
-export const reportRepairs = (plan: RepairPlan): Step =>
+export const reportRepairs = (plan: RepairPlan): Task =>
   decide<RepairsReport>({
-    id: DATA_REPORT_STEP_ID,
+    id: DATA_REPORT_TASK_ID,
     title: 'Say where the groups continue',
     why: 'Each group reads every record that was written since the loss.',
     budget: { expected: seconds(1) },

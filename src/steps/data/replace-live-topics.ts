@@ -1,4 +1,4 @@
-// The steps of `kdr recover topic` around the replacement of its topics, which replace-topic.ts does:
+// The tasks of `kdr recover topic` around the replacement of its topics, which replace-topic.ts does:
 // 1. `saveLiveTopics` backs up the topics that exist.
 // 2. `planTopicRestore` plans the restore as if they were already deleted.
 // 3. `replaceLiveTopics` deletes and recreates them.
@@ -6,16 +6,16 @@
 import { withSharedReads } from '../../backup/read/opened-store.ts'
 import { listLifeLines } from '../../backup/recover/describe-lives.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
-import { NOTE_TOPIC_IDS_STEP_ID } from '../../backup/restore/step-ids.ts'
+import { NOTE_TOPIC_IDS_TASK_ID } from '../../backup/restore/task-ids.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import {
   type Decision,
   decide,
   type GuardRefusal,
   type Receipt,
-  type Step,
-  type StepResolution,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskResolution,
+} from '../../engine/task.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -48,12 +48,12 @@ import { listCommitsSinceCopy } from './commits-since-copy.ts'
 import { describeTopicObstacle, omitObstructed, resolveEachTopic } from './each-topic.ts'
 import type { TopicIncident, TopicIncidents } from './find-topic.ts'
 
-/** Builds the step that saves the live topics, except those of which this run already has a complete copy. */
+/** Builds the task that saves the live topics, except those of which this run already has a complete copy. */
 export const saveLiveTopics = (
   incidents: Decision<TopicIncidents>,
   receipt: Receipt<SaveResult>,
   openStore: RecoveryStoreOpener,
-): Step =>
+): Task =>
   saveTopicsInOneCopy({
     id: 'save-topic',
     title: 'Save the topic as it is now',
@@ -127,7 +127,7 @@ export const planTopicRestore = (
       const all = listTopics()
       const liveByName = new Map(all.map(({ topic, live }) => [topic, live]))
       const signal = world.clock.deadline(hours(1))
-      const findObstacles = async (whole: StepResolution<RestorePlan>): Promise<readonly TopicObstacle[]> => {
+      const findObstacles = async (whole: TaskResolution<RestorePlan>): Promise<readonly TopicObstacle[]> => {
         if ('target' in whole)
           return findRefusedTopics(world, whole.target, (topic) => liveByName.get(topic) !== null, signal)
         if (!('blocked' in whole)) return []
@@ -281,7 +281,7 @@ interface ReplaceSources {
 export const replaceLiveTopics = (
   restore: RestoreContext,
   { listTopics, receipt, isKeptOut, toTime, openStore }: ReplaceSources,
-): Step => {
+): Task => {
   const select = ({ topics }: Replacement) => listTopics().filter(({ topic }) => topics.includes(topic))
   const hasOtherWork = (topics: readonly string[]) => topics.length < listTopics().length
   const guard = defineGuard<Replacement>({
@@ -307,7 +307,7 @@ export const replaceLiveTopics = (
     listSaved: () =>
       listTopics().map(({ topic, live, saved }) => ({ topic, id: live?.shape.id ?? null, ends: saved?.ends ?? [] })),
     refine: async (world, target) => {
-      if (world.hasSettled(NOTE_TOPIC_IDS_STEP_ID)) return { nothing: 'kdr has already created the topics' }
+      if (world.hasSettled(NOTE_TOPIC_IDS_TASK_ID)) return { nothing: 'kdr has already created the topics' }
       if (target.missing.length === target.topics.length) return { nothing: 'there is no topic to delete' }
       const copies = select(target).map(({ topic, saved, sources }) => ({
         topic,

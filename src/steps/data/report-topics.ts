@@ -1,16 +1,16 @@
-// The step that ends `kdr recover topic`. It reports what has come back of each topic, what is lost, and which topics
+// The task that ends `kdr recover topic`. It reports what has come back of each topic, what is lost, and which topics
 // are left for another run.
 
 import { getBackupStatus } from '../../backup/format/manifest.ts'
 import { listSourceBackups } from '../../backup/recover/recipe.ts'
 import { compact, joinTruncatedBy, sumBy } from '../../collections.ts'
-import { decide, type Step } from '../../engine/step.ts'
+import { decide, type Task } from '../../engine/task.ts'
 import { formatRestoreFlag } from '../../model/restore-flags.ts'
 import { listSetSwitches } from '../../model/scenario-flags.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import { formatUtcTime, plural, seconds } from '../../units.ts'
 import {
-  DATA_REPORT_STEP_ID,
+  DATA_REPORT_TASK_ID,
   type DataRecoveryOptions,
   listNamedTopics,
   type TopicObstacle,
@@ -68,7 +68,7 @@ const toTopicReport = (recovered: RecoveredTopic): TopicReport => {
   }
 }
 
-/** Reads the result of the step in a journal. Up to kdr 0.10.0, it was the report of one topic. */
+/** Reads the result of the task in a journal. Up to kdr 0.10.0, it was the report of one topic. */
 export const migrateTopicsReport = (journalled: object): TopicsReport => {
   if ('topics' in journalled) return journalled as TopicsReport
   const report = { purged: null, leftOut: 0, ...journalled } as TopicReport
@@ -93,9 +93,9 @@ export interface RecoveryProgress {
   readonly listIntact: () => readonly string[]
 }
 
-export const reportTopicRecovery = (options: DataRecoveryOptions, progress: RecoveryProgress): Step =>
+export const reportTopicRecovery = (options: DataRecoveryOptions, progress: RecoveryProgress): Task =>
   decide<TopicsReport>({
-    id: DATA_REPORT_STEP_ID,
+    id: DATA_REPORT_TASK_ID,
     title: 'Say what came back, and what no backup has',
     brief: true,
     why: 'Records between the last backup and the deletion are lost. Their producers may be able to send them again.',

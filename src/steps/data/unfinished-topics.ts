@@ -1,13 +1,13 @@
-// The steps of `kdr recover topic` for topics that leave the run after its plan:
+// The tasks of `kdr recover topic` for topics that leave the run after its plan:
 // - A later run has taken the topic over, so a resume of this one must not touch it.
 // - A client has written to it before its records were loaded. kdr finishes the other topics, and then stops. The run
 //   stays open, because that topic keeps its fence and the settings of the load.
-import { TAKEN_TOPICS_STEP_ID } from '../../backup/restore/step-ids.ts'
+import { TAKEN_TOPICS_TASK_ID } from '../../backup/restore/task-ids.ts'
 import { joinTruncated, unique } from '../../collections.ts'
-import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { type Decision, decide, inspect, type Task } from '../../engine/task.ts'
 import { advise, formatKdrCommand } from '../../model/advice.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { type DataRecoveryOptions, type TopicObstacle, UNWRITTEN_TOPICS_STEP_ID } from '../data-context.ts'
+import { type DataRecoveryOptions, type TopicObstacle, UNWRITTEN_TOPICS_TASK_ID } from '../data-context.ts'
 import type { RestoreContext } from '../restore/context.ts'
 import { listPastRestores } from '../restore/earlier-restores.ts'
 import { listPlannedTopics } from '../restore/plan-views.ts'
@@ -21,14 +21,14 @@ interface TakenTopics {
   readonly obstacles: readonly TopicObstacle[]
 }
 
-/** Builds the step that finds, at each resume, the planned topics on which a later run has worked. */
+/** Builds the task that finds, at each resume, the planned topics on which a later run has worked. */
 export const findTakenTopics = (
   options: DataRecoveryOptions,
   planned: Pick<RestoreContext, 'plan'>,
   { isResumed, listObstacles }: Pick<RecoveryProgress, 'listObstacles'> & { readonly isResumed: () => boolean },
 ): Decision<TakenTopics> => {
   const taken: Decision<TakenTopics> = decide<TakenTopics>({
-    id: TAKEN_TOPICS_STEP_ID,
+    id: TAKEN_TOPICS_TASK_ID,
     title: 'Leave out the topics that a later run has taken over',
     why: 'Clients may use them again, so they must not go back into the load.',
     budget: BUDGET,
@@ -60,7 +60,7 @@ export const findTakenTopics = (
 }
 
 /**
- * Builds the steps that stop a run in which clients have written to topics: `afterLoad` if no other topic is left, and
+ * Builds the tasks that stop a run in which clients have written to topics: `afterLoad` if no other topic is left, and
  * `atEnd` otherwise. The advised command has every unfinished topic.
  */
 export const stopForWrittenTopics = (
@@ -68,7 +68,7 @@ export const stopForWrittenTopics = (
   listWritten: () => readonly string[],
   { listTopics, listObstacles }: RecoveryProgress,
 ) => {
-  const build = (id: string, mayGoOn: () => boolean): Step =>
+  const build = (id: string, mayGoOn: () => boolean): Task =>
     inspect({
       id,
       title: 'Check that no client has written to a topic too early',
@@ -92,6 +92,6 @@ export const stopForWrittenTopics = (
     })
   return {
     afterLoad: build('require-loaded-topics', () => listTopics().length > 0),
-    atEnd: build(UNWRITTEN_TOPICS_STEP_ID, () => false),
+    atEnd: build(UNWRITTEN_TOPICS_TASK_ID, () => false),
   }
 }

@@ -5,7 +5,7 @@
 // A volume claim is `pending` if its volume has grown, but its file system follows only when a pod mounts it again. It
 // is `fixed` if kdr cannot grow it; that field has the reason.
 import { compact, unique } from '../../collections.ts'
-import { inspect, type Step } from '../../engine/step.ts'
+import { inspect, type Task } from '../../engine/task.ts'
 import { getDiskSpaceStatus, isServingWithoutLogDir } from '../../judgement/brokers/classify-failure.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -105,7 +105,7 @@ export const explainNoRoom = (full: readonly StillFullDisk[], detail?: string) =
 }
 
 interface FreeSpaceCheck {
-  readonly step: Step
+  readonly step: Task
   /**
    * Whether a running broker still needs a restart, to use its failed log directory again or to get its grown volume.
    */
@@ -142,7 +142,7 @@ export const judgeSpaceToStart = (
     return `the file system of ${joinTruncated(growing)} grows when ${member} starts`
   if (freeSpace === 'none') return { full: because }
   if (freeSpace === 'enough') return `${member} has room to start`
-  // kdr cannot measure the disk now, so it goes by what the earlier steps have done.
+  // kdr cannot measure the disk now, so it goes by what the earlier tasks have done.
   if (grown.length > 0) return `${joinTruncated(grown)} has been grown`
   if (clearing.freedEnough() === false) return { full: because }
 
@@ -151,7 +151,7 @@ export const judgeSpaceToStart = (
   return `kdr cannot see whether the disk of ${member} has room now: ${because}`
 }
 
-/** Builds the step that stops the run if the broker's disk is still full. */
+/** Builds the task that stops the run if the broker's disk is still full. */
 export const checkSpaceToStart = (inputs: ClearedDiskInputs): FreeSpaceCheck => {
   const { from: owner, measured } = inputs
   const step = inspect<{ readonly summary: string }>({

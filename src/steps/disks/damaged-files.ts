@@ -1,5 +1,5 @@
 // Repairs the damaged files of a broker or controller before it starts. Kafka names only the first damaged file at each
-// start, so kdr checks all of them at once. `repairDamagedFiles` builds these steps:
+// start, so kdr checks all of them at once. `repairDamagedFiles` builds these tasks:
 // 1. Read the node's log and its small files, and find the damage. On Docker, a container of kdr may have to read them.
 // 2. Stop the node if its platform keeps restarting it.
 // 3. Read the files through a pod or container, if kdr cannot reach them directly.
@@ -18,9 +18,9 @@ import {
   inspect,
   nothingUnless,
   type RunbookPart,
-  type Step,
-  type StepResolution,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskResolution,
+} from '../../engine/task.ts'
 import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 import { isBrokerUp, listFailedLogDirs } from '../../judgement/brokers/status.ts'
 import {
@@ -96,7 +96,7 @@ interface FileRepairInputs {
   readonly member: () => string
   readonly disks: ReplicaDisks
   /**
-   * When the check runs, which is also part of the steps' keys. `files` is before a start, and `files-again` after a
+   * When the check runs, which is also part of the tasks' keys. `files` is before a start, and `files-again` after a
    * failed one. `failed-dirs` checks the log directories that a serving broker has given up.
    */
   readonly round: 'files' | 'files-again' | 'failed-dirs'
@@ -258,7 +258,7 @@ const hasSoundFiles = ({ needsRepair, dirs }: FileCheckState): boolean =>
 const isQuickToInspect = ({ platform }: ReadWorld, node: ClusterNode): boolean =>
   platform.kind === 'docker' && getNodeState(node) === 'stopped' && !isWaitingFor(node, 'NoContainer')
 
-const checkNodeFiles = (context: FileRepairContext): Step =>
+const checkNodeFiles = (context: FileRepairContext): Task =>
   inspect<{ readonly result: string }>({
     id: 'check-files',
     title: 'Check the files of the node',
@@ -309,7 +309,7 @@ const isRepaired = async (world: ReadWorld, now: Survey, context: FileRepairCont
   return dirs.known && dirs.value.length > 0 && listDamageFindings(now, context.state, dirs.value).length === 0
 }
 
-const stopCrashLoop = (context: FileRepairContext): Step =>
+const stopCrashLoop = (context: FileRepairContext): Task =>
   act<CrashLoopTarget>({
     id: 'stop-crash-loop',
     title: 'Stop the node, so that its platform does not start it again',
@@ -353,7 +353,7 @@ const judgeInspectedFiles = async (world: ReadWorld, context: FileRepairContext)
   state.needsRepair = listDamageFindings(now, state, state.dirs.value).length > 0
 }
 
-const inspectFiles = (context: FileRepairContext): Step =>
+const inspectFiles = (context: FileRepairContext): Task =>
   act<{ readonly member: string; readonly paths: readonly string[] }>({
     id: 'look-at-files',
     title: 'Read the files of the node through a pod or container',
@@ -440,10 +440,10 @@ const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesT
 ]
 
 /**
- * Decides what the moving step does if the files could not be read. In a dry run, no pod has read them yet, so the step
+ * Decides what the moving task does if the files could not be read. In a dry run, no pod has read them yet, so the task
  * is shown with an empty list of files.
  */
-const resolveUnreadFiles = (now: Survey, context: FileRepairContext): StepResolution<MoveFilesTarget> => {
+const resolveUnreadFiles = (now: Survey, context: FileRepairContext): TaskResolution<MoveFilesTarget> => {
   const [member, { state }] = [context.member(), context]
   const logged = findLoggedDamage(now, state.signals)
   if (state.inspected && logged === null && state.trimmed.length > 0)
@@ -465,7 +465,7 @@ const resolveUnreadFiles = (now: Survey, context: FileRepairContext): StepResolu
 const resolveFilesToMove = async (
   world: ReadWorld,
   context: FileRepairContext,
-): Promise<StepResolution<MoveFilesTarget>> => {
+): Promise<TaskResolution<MoveFilesTarget>> => {
   const { state, round, disks } = context
   const member = context.member()
   const isIdle = (now: Survey) =>
@@ -533,7 +533,7 @@ const withMovedDirsBlank = (now: Survey, { member, findings }: MoveFilesTarget):
     : withVolumesChanged(now, member, (volume) => (dirs.includes(volume.path) ? { ...volume, ...blank } : volume))
 }
 
-const moveFilesAside = (context: FileRepairContext): Step => {
+const moveFilesAside = (context: FileRepairContext): Task => {
   const { state, round, disks } = context
   return act<MoveFilesTarget>({
     id: 'move-files-aside',
@@ -569,7 +569,7 @@ const moveFilesAside = (context: FileRepairContext): Step => {
     // moves those that are left.
     done: (now, { member }) => {
       if (state.kept === null) return { state: 'not-started', detail: `${member} may still have damaged files` }
-      // Later steps would otherwise take the old exits for a failure of the repair.
+      // Later tasks would otherwise take the old exits for a failure of the repair.
       return hasJustCrashed(findNodeByName(now, member))
         ? { state: 'under-way', detail: 'the files are moved; waiting for the platform to handle the last exit' }
         : { state: 'done', detail: `they are kept in ${state.kept.join(', ')}` }

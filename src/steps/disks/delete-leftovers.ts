@@ -5,7 +5,7 @@
 // running after its full log directory went offline.
 
 import { compact, sumBy } from '../../collections.ts'
-import { act, type Guard, nothingUnless, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Guard, nothingUnless, type Task, type TaskProgress } from '../../engine/task.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import {
   describeFullDisk,
@@ -104,7 +104,7 @@ export const stopCurrentIncarnation = async (
   }
 }
 
-export const checkNodeStopped = (now: Survey, { member }: { readonly member: string }): StepProgress => {
+export const checkNodeStopped = (now: Survey, { member }: { readonly member: string }): TaskProgress => {
   const state = getNodeState(findNodeByName(now, member))
   if (state === null) return { state: 'unknown', detail: `${member} was not seen` }
   return state === 'stopped'
@@ -112,12 +112,12 @@ export const checkNodeStopped = (now: Survey, { member }: { readonly member: str
     : { state: 'not-started', detail: `${member} still runs` }
 }
 
-/** Builds a step that stops the broker, if its disk is full, has leftovers, and `mayStop` agrees. */
+/** Builds a task that stops the broker, if its disk is full, has leftovers, and `mayStop` agrees. */
 const buildCleanupStop = (
   { from: owner, measured }: MeasuredDiskInputs,
   guards: readonly Guard<StopForCleanupTarget>[],
   mayStop: (now: Survey, broker: number) => boolean,
-): Step =>
+): Task =>
   act<StopForCleanupTarget>({
     id: 'stop-to-clear',
     title: 'Stop the broker, so that its disk can be cleared',
@@ -163,7 +163,7 @@ const buildCleanupStop = (
     done: checkNodeStopped,
   })
 
-export const stopBrokerForCleanup = (inputs: MeasuredDiskInputs): Step =>
+export const stopBrokerForCleanup = (inputs: MeasuredDiskInputs): Task =>
   buildCleanupStop(
     inputs,
     [...brokerStopGuards(), restartAfterCleanupGuard],
@@ -183,7 +183,7 @@ const isDeadButRunning = (now: Survey, broker: number): boolean => {
 }
 
 /** Like `stopBrokerForCleanup`, for an outage of several nodes. It never stops a broker that may still serve. */
-export const stopDeadBrokerForCleanup = (inputs: MeasuredDiskInputs): Step =>
+export const stopDeadBrokerForCleanup = (inputs: MeasuredDiskInputs): Task =>
   buildCleanupStop(inputs, listCrashLoopGuards(), isDeadButRunning)
 
 interface DeleteLeftoversTarget extends StopForCleanupTarget {
@@ -234,7 +234,7 @@ const waitForCrashExit = (world: ReadWorld, owner: DiskOwner): Promise<Survey> =
 const canGrowVolume = async (world: ReadWorld, now: Survey, node: string): Promise<boolean> =>
   (await readBoundClaims(world, now, node)).some(({ fixed }) => fixed === null)
 
-/** Builds the step that deletes the leftovers. The result's `freedEnough` tells later steps whether that made room. */
+/** Builds the task that deletes the leftovers. The result's `freedEnough` tells later tasks whether that made room. */
 export const deleteBrokerLeftovers = ({ from: owner }: DiskOwnerInputs): LeftoverDeletion => {
   /** The result of the deletion. It is not journalled: a resumed run checks what is left to delete. */
   let cleared: { readonly bytes: number; readonly enough: boolean | null } | null = null
@@ -262,7 +262,7 @@ export const deleteBrokerLeftovers = ({ from: owner }: DiskOwnerInputs): Leftove
 
       const state = getNodeState(findNodeByName(now, name))
       if (state === null) return { unknown: `whether ${name} runs was not seen`, hint: kdr('doctor') }
-      // A dry run does not wait for the next crash. If only this step can make room, it stays in the plan, and its
+      // A dry run does not wait for the next crash. If only this task can make room, it stays in the plan, and its
       // guard refuses until the process has exited.
       const isOnlyWay =
         freeSpace === 'none' && isAboutToCrash(now, owner.value()) && !(await canGrowVolume(world, now, name))

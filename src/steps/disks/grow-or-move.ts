@@ -4,7 +4,7 @@
 //   at its next start, Kafka renames their folders to end in -stray and keeps them (LogManager.loadLog).
 
 import { unique } from '../../collections.ts'
-import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'
+import { act, type Decision, decide, type Guard, isWriteTask, type Task, type WriteTask } from '../../engine/task.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { findMissedFact, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -37,7 +37,7 @@ import { moveReplicas, type ReplicaMovePlan } from '../partitions/reassign.ts'
 import { planThrottles, removeReplicationThrottle, setReplicationThrottle } from '../partitions/throttle.ts'
 import { describeFixedSizeClaims, listGrownClaims } from './check-room.ts'
 import {
-  type DiskStepInputs,
+  type DiskTaskInputs,
   listBoundClaims,
   type MeasuredDiskInputs,
   readClaimSizes,
@@ -102,7 +102,7 @@ const describeSizeOwner = (now: Survey, node: string): string | null => {
     : null
 }
 
-export const growBrokerVolume = ({ from: owner, measured, diskUsed }: MeasuredDiskInputs & DiskStepInputs): Step => {
+export const growBrokerVolume = ({ from: owner, measured, diskUsed }: MeasuredDiskInputs & DiskTaskInputs): Task => {
   /** Whether this process has grown the claims. A resumed run reads their sizes instead. */
   let grown = false
   return act<GrowVolumeTarget>({
@@ -199,7 +199,7 @@ const PLAN_ASPECTS: readonly SurveyAspect[] = [
   'throttles',
 ]
 
-const planLargestMoves = ({ from: owner, diskUsed }: DiskStepInputs): Decision<LargestReplicaMoves> =>
+const planLargestMoves = ({ from: owner, diskUsed }: DiskTaskInputs): Decision<LargestReplicaMoves> =>
   decide<LargestReplicaMoves>({
     id: 'plan-largest',
     title: 'Plan which large replicas move to other brokers',
@@ -238,7 +238,7 @@ const planLargestMoves = ({ from: owner, diskUsed }: DiskStepInputs): Decision<L
   })
 
 /** Refuses unless other brokers have these partitions in sync, and so keep their records during the move. */
-const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from: owner }: DiskStepInputs): Guard<unknown> =>
+const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from: owner }: DiskTaskInputs): Guard<unknown> =>
   defineGuard({
     name: MIN_ISR_GUARD,
     needs: ['partitions'],
@@ -264,19 +264,19 @@ const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from: owner }: 
   })
 
 /**
- * Makes a step optional, so that the run continues if the operator declines it. The broker is already recovered when
- * these steps run.
+ * Makes a task optional, so that the run continues if the operator declines it. The broker is already recovered when
+ * these tasks run.
  */
 const makeOptional = (
-  step: Step,
-  overrides: Partial<Pick<WriteStep<unknown>, 'title' | 'why' | 'guards'>> = {},
-): Step =>
-  isWriteStep(step)
+  step: Task,
+  overrides: Partial<Pick<WriteTask<unknown>, 'title' | 'why' | 'guards'>> = {},
+): Task =>
+  isWriteTask(step)
     ? { ...step, ...overrides, guards: [...step.guards, ...(overrides.guards ?? [])], optional: true }
     : step
 
-/** Returns the steps that plan, throttle and carry out the move of large replicas off a nearly full disk. */
-export const moveLargestReplicas = (inputs: DiskStepInputs): readonly Step[] => {
+/** Returns the tasks that plan, throttle and carry out the move of large replicas off a nearly full disk. */
+export const moveLargestReplicas = (inputs: DiskTaskInputs): readonly Task[] => {
   const plan = planLargestMoves(inputs)
   return [
     plan.step,

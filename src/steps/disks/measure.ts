@@ -2,7 +2,7 @@
 // journalled, so that a resumed run still knows the state from before any space was freed.
 
 import { compact, sumBy } from '../../collections.ts'
-import { type Decision, decide, type Step } from '../../engine/step.ts'
+import { type Decision, decide, type Task } from '../../engine/task.ts'
 import { onCode } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus } from '../../judgement/brokers/status.ts'
@@ -25,11 +25,11 @@ import type { FailedBroker } from '../outage/failed-broker.ts'
 import { surveyUntil } from '../polling.ts'
 import { type RetentionAdvice, suggestShorterRetention } from './retention-advice.ts'
 
-/** The step that deletes the files which Kafka has marked for deletion (see delete-leftovers.ts), and its result. */
+/** The task that deletes the files which Kafka has marked for deletion (see delete-leftovers.ts), and its result. */
 export interface LeftoverDeletion {
-  readonly step: Step
+  readonly step: Task
   /**
-   * Whether the deletion left enough free space, or null if that is not known. Later steps use this if they cannot
+   * Whether the deletion left enough free space, or null if that is not known. Later tasks use this if they cannot
    * measure the disk themselves.
    */
   readonly freedEnough: () => boolean | null
@@ -168,7 +168,7 @@ const describeMeasurement = (measurement: DiskMeasurement): readonly string[] =>
 export type DiskOwner = Pick<FailedBroker, 'broker' | 'member'>
 
 export interface DiskOwnerInputs {
-  /** Tells the steps which broker's disk they work on. */
+  /** Tells the tasks which broker's disk they work on. */
   readonly from: Pick<Decision<DiskOwner>, 'value'>
 }
 
@@ -176,7 +176,7 @@ export interface MeasuredDiskInputs extends DiskOwnerInputs {
   readonly measured: Decision<DiskMeasurement>
 }
 
-export interface DiskStepInputs extends DiskOwnerInputs {
+export interface DiskTaskInputs extends DiskOwnerInputs {
   /** The used fraction from which a disk counts as nearly full. */
   readonly diskUsed: number
 }
@@ -199,9 +199,9 @@ const mayHideFullDisk = (now: Survey, broker: number, diskUsed: number): boolean
   !listVolumeSizes(findBrokerNode(now, broker)).some(isMeasured) &&
   !needsDiskSpace(now, broker, diskUsed)
 
-/** Builds the step that measures the broker's disks and finds what fills them. */
+/** Builds the task that measures the broker's disks and finds what fills them. */
 export const measureBrokerDisk = (
-  { from: owner, diskUsed }: DiskStepInputs,
+  { from: owner, diskUsed }: DiskTaskInputs,
   purpose: MeasurePurpose,
 ): Decision<DiskMeasurement> =>
   decide<DiskMeasurement>({

@@ -1,7 +1,7 @@
 // Combines the check of a broker's files (damaged-files.ts) with its start. kdr checks the files before a start, and
 // again if the start fails because of a damaged file. It also checks the log directories that a running broker has
 // taken offline.
-import { forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
+import { forEach, type RunbookPart, SAMPLE_NAME, type Task } from '../../engine/task.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { findLoggedDamage } from '../../judgement/survey-views.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
@@ -12,7 +12,7 @@ import { getNodeState } from '../nodes.ts'
 import { isServing, listFailedDirPaths, repairDamagedFiles } from './damaged-files.ts'
 
 /**
- * Returns the steps that check and repair the files before a start. With `mayPostpone`, a repair that is not safe yet
+ * Returns the tasks that check and repair the files before a start. With `mayPostpone`, a repair that is not safe yet
  * does not end the run, because the run will try this broker again later.
  */
 export const repairBrokerFiles = (
@@ -22,7 +22,7 @@ export const repairBrokerFiles = (
   repairDamagedFiles({ member: () => failedBroker.value().member, disks, round: 'files', mayPostpone }).parts
 
 /**
- * Returns the steps that repair the offline log directories of a running broker. Without that repair, a restart would
+ * Returns the tasks that repair the offline log directories of a running broker. Without that repair, a restart would
  * fail on the same files.
  */
 export const repairFailedLogDirs = ({ from: failedBroker, disks }: BrokerStartInputs): RunbookPart =>
@@ -41,16 +41,16 @@ export const repairFailedLogDirs = ({ from: failedBroker, disks }: BrokerStartIn
   })
 
 /**
- * Builds the steps that check a broker's files, start it, and wait until it has rejoined (`start`). If it exits at
+ * Builds the tasks that check a broker's files, start it, and wait until it has rejoined (`start`). If it exits at
  * damage that kdr has not seen, they check the files and start it once more. That can happen because some damage shows
  * only in the log of a failed start, and because kdr mounts a pod's disks only after its log has shown damage.
  *
  * With ZooKeeper, a broker meets some damage only after it has registered. So the wait for its replicas (`catchUp`)
- * ends in the same way. `amend` can change the steps that start the broker and wait for it.
+ * ends in the same way. `amend` can change the tasks that start the broker and wait for it.
  */
 export const repairAndStartBroker = (
   inputs: BrokerStartInputs,
-  amend: (step: Step) => Step,
+  amend: (step: Task) => Task,
   listReplicaWait: () => readonly RunbookPart[],
 ): Record<'start' | 'catchUp', readonly RunbookPart[]> => {
   const { from: failedBroker, disks } = inputs
@@ -79,7 +79,7 @@ export const repairAndStartBroker = (
   ) => {
     // The pod may be running again when kdr next reads its state.
     let hasNewDamage = false
-    const endAtNewDamage = (step: Step): Step => ({
+    const endAtNewDamage = (step: Task): Task => ({
       ...step,
       done: (now, target) => {
         const progress = step.done(now, target)

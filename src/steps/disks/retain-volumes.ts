@@ -1,6 +1,6 @@
-// The step that keeps the volumes of claims that are being deleted. It takes no survey, and has no guard: a deletion
+// The task that keeps the volumes of claims that are being deleted. It takes no survey, and has no guard: a deletion
 // cannot be taken back, and Retain harms nothing.
-import { perform, type Receipt, type Step } from '../../engine/step.ts'
+import { perform, type Receipt, type Task } from '../../engine/task.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { isKnownFalse, toKnown } from '../../model/known.ts'
@@ -26,7 +26,7 @@ export const describeRetained = ({ claims }: VolumeDeletion, { gone }: RetainRes
     : `${all.length - lost.length} of ${plural(all.length, 'volume')} kept; Kubernetes had already released or deleted the volume of ${lost.join(', ')}`
 }
 
-export const retainDeletedVolumes = (deletion: VolumeDeletion, receipt: Receipt<RetainResult>): Step =>
+export const retainDeletedVolumes = (deletion: VolumeDeletion, receipt: Receipt<RetainResult>): Task =>
   perform<{ readonly volumes: readonly string[] }, RetainResult>({
     id: 'retain-volumes',
     title: 'Set the reclaim policy of the volumes to Retain',

@@ -1,5 +1,5 @@
 // Handles full disks in an outage of several nodes. Before the quorum and multi-broker recoveries start any node, they
-// run the steps of the disk-full recovery for each full disk. A disk that stays full delays only its own node.
+// run the tasks of the disk-full recovery for each full disk. A disk that stays full delays only its own node.
 //
 // A crashing pod starts by itself as soon as its disk has room. If Kafka could then elect it although it lacks records,
 // its disk is "postponed": it stays full until the other brokers have started and unclean election is off.
@@ -11,11 +11,11 @@ import {
   forEach,
   type Guard,
   inspect,
-  isWriteStep,
+  isWriteTask,
   type RunbookPart,
   SAMPLE_NAME,
-  type Step,
-} from '../../engine/step.ts'
+  type Task,
+} from '../../engine/task.ts'
 import { hasQuorum, isBrokerUp } from '../../judgement/brokers/status.ts'
 import {
   describeFullDisks,
@@ -124,7 +124,7 @@ const findFullDisks = (options: FullDiskOptions) =>
   })
 
 /**
- * Refuses to make room on a postponed disk unless kdr can read the partitions. The usual guard of these steps accepts
+ * Refuses to make room on a postponed disk unless kdr can read the partitions. The usual guard of these tasks accepts
  * unreadable partitions, but kdr has already seen that this broker could lead without all records.
  */
 const postponedDiskGuard = ({ broker }: DiskOwner): Guard<unknown> =>
@@ -134,11 +134,11 @@ const postponedDiskGuard = ({ broker }: DiskOwner): Guard<unknown> =>
     check: (now) => (now.partitions.known ? null : uncleanKnownGuard().check(now, { broker })),
   })
 
-const guardPostponedDisk = (owner: DiskOwner, step: Step): Step =>
-  isWriteStep(step) ? { ...step, guards: [...step.guards, postponedDiskGuard(owner)] } : step
+const guardPostponedDisk = (owner: DiskOwner, step: Task): Task =>
+  isWriteTask(step) ? { ...step, guards: [...step.guards, postponedDiskGuard(owner)] } : step
 
-/** Returns the steps for one disk: those that make `room` before the start, and those that later move replicas. */
-const buildDiskSteps = (owner: DiskOwner, diskUsed: number) => {
+/** Returns the tasks for one disk: those that make `room` before the start, and those that later move replicas. */
+const buildDiskTasks = (owner: DiskOwner, diskUsed: number) => {
   const from = { value: () => owner }
   const measured = measureBrokerDisk({ from, diskUsed }, 'among-several')
   const clearing = deleteBrokerLeftovers({ from })
@@ -150,19 +150,19 @@ const buildDiskSteps = (owner: DiskOwner, diskUsed: number) => {
   }
 }
 
-type DiskSteps = ReturnType<typeof buildDiskSteps>
+type DiskTasks = ReturnType<typeof buildDiskTasks>
 
-const readStillFullDisk = async (world: ReadWorld, now: Survey, { inputs }: DiskSteps): Promise<StillFullDisk[]> => {
+const readStillFullDisk = async (world: ReadWorld, now: Survey, { inputs }: DiskTasks): Promise<StillFullDisk[]> => {
   const measured = inputs.measured.valueOrNull()
   return measured === null ? [] : [{ measured, claims: await readBoundClaims(world, now, measured.member) }]
 }
 
-/** Builds the step that stops the run if full disks keep every dead broker, or the quorum, from starting. */
+/** Builds the task that stops the run if full disks keep every dead broker, or the quorum, from starting. */
 const checkAnyNodeCanStart = (
-  listDiskSteps: () => readonly DiskSteps[],
+  listDiskSteps: () => readonly DiskTasks[],
   listPostponed: () => readonly number[],
   { outage }: FullDiskOptions,
-): Step =>
+): Task =>
   inspect<{ readonly brokers: readonly number[] }>({
     id: 'check-rooms',
     title: 'Check that there is room to start',
@@ -189,7 +189,7 @@ const checkAnyNodeCanStart = (
     summary: ({ brokers }) => `${describeFullDisks(brokers)}: kdr starts the other nodes`,
   })
 
-const requireRoomForDeadBrokers = (listDiskSteps: () => readonly DiskSteps[]): Step =>
+const requireRoomForDeadBrokers = (listDiskSteps: () => readonly DiskTasks[]): Task =>
   inspect<never>({
     id: 'demand-room',
     title: 'Check that no broker is left with a full disk',
@@ -214,15 +214,15 @@ const requireRoomForDeadBrokers = (listDiskSteps: () => readonly DiskSteps[]): S
     summary: () => '',
   })
 
-/** Returns the groups of steps that deal with full disks, for the caller to place in its list of steps. */
+/** Returns the groups of tasks that deal with full disks, for the caller to place in its list of tasks. */
 export const repairFullDisks = (options: FullDiskOptions): FullDiskRepair => {
   const fullDisks = findFullDisks(options)
-  // Cache each broker's steps. The engine lists them repeatedly, and the later steps must read the result of the same
-  // measurement step.
-  const stepsByBroker = new Map<number, DiskSteps>()
+  // Cache each broker's tasks. The engine lists them repeatedly, and the later tasks must read the result of the same
+  // measurement task.
+  const stepsByBroker = new Map<number, DiskTasks>()
 
-  const getSteps = (owner: DiskOwner): DiskSteps => {
-    const steps = stepsByBroker.get(owner.broker) ?? buildDiskSteps(owner, options.diskUsed)
+  const getSteps = (owner: DiskOwner): DiskTasks => {
+    const steps = stepsByBroker.get(owner.broker) ?? buildDiskTasks(owner, options.diskUsed)
     stepsByBroker.set(owner.broker, steps)
     return steps
   }
@@ -237,7 +237,7 @@ export const repairFullDisks = (options: FullDiskOptions): FullDiskRepair => {
       id,
       title,
       isRare: true,
-      sample: () => buildDiskSteps(SAMPLE_OWNER, options.diskUsed)[part],
+      sample: () => buildDiskTasks(SAMPLE_OWNER, options.diskUsed)[part],
       items: () =>
         listOwners()
           .filter((owner) => part === 'moves' || !isPostponed(owner))
@@ -248,7 +248,7 @@ export const repairFullDisks = (options: FullDiskOptions): FullDiskRepair => {
           })),
     })
 
-  const ifAnyDiskIsFull = (id: string, title: string, step: Step): RunbookPart =>
+  const ifAnyDiskIsFull = (id: string, title: string, step: Task): RunbookPart =>
     forEach({
       id,
       title,
@@ -263,7 +263,7 @@ export const repairFullDisks = (options: FullDiskOptions): FullDiskRepair => {
     id: 'postponed-disks',
     title: 'each disk that had to stay full until now: make room',
     isRare: true,
-    sample: () => [...switchUncleanOff, ...buildDiskSteps(SAMPLE_OWNER, options.diskUsed).room],
+    sample: () => [...switchUncleanOff, ...buildDiskTasks(SAMPLE_OWNER, options.diskUsed).room],
     items: () =>
       listOwners()
         .filter(isPostponed)

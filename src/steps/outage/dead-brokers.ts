@@ -1,8 +1,8 @@
-// The first step of a multi-broker recovery, which decides which brokers are down, which survive, and which have no
-// node any more. kdr never touches the survivors; every later step is about one of the dead brokers.
+// The first task of a multi-broker recovery, which decides which brokers are down, which survive, and which have no
+// node any more. kdr never touches the survivors; every later task is about one of the dead brokers.
 
 import { compact } from '../../collections.ts'
-import type { Decision, StepResolution } from '../../engine/step.ts'
+import type { Decision, TaskResolution } from '../../engine/task.ts'
 import { listReturnedBrokers, listStillGone, refuseRegisteredBrokers } from '../../judgement/brokers/gone-brokers.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode, isIsrHidden } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -55,7 +55,7 @@ export interface BrokerOutage {
 type BrokersByFate = Readonly<Record<'dead' | 'survivors' | 'unrun', readonly number[]>>
 
 /** Refuses if `--gone` names a broker that is up, and advises the command without it. */
-const refuseRunningBrokers = (now: Survey, gone: readonly number[]): StepResolution<never> | null => {
+const refuseRunningBrokers = (now: Survey, gone: readonly number[]): TaskResolution<never> | null => {
   const [up, rest] = [listReturnedBrokers(now, gone), listStillGone(now, gone)]
   if (up.length === 0) return null
   const flags = rest.length === 0 ? ['--if-needed'] : ['--gone', rest.join()]
@@ -66,7 +66,7 @@ const refuseRunningBrokers = (now: Survey, gone: readonly number[]): StepResolut
 }
 
 /** Groups the brokers by their state. It refuses if a state is not known, or if `gone` names a broker that is up. */
-const classifyBrokers = (now: SurveyWith<'members'>, gone: readonly number[]): StepResolution<BrokersByFate> => {
+const classifyBrokers = (now: SurveyWith<'members'>, gone: readonly number[]): TaskResolution<BrokersByFate> => {
   if (!now.brokers.known)
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
   const ids = now.brokers.value.map(({ id }) => id)
@@ -107,7 +107,7 @@ export const resolveBrokerOutage = (
   diagnosis: Diagnosis,
   gone: readonly number[],
   ifNeeded = false,
-): StepResolution<BrokerOutage> => {
+): TaskResolution<BrokerOutage> => {
   if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: advise`${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}` }
@@ -128,7 +128,7 @@ const explainNotMultiBroker = (
   now: Survey,
   { dead, unrun }: BrokersByFate,
   gone: readonly number[],
-): StepResolution<never> | null => {
+): TaskResolution<never> | null => {
   if (gone.length > 0) return null
   if (dead.length === 0 && unrun.length > 0)
     return {
@@ -165,7 +165,7 @@ const describeOutage = ({ dead, survivors, gone, unrun }: BrokerOutage): Message
 
 /**
  * The parts of the cluster's state to read at the start of the run. A dry run reads the cluster only once, so the list
- * includes everything that later steps need.
+ * includes everything that later tasks need.
  */
 export const OUTAGE_ASPECTS: readonly SurveyAspect[] = [...STANDARD_ASPECTS, 'logs', 'throttles']
 
@@ -176,7 +176,7 @@ export const OUTAGE_ASPECTS: readonly SurveyAspect[] = [...STANDARD_ASPECTS, 'lo
 export const listRecoveredBrokers = ({ dead, survivors, gone }: BrokerOutage): readonly number[] =>
   dead.length + gone.length === 0 ? survivors : dead.flatMap(({ broker }) => (gone.includes(broker) ? [] : [broker]))
 
-/** Narrows the outage to one of its dead brokers, in the form that the steps for a single broker take as input. */
+/** Narrows the outage to one of its dead brokers, in the form that the tasks for a single broker take as input. */
 export const selectDeadBroker = (outage: Decision<BrokerOutage>, broker: number): Decision<FailedBroker> => {
   const find = ({ dead }: BrokerOutage): FailedBroker => {
     const found = dead.find((each) => each.broker === broker)
@@ -190,7 +190,7 @@ export const selectDeadBroker = (outage: Decision<BrokerOutage>, broker: number)
   }
 }
 
-/** Narrows the outage to the dead brokers that pass `isIncluded`, for a step that plans only their starts. */
+/** Narrows the outage to the dead brokers that pass `isIncluded`, for a task that plans only their starts. */
 export const filterDeadBrokers = (
   outage: Decision<BrokerOutage>,
   isIncluded: (broker: number) => boolean,
@@ -230,7 +230,7 @@ const surveyAfterSessionExpiry = (world: ReadWorld): Promise<Survey> => {
   return surveyUntil(world, isOver, { aspects: OUTAGE_ASPECTS, onWait })
 }
 
-/** Builds the step that identifies the outage. `gone` lists the brokers whose replicas kdr will move to others. */
+/** Builds the task that identifies the outage. `gone` lists the brokers whose replicas kdr will move to others. */
 export const identifyOutage = ({
   gone,
   ifNeeded,

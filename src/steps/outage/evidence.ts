@@ -1,9 +1,9 @@
-// Steps that run before kdr changes anything in a broker recovery. They save evidence in the run's folder, classify the
+// Tasks that run before kdr changes anything in a broker recovery. They save evidence in the run's folder, classify the
 // broker's failure, and take a snapshot of an outage. The evidence is the state of the cluster, and the logs of the
 // node's current and previous process. A restart overwrites those logs, and the postmortem needs them.
 
 import { compact, isPlainObject, pick } from '../../collections.ts'
-import { type Decision, decide, type InspectSpec, inspect, type Step } from '../../engine/step.ts'
+import { type Decision, decide, type InspectSpec, inspect, type Task } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseFormatInPlace, nameFailureKind } from '../../judgement/brokers/failure-rules.ts'
@@ -38,25 +38,25 @@ const EVIDENCE_LOG_LINES = 5000
 /** The most partitions that the saved survey lists one by one. Its counts cover all partitions. */
 const MAX_SAVED_ROWS = 2000
 
-interface EvidenceStepSpec extends Pick<InspectSpec<SavedEvidence>, 'id' | 'why' | 'budget'> {
+interface EvidenceTaskSpec extends Pick<InspectSpec<SavedEvidence>, 'id' | 'why' | 'budget'> {
   readonly sentence: string
   readonly listNodes: () => readonly string[]
   /** Saves the evidence. By default, that is the survey and the logs of the listed nodes. */
   readonly save?: (world: ReadWorld) => Promise<SavedEvidence>
-  /** The first word of the step's summary. */
+  /** The first word of the task's summary. */
   readonly verb?: 'saved' | 'kept'
 }
 
 /**
- * Builds a step that saves evidence. The journal keeps its result, so a resume does not overwrite the first evidence.
+ * Builds a task that saves evidence. The journal keeps its result, so a resume does not overwrite the first evidence.
  */
-export const buildEvidenceStep = ({
+export const buildEvidenceTask = ({
   sentence,
   listNodes,
   save,
   verb = 'saved',
   ...spec
-}: EvidenceStepSpec): Decision<SavedEvidence> =>
+}: EvidenceTaskSpec): Decision<SavedEvidence> =>
   decide<SavedEvidence>({
     ...spec,
     title: 'Capture evidence',
@@ -69,9 +69,9 @@ export const buildEvidenceStep = ({
       `${verb} ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
   })
 
-/** Builds the step that saves the cluster's state and the logs of the failed broker. */
+/** Builds the task that saves the cluster's state and the logs of the failed broker. */
 export const captureBrokerEvidence = ({ from: failedBroker }: FailedBrokerInputs): Decision<SavedEvidence> =>
-  buildEvidenceStep({
+  buildEvidenceTask({
     id: 'capture-evidence',
     why: 'A restart overwrites the logs that explain the failure. kdr saves them, and the state of the cluster.',
     budget: { expected: seconds(5) },
@@ -156,8 +156,8 @@ const toJsonSurvey = (survey: Survey): unknown => {
   }
 }
 
-/** Builds the step that stops the run if a restart cannot help or would do harm, and says what to do instead. */
-export const classifyBrokerFailure = ({ from: failedBroker, mayStopSilent = false }: FailedBrokerInputs): Step =>
+/** Builds the task that stops the run if a restart cannot help or would do harm, and says what to do instead. */
+export const classifyBrokerFailure = ({ from: failedBroker, mayStopSilent = false }: FailedBrokerInputs): Task =>
   inspect<{ readonly kind: string; readonly because: Message }>({
     id: 'classify-failure',
     title: 'Classify the failure',
@@ -272,7 +272,7 @@ const captureSnapshot = async (
   return { files, ends, warnings: listRecoveryWarnings(now), limitsToRaise: listLimitsToRaise(now, dead) }
 }
 
-/** Builds the step that saves the snapshot of an outage, and warns of settings that endanger the recovery. */
+/** Builds the task that saves the snapshot of an outage, and warns of settings that endanger the recovery. */
 export const takeOutageSnapshot = (outage: Decision<BrokerOutage>): Decision<OutageSnapshot> =>
   decide<OutageSnapshot>({
     id: 'take-snapshot',

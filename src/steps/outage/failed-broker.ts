@@ -1,10 +1,10 @@
-// The first step of a single-broker recovery, which decides which broker has failed. The decision also records the
-// failed incarnation, so that later steps can recognise a new one.
+// The first task of a single-broker recovery, which decides which broker has failed. The decision also records the
+// failed incarnation, so that later tasks can recognise a new one.
 //
 // A refusal is `unknown` if kdr could not read enough, and `blocked` if the run must not continue.
 
 import { describeRefusal } from '../../engine/approval.ts'
-import type { Decision, StepResolution } from '../../engine/step.ts'
+import type { Decision, TaskResolution } from '../../engine/task.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseConnectionRepair, planConnectionRepair } from '../../judgement/brokers/connection-repair.ts'
 import { findSilentBrokerAdvice } from '../../judgement/brokers/silent-broker.ts'
@@ -57,7 +57,7 @@ export interface FailedBroker {
 /** Adds the field that the journals of older releases lack. */
 export const migrateFailedBroker = (journalled: object) => ({ wasSilent: false, ...journalled })
 
-/** The input of the steps that work on one failed broker. `from` tells them which broker that is. */
+/** The input of the tasks that work on one failed broker. `from` tells them which broker that is. */
 export interface FailedBrokerInputs {
   readonly from: Decision<FailedBroker>
   /** Whether the operator has ordered the restart, so that kdr also stops a silent broker that may not hang. */
@@ -82,7 +82,7 @@ export const explainUnlistedBrokers = (
   { partitions }: Survey,
   named: readonly number[],
   listed: readonly number[],
-): StepResolution<never> =>
+): TaskResolution<never> =>
   partitions.known
     ? { blocked: `there is no broker ${joinTruncated(named)}: the brokers are ${joinTruncated(listed, 20)}` }
     : {
@@ -95,7 +95,7 @@ export const resolveFailedBroker = (
   now: Survey,
   diagnosis: Diagnosis,
   { broker: requested, serving }: FailedBrokerCriteria,
-): StepResolution<FailedBroker> => {
+): TaskResolution<FailedBroker> => {
   if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   const quorumProblem = findCoordinationProblem(now)
   if (quorumProblem !== null) return quorumProblem
@@ -142,7 +142,7 @@ export const resolveFailedBroker = (
 }
 
 /** Returns the answer for stopped nodes whose broker id is only on disks that kdr has not read, or null. */
-const explainUninspectedNodes = (now: Survey): StepResolution<never> | null => {
+const explainUninspectedNodes = (now: Survey): TaskResolution<never> | null => {
   if (!hasFacts(now, 'members')) return null
   const unread = listNodesWithRole(now, 'broker').filter(
     (node) => !node.id.known && hasUninspectedDisks(node) && !isAutoRestarting(node),
@@ -162,7 +162,7 @@ const explainUninspectedNodes = (now: Survey): StepResolution<never> | null => {
  * not reveal that id. Returns null if there is no such node, or if kdr cannot tell the id of some node for another
  * reason.
  */
-export const explainIdlessNodes = (now: SurveyWith<'members'>): StepResolution<never> | null => {
+export const explainIdlessNodes = (now: SurveyWith<'members'>): TaskResolution<never> | null => {
   const nodes = listIdlessStoppedNodes(now).filter((node) => !isAutoRestarting(node) && !hasUninspectedDisks(node))
   const brokersWithoutNode = valueForDisplay(now.brokers, []).flatMap(({ id, member }) => (member.known ? [] : [id]))
   if (nodes.length === 0 || nodes.length < listUnmatchedBrokerNodes(now).length) return explainUninspectedNodes(now)
@@ -183,7 +183,7 @@ export const explainIdlessNodes = (now: SurveyWith<'members'>): StepResolution<n
 }
 
 /** Refuses at once if the guards would wait for facts that no broker can give before a repair by hand. */
-const refuseIfLockedOut = (now: Survey): StepResolution<never> | null => {
+const refuseIfLockedOut = (now: Survey): TaskResolution<never> | null => {
   const repair = isIsrHidden(now) ? planConnectionRepair(now) : null
   if (repair?.obstacle === undefined) return null
   const blocked = `no broker accepts a new connection, and ${repair.obstacle}`
@@ -194,7 +194,7 @@ const refuseIfLockedOut = (now: Survey): StepResolution<never> | null => {
  * Returns a refusal if the cluster has no quorum, because registrations, ISRs and leaders may then be stale. It also
  * refuses during a migration to KRaft, in which neither quorum knows everything, and if no restart can end a lockout.
  */
-export const findCoordinationProblem = (now: Survey): StepResolution<never> | null => {
+export const findCoordinationProblem = (now: Survey): TaskResolution<never> | null => {
   if (!now.coordination.known)
     return { unknown: `the quorum could not be read: ${now.coordination.why}`, hint: adviseOnUnknown(now.coordination) }
   const { value: view } = now.coordination
@@ -230,7 +230,7 @@ const runsWithoutAnswering = (now: Survey, id: number): boolean => {
 }
 
 /** Describes a broker as the target of a recovery. The result is unknown while kdr cannot see which node runs it. */
-const toFailedBroker = (now: SurveyWith<'members'>, broker: number, verdict: string): StepResolution<FailedBroker> => {
+const toFailedBroker = (now: SurveyWith<'members'>, broker: number, verdict: string): TaskResolution<FailedBroker> => {
   const node = findBrokerNode(now, broker)
   if (node === undefined && isBrokerWithoutNode(now, broker))
     return {
@@ -268,7 +268,7 @@ const toFailedBroker = (now: SurveyWith<'members'>, broker: number, verdict: str
 export const toFailedBrokers = (
   now: SurveyWith<'members'>,
   brokers: readonly number[],
-): StepResolution<readonly FailedBroker[]> => {
+): TaskResolution<readonly FailedBroker[]> => {
   const failed: FailedBroker[] = []
   for (const broker of brokers) {
     const found = toFailedBroker(now, broker, 'multi-broker')
@@ -280,7 +280,7 @@ export const toFailedBrokers = (
 
 export type FailedBrokerDecision = IncidentDecision<FailedBroker>
 
-/** Builds the step that decides which broker the run recovers. */
+/** Builds the task that decides which broker the run recovers. */
 export const identifyFailedBroker = (criteria: FailedBrokerCriteria): FailedBrokerDecision =>
   decideIncident<FailedBroker>({
     id: 'check-status',

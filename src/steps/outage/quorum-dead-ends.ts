@@ -1,5 +1,5 @@
 // Ends the waits of a quorum's repair once its nodes run, but will not find each other.
-import type { FailureWatch, WatchedFailure } from '../../engine/step.ts'
+import type { FailureWatch, WatchedFailure } from '../../engine/task.ts'
 import { findLeaderlessQuorum, findMisaddressedNode } from '../../judgement/quorum/leaderless.ts'
 import { findSplitWithoutQuorum } from '../../judgement/quorum/split.ts'
 import type { Survey } from '../../model/survey.ts'

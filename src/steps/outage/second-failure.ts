@@ -1,12 +1,12 @@
 // Detects nodes that fail while a run is in progress and will not come back by themselves, so that the engine
-// (src/engine/watch.ts) does not wait in vain until a step's deadline.
+// (src/engine/watch.ts) does not wait in vain until a task's deadline.
 //
-// If the run is recovering that node, the current step fails. The failure of any other node, or a replica that gets
+// If the run is recovering that node, the current task fails. The failure of any other node, or a replica that gets
 // stuck, is a "second failure". The run then ends, and kdr names the command that recovers from both failures.
 //
 // A failure ends the run only once it has lasted for its `grace` period.
 
-import type { Decision, FailureWatch, Step, WatchedFailure } from '../../engine/step.ts'
+import type { Decision, FailureWatch, Task, WatchedFailure } from '../../engine/task.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findConnectionFailure, getBrokerStatus, isHungWhileRegistered } from '../../judgement/brokers/status.ts'
 import {
@@ -145,7 +145,7 @@ const findQuorumFailure = (
 const findBrokerFailure = (
   now: SurveyWith<'brokers'>,
   subjects: RunSubjects,
-  step: Step,
+  step: Task,
   isVerifying: boolean,
 ): WatchedFailure | null => {
   const [recovering, before] = [subjects.brokers(), subjects.priorProblems.valueOrNull()]
@@ -154,7 +154,7 @@ const findBrokerFailure = (
   const [other] = listAllBrokerIds(now).flatMap((id) => (ignored.has(id) ? [] : (findLostBroker(now, id) ?? [])))
   if (other !== undefined) return asSecondFailure(other)
 
-  // Before the verification, the steps that start the run's own brokers handle their failures themselves.
+  // Before the verification, the tasks that start the run's own brokers handle their failures themselves.
   const isAwaited = (id: number) =>
     isVerifying || (step.waitsFor === 'own-replicas' && findConnectionFailure(now, id) !== null)
   const [relapse] = recovering.flatMap((id) =>
@@ -163,8 +163,8 @@ const findBrokerFailure = (
   return relapse ?? null
 }
 
-/** Returns a failure if the step waits for replicas that only a broker could show, and no broker will run. */
-const findNoBrokerLeft = (now: SurveyWith<'members'>, step: Step): WatchedFailure | null => {
+/** Returns a failure if the task waits for replicas that only a broker could show, and no broker will run. */
+const findNoBrokerLeft = (now: SurveyWith<'members'>, step: Task): WatchedFailure | null => {
   const nodes = listNodesWithRole(now, 'broker')
   if (!step.awaitsIsr || now.partitions.known || nodes.length === 0 || !nodes.every(staysDown)) return null
   const repair = adviseCures(now, nodes)
@@ -203,9 +203,9 @@ const createStuckReplicaFinder = ({ priorProblems }: RunSubjects) => {
   }
 }
 
-const isVerification = ({ proves, waitsFor }: Step): boolean => proves !== undefined || waitsFor === 'canary'
+const isVerification = ({ proves, waitsFor }: Task): boolean => proves !== undefined || waitsFor === 'canary'
 
-const createFailureDetector = (step: Step, subjects: RunSubjects) => {
+const createFailureDetector = (step: Task, subjects: RunSubjects) => {
   const isVerifying = isVerification(step)
   const needsRegistries = subjects.registries === true && (isVerifying || step.waitsFor === 'registry')
   const findStuckReplicas = createStuckReplicaFinder(subjects)

@@ -3,7 +3,7 @@
 import { toInventoryTopic } from '../../backup/read/backup-inventory.ts'
 import { buildFinalTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact, unique } from '../../collections.ts'
-import { inspect, type Step } from '../../engine/step.ts'
+import { inspect, type Task } from '../../engine/task.ts'
 import { BLOCKING_SIZE_LIMIT, getPair, isMoved, listTopicsOf, SIZE_LIMIT_KEY } from '../../judgement/pair.ts'
 import type { Message } from '../../model/advice.ts'
 import { findBrokerDefaults } from '../../model/contents.ts'
@@ -49,7 +49,7 @@ export const compareSides = (move: PairMove, now: Survey, { metadata, origin }: 
   const { missing, uncompared } = compareInventories(source, { ...target, topics: copies }, 'mirror')
 
   const all = selectMissing(missing, 'topic', 'partitions')
-  // The schemas move in a step of their own.
+  // The schemas move in a task of their own.
   const moved = all.filter(({ topic }) => isMoved(pair, topic) && topic !== move.source.schemasTopic)
   const isCertain = ({ kind }: LackingTopic) => kind === 'partitions' || (settings ?? pair.outgoing.settings) !== null
   return { all, missing: moved.filter(isCertain), doubtful: moved.filter((each) => !isCertain(each)), uncompared }
@@ -96,7 +96,7 @@ interface ComparedSides {
 }
 
 /** Builds the closing comparison. The clients have moved by then, so its findings stop nothing. */
-export const compareWithSource = (move: PairMove, read: SourceSettingsReader, isCancelled: () => boolean): Step => {
+export const compareWithSource = (move: PairMove, read: SourceSettingsReader, isCancelled: () => boolean): Task => {
   const [from, to] = [move.incoming.source.cluster, move.incoming.target.cluster]
   return inspect<ComparedSides>({
     id: 'compare-inventory',

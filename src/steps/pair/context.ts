@@ -1,14 +1,14 @@
-// The types and helpers that all steps of a failover or failback share.
+// The types and helpers that all tasks of a failover or failback share.
 //
 // In a failover the source is the primary, and in a failback it is the standby.
 //
 // kdr keeps the state of both clusters in the topic `__kdr_pair` on each of them, and calls it the "pair's record".
 //
-// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
-// `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A task's
+// `resolve` returns the task's data as `{ target: … }`, which has nothing to do with the target cluster.
 
 import { omitUndefined } from '../../collections.ts'
-import { isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
+import { isWriteTask, type Task, type TaskResolution } from '../../engine/task.ts'
 import { KdrError, unlessAborted } from '../../errors.ts'
 import { rightPairGuard } from '../../judgement/guards/pair.ts'
 import {
@@ -43,7 +43,7 @@ interface PairClusterInput {
   readonly schemasTopic: string
 }
 
-/** What every step knows about the move: its kind, the pair's settings, and the means to reach both clusters. */
+/** What every task knows about the move: its kind, the pair's settings, and the means to reach both clusters. */
 export interface PairMove {
   readonly kind: PairRunKind
   readonly settings: PairSettings
@@ -63,15 +63,15 @@ export interface PairMove {
 
 /** The parts of a survey that a move reads: the topics (`contents`), the ACLs and groups (`rights`), and the pair. */
 export const PAIR_ASPECTS: readonly SurveyAspect[] = ['contents', 'rights', 'pair']
-/** The budget of a step that sends only a few requests. */
+/** The budget of a task that sends only a few requests. */
 export const SHORT_BUDGET = { expected: seconds(3), scalesWithCluster: true } as const
 
-/** Returns the deadline for reading records while a step resolves. */
+/** Returns the deadline for reading records while a task resolves. */
 export const startReadDeadline = ({ clock }: ReadWorld): AbortSignal => createSharedSignal(clock.deadline(minutes(30)))
 
-type PairResolver<T> = (now: Survey, world: ReadWorld) => StepResolution<T> | Promise<StepResolution<T>>
+type PairResolver<T> = (now: Survey, world: ReadWorld) => TaskResolution<T> | Promise<TaskResolution<T>>
 
-/** How long a survey is reused. Surveying both clusters is expensive, and most steps begin right after one. */
+/** How long a survey is reused. Surveying both clusters is expensive, and most tasks begin right after one. */
 const REUSE_SURVEY_MS = 500
 
 /**
@@ -105,30 +105,30 @@ export const requirePairFacts = async (
 export const surveyPair = (world: ReadWorld): Promise<Survey> =>
   reuseOrSurveyPair(world, (now) => [getPair(now).record])
 
-/** Wraps a step's `resolve`, so that it gets a survey in which the pair's record is known. */
+/** Wraps a task's `resolve`, so that it gets a survey in which the pair's record is known. */
 export const resolveOnPair =
   <T>(resolve: PairResolver<T>) =>
-  (world: ReadWorld): Promise<StepResolution<T>> =>
+  (world: ReadWorld): Promise<TaskResolution<T>> =>
     reuseOrSurveyPair(world).then((now) => {
       const { record } = getPair(now)
       return record.known ? resolve(now, world) : { unknown: `kdr cannot read which side is active: ${record.why}` }
     })
 
-/** Wraps a step that prepares the switch, so that it has nothing to do after the switch, even in a resumed run. */
-export const beforeSwitch = (step: Step): Step =>
+/** Wraps a task that prepares the switch, so that it has nothing to do after the switch, even in a resumed run. */
+export const beforeSwitch = (step: Task): Task =>
   ({
     ...step,
-    ...(isWriteStep(step) && { guards: [rightPairGuard, ...step.guards] }),
+    ...(isWriteTask(step) && { guards: [rightPairGuard, ...step.guards] }),
     aspects: [...new Set([...PAIR_ASPECTS, ...step.aspects])],
     resolve: async (world) => {
       const switchCheck = await resolveOnPair((now) => {
         const { to, isPlanned } = getPair(now)
         if (hasSwitched(now)) return { nothing: `${to.cluster} is the active side already` }
-        // Without the source's topics, the steps of a planned move would find nothing to block, copy or replay.
+        // Without the source's topics, the tasks of a planned move would find nothing to block, copy or replay.
         const unread = isPlanned ? explainUnreadSide(now, 'source', 'topics') : null
         return unread === null ? { target: null } : { unknown: unread }
       })(world)
-      // A `target` in the answer means that the switch is still to come. Any other answer says why the step does not
+      // A `target` in the answer means that the switch is still to come. Any other answer says why the task does not
       // run.
       return 'target' in switchCheck ? step.resolve(world) : switchCheck
     },
@@ -136,7 +136,7 @@ export const beforeSwitch = (step: Step): Step =>
       getPair(now).record.known && hasSwitched(now)
         ? { state: 'done', detail: 'the clients have moved' }
         : step.done(now, data),
-  }) as Step
+  }) as Task
 
 /** Returns the survey with this change to its pair. A dry run continues from such a prediction ("projection"). */
 export const projectPair = (now: Survey, change: Partial<PairView>): Survey => ({
@@ -238,10 +238,10 @@ const beginMove = (now: Survey): Partial<PairRecord> | null => {
   return { movingTo: to.alias, isSourceClosed: false, sizeLimits: blocksBySize ? collectSizeLimits(now) : {} }
 }
 
-/** Wraps a step, so that the record marks the move as begun before the step changes anything. */
-export const asPartOfMove = (move: PairMove, step: Step): Step =>
+/** Wraps a task, so that the record marks the move as begun before the task changes anything. */
+export const asPartOfMove = (move: PairMove, step: Task): Task =>
   beforeSwitch(
-    isWriteStep(step)
+    isWriteTask(step)
       ? {
           ...step,
           act: async (world, data, signal) => {
@@ -254,10 +254,10 @@ export const asPartOfMove = (move: PairMove, step: Step): Step =>
   )
 
 /**
- * Adapts a step that was written for a single cluster, so that it works on the source of the move. Without this, it
+ * Adapts a task that was written for a single cluster, so that it works on the source of the move. Without this, it
  * would work on the target, which is the cluster of the run.
  */
-export const onSource = ({ incoming: { source } }: PairMove, step: Step): Step => {
+export const onSource = ({ incoming: { source } }: PairMove, step: Task): Task => {
   const toSource = (now: Survey) => getPair(now).source
   const adapt = <World extends ReadWorld>(world: World): World => ({
     ...world,
@@ -273,7 +273,7 @@ export const onSource = ({ incoming: { source } }: PairMove, step: Step): Step =
     preview: (data) => step.preview(data, source.ports.platform.commands),
     expect: (now, data) => projectPair(now, { source: step.expect(toSource(now), data) }),
     done: (now, data) => step.done(toSource(now), data),
-    ...(isWriteStep(step) && {
+    ...(isWriteTask(step) && {
       guards: step.guards.map(({ name, check }) => ({
         name,
         check: (now: Survey, data: unknown) => check(toSource(now), data),
@@ -282,5 +282,5 @@ export const onSource = ({ incoming: { source } }: PairMove, step: Step): Step =
       act: (world: WriteWorld, data: unknown, signal: AbortSignal) =>
         step.act({ ...adapt(world), change: getWriter(world, source) }, data, signal),
     }),
-  } as Step
+  } as Task
 }

@@ -1,17 +1,17 @@
-// The steps of a failover or failback that wait for the mirror and then note where each log ends. The clients move from
+// The tasks of a failover or failback that wait for the mirror and then note where each log ends. The clients move from
 // the source cluster to the target cluster, and the `incoming` mirror copies in that direction.
 //
-// In a planned failover or a failback, the steps run in this order:
-// 1. `waitUntilCaughtUp` waits until the mirror is only seconds behind. Then another step blocks writes to the source.
+// In a planned failover or a failback, the tasks run in this order:
+// 1. `waitUntilCaughtUp` waits until the mirror is only seconds behind. Then another task blocks writes to the source.
 // 2. `waitUntilDrained` waits until the mirror has copied the last records too.
-// 3. `waitForConsumers` waits until the consumers have left the source. Then another step stops the mirror.
+// 3. `waitForConsumers` waits until the consumers have left the source. Then another task stops the mirror.
 // 4. `recordCut` notes the end offset of each partition on the target. These offsets are called the "cut". A later
 //    failback needs them to tell the mirror's copies from the records that producers wrote afterwards.
 //
 // An unplanned failover cannot wait for its source, and runs only `recordCut`.
 //
 // In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source.
-import { type Decision, decide, type Step, waitFor } from '../../engine/step.ts'
+import { type Decision, decide, type Task, waitFor } from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findEndOffset, listUncopiedPartitions } from '../../judgement/guards/pair.ts'
 import {
@@ -49,7 +49,7 @@ import {
 import { compareUnread, describeLacking, type UnreadComparison } from './unread.ts'
 
 /**
- * The `resolve` of a step that always runs. Here, `target` is the engine's word for a step's data, and not a cluster.
+ * The `resolve` of a task that always runs. Here, `target` is the engine's word for a task's data, and not a cluster.
  */
 const RESOLVE_WITHOUT_DATA = async () => ({ target: null })
 
@@ -68,8 +68,8 @@ const checkMirrorProgress = (now: Survey, problems: readonly string[], detail: s
   return { state: 'under-way', detail: joinTruncated(obstacles, 3), activity } as const
 }
 
-/** Builds the step that waits until the mirror is only seconds behind. Producers are still writing then. */
-export const waitUntilCaughtUp = ({ incoming: { target } }: PairMove): Step =>
+/** Builds the task that waits until the mirror is only seconds behind. Producers are still writing then. */
+export const waitUntilCaughtUp = ({ incoming: { target } }: PairMove): Task =>
   waitFor<null>({
     id: 'wait-for-mirror',
     title: 'Wait until the mirror has caught up',
@@ -78,7 +78,7 @@ export const waitUntilCaughtUp = ({ incoming: { target } }: PairMove): Step =>
     budget: { expected: seconds(5), deadline: minutes(12) },
     resolve: RESOLVE_WITHOUT_DATA,
     preview: () => `wait until ${target.cluster} has every partition, and is only seconds behind`,
-    // `expect` predicts the state after the step, for a dry run. An empty change only marks the survey as a prediction.
+    // `expect` predicts the state after the task, for a dry run. An empty change only marks the survey as a prediction.
     expect: (now) => projectRecord(now, {}),
     done: (now) =>
       checkMirrorProgress(
@@ -88,8 +88,8 @@ export const waitUntilCaughtUp = ({ incoming: { target } }: PairMove): Step =>
       ),
   })
 
-/** Builds the step that waits until nothing is written to the source any more, and the target has every record. */
-export const waitUntilDrained = ({ incoming: { target } }: PairMove): Step =>
+/** Builds the task that waits until nothing is written to the source any more, and the target has every record. */
+export const waitUntilDrained = ({ incoming: { target } }: PairMove): Task =>
   waitFor<null>({
     id: 'wait-for-drain',
     title: `Wait until ${target.cluster} has the last record of every partition`,
@@ -111,8 +111,8 @@ export const waitUntilDrained = ({ incoming: { target } }: PairMove): Step =>
     },
   })
 
-/** Builds the step that waits until no group that reads a mirrored topic has members on the source. */
-export const waitForConsumers = ({ incoming: { source } }: PairMove): Step =>
+/** Builds the task that waits until no group that reads a mirrored topic has members on the source. */
+export const waitForConsumers = ({ incoming: { source } }: PairMove): Task =>
   waitFor<null>({
     id: 'wait-for-consumers',
     title: `Wait until the consumers have left ${source.cluster}`,
@@ -198,10 +198,10 @@ export const listWatchedTopics = (
 const QUIET_TIMEOUT_MS = seconds(90)
 
 /**
- * Builds the step that checks that the mirror has stopped, and then notes the end offsets on the target.
+ * Builds the task that checks that the mirror has stopped, and then notes the end offsets on the target.
  *
- * In a planned move, the step also compares both clusters record by record, to prove that the target has every record
- * that a consumer group has not read yet. An earlier step has compared most of them, and `getEarlierComparison` returns
+ * In a planned move, the task also compares both clusters record by record, to prove that the target has every record
+ * that a consumer group has not read yet. An earlier task has compared most of them, and `getEarlierComparison` returns
  * its result.
  */
 export const recordCut = (move: PairMove, getEarlierComparison: () => readonly UnreadComparison[]): Decision<MoveCut> =>
@@ -260,7 +260,7 @@ export const recordCut = (move: PairMove, getEarlierComparison: () => readonly U
           hint: advise`stop the producers of ${from.cluster}; ${kdr('runs', 'resume')} drains it again`,
         }
 
-      // Compare the rest of the unread records. Missing ones do not fail this step: a later safety check refuses to
+      // Compare the rest of the unread records. Missing ones do not fail this task: a later safety check refuses to
       // move the clients then. `missing` is null if kdr could not read a partition.
       if (isPlanned && !(source.rights.known && source.rights.value.groups.known))
         return { unknown: 'the groups could not be read' }

@@ -6,11 +6,11 @@
 // the same records on the target. If it cannot find the exact place, it chooses an earlier one. So a group may read
 // records twice, but never skips any. A position's `reread` says how many records the group may read twice.
 //
-// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
-// `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A task's
+// `resolve` returns the task's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { compact, unique } from '../../collections.ts'
-import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
+import { type Decision, decide, perform, type Task } from '../../engine/task.ts'
 import { onKdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasMirrorWorkers, idleGroupGuard, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
@@ -131,7 +131,7 @@ const listPlaceholders = (now: Survey): readonly GroupPosition[] => {
 }
 
 /**
- * Builds the step that translates each group's committed offsets on the source into offsets on the target. `cut` has
+ * Builds the task that translates each group's committed offsets on the source into offsets on the target. `cut` has
  * the target's end offsets from the moment when the mirror had stopped.
  */
 export const findPositions = (
@@ -275,8 +275,8 @@ const commitUntilSettled = async (
   }
 }
 
-/** Builds the step that commits the positions on the target, except for groups that have members there. */
-export const setGroups = (move: PairMove, cut: Decision<MoveCut>, groupPositions: Decision<MovedPositions>): Step => {
+/** Builds the task that commits the positions on the target, except for groups that have members there. */
+export const setGroups = (move: PairMove, cut: Decision<MoveCut>, groupPositions: Decision<MovedPositions>): Task => {
   const listPositions = ({ running }: SetGroupsTarget) =>
     groupPositions.value().positions.filter(({ group }) => !running.includes(group))
   return perform<SetGroupsTarget, void>({

@@ -11,7 +11,7 @@
 
 import { maxOffset } from '../../backup/format/offsets.ts'
 import { compact } from '../../collections.ts'
-import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { type Decision, decide, inspect, type Task } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findEndOffset } from '../../judgement/guards/pair.ts'
@@ -121,7 +121,7 @@ const compareCopiedBack = async (
 }
 
 /**
- * Builds the step that looks for late writes. It runs when the primary is already active, so that no producer has to
+ * Builds the task that looks for late writes. It runs when the primary is already active, so that no producer has to
  * wait for it. It must run before the mirror from the primary starts again, because that mirror writes to the standby.
  */
 export const findLateWrites = (move: PairMove): Decision<LateWrites> =>
@@ -155,10 +155,10 @@ const describeUncomparedCopies = ({ trimmed, skipped }: LateWrites): string | nu
   ]).join('; ') || null
 
 /**
- * Builds the step that reports the late writes as a possible loss. It is separate from `findLateWrites`, because a
- * resumed run does not repeat that step, but must report the loss again.
+ * Builds the task that reports the late writes as a possible loss. It is separate from `findLateWrites`, because a
+ * resumed run does not repeat that task, but must report the loss again.
  */
-export const judgeLateWrites = (late: Decision<LateWrites>): Step =>
+export const judgeLateWrites = (late: Decision<LateWrites>): Task =>
   inspect<LateWrites>({
     id: 'judge-late-writes',
     title: 'Verify that no group has skipped a record',

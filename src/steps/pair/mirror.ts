@@ -1,4 +1,4 @@
-// The steps of a failover or failback that stop, seed and start the mirror.
+// The tasks of a failover or failback that stop, seed and start the mirror.
 //
 // The clients move from the source cluster to the target cluster. The `incoming` mirror copies in that direction, and
 // the `outgoing` mirror copies back. The parameter `which` selects one of the two.
@@ -12,7 +12,7 @@
 // In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source.
 // `getPairRecord(now)` is the state of the move, which kdr stores on both clusters.
 import { compact } from '../../collections.ts'
-import { act, type Guard, perform, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Guard, perform, type Task, type TaskResolution } from '../../engine/task.ts'
 import { hasCode } from '../../errors.ts'
 import { mirrorInReachGuard, mirrorStoppedGuard, noLoopGuard, seedsReadGuard } from '../../judgement/guards/pair.ts'
 import {
@@ -59,7 +59,7 @@ import {
 import { type SeededPartition, watchMirror } from './watch-mirror.ts'
 import { liftWriteBlock } from './write-block.ts'
 
-/** The data of a step in this file. Its `resolve` returns it as `{ target: … }`, which is not the target cluster. */
+/** The data of a task in this file. Its `resolve` returns it as `{ target: … }`, which is not the target cluster. */
 interface MirrorInput {
   /** Where the mirror runs, or null if the operator must control it by hand. */
   readonly place: MirrorView['place']
@@ -86,10 +86,10 @@ const listMirrorCommands = (direction: MirrorDirection, { place }: MirrorInput, 
 }
 
 /**
- * Returns what a step answers if kdr cannot find the mirror. If kdr has seen the mirror before, it may only be busy,
- * and the answer is `unknown`. Otherwise the configuration is probably wrong, and the step refuses.
+ * Returns what a task answers if kdr cannot find the mirror. If kdr has seen the mirror before, it may only be busy,
+ * and the answer is `unknown`. Otherwise the configuration is probably wrong, and the task refuses.
  */
-const explainUnseenMirror = ({ settings }: PairMove, { detail, wasSeen }: MirrorView): StepResolution<never> =>
+const explainUnseenMirror = ({ settings }: PairMove, { detail, wasSeen }: MirrorView): TaskResolution<never> =>
   wasSeen ? { unknown: detail } : { blocked: detail, hint: `check pairs.${settings.name}.mirror` }
 
 /**
@@ -153,7 +153,7 @@ const setMirrorRunning = async (
 
   // On plain hosts, it is one or more services. A service without a `uid` has no process.
   for (const { name, uid } of service.nodes) {
-    // The step's `done` waits for a service whose host does not answer.
+    // The task's `done` waits for a service whose host does not answer.
     if (!uid.known) continue
     const node = { name, uid: uid.value }
     if (run && node.uid === null) await platform.start(node, signal)
@@ -171,7 +171,7 @@ interface StopMirrorSpec {
   readonly which: MirrorSideName
   readonly why: string
   /**
-   * Set if an earlier step has already stopped the mirror. If the operator controls the mirror by hand and kdr cannot
+   * Set if an earlier task has already stopped the mirror. If the operator controls the mirror by hand and kdr cannot
    * see it, kdr then does not ask for a second confirmation.
    */
   readonly isRecheck?: true
@@ -179,8 +179,8 @@ interface StopMirrorSpec {
   readonly findReasonToRun?: (now: Survey) => Message | null
 }
 
-/** Builds a step that stops one direction of the mirror, or has the operator confirm that it is stopped. */
-export const stopMirror = (move: PairMove, { id, which, why, isRecheck, findReasonToRun }: StopMirrorSpec): Step => {
+/** Builds a task that stops one direction of the mirror, or has the operator confirm that it is stopped. */
+export const stopMirror = (move: PairMove, { id, which, why, isRecheck, findReasonToRun }: StopMirrorSpec): Task => {
   const direction = move[which]
   return act<MirrorInput>({
     id,
@@ -325,11 +325,11 @@ export const explainNoOutgoingMirror = ({ kind, settings }: PairMove, now: Surve
   return settings.reverse === null ? `pairs.${settings.name}.mirror names no reverse mirror` : null
 }
 
-/** Builds a step that writes the seeds for a stopped mirror, or has the operator confirm that they are set. */
+/** Builds a task that writes the seeds for a stopped mirror, or has the operator confirm that they are set. */
 export const seedMirror = (
   move: PairMove,
   { id, which, guards = [], getFindings = () => ({}) }: SeedMirrorSpec,
-): Step => {
+): Task => {
   const direction = move[which]
   const getSeeds = (now: Survey) => listSeeds(now, which, { ...getPairRecord(now), ...getFindings() })
   return act<SeedInput>({
@@ -475,15 +475,15 @@ const startAndWatch = async (
   )
 }
 
-/** Builds a step that starts one direction of the mirror, and checks that it copies only the new records. */
-export const startMirror = (move: PairMove, id: string, which: MirrorSideName): Step => {
+/** Builds a task that starts one direction of the mirror, and checks that it copies only the new records. */
+export const startMirror = (move: PairMove, id: string, which: MirrorSideName): Task => {
   const direction = move[which]
   return perform<MirrorInput, boolean>({
     id,
     title: `Start the mirror ${nameDirection(direction)}`,
     why: `${direction.target.cluster} needs every record that ${direction.source.cluster} takes.`,
     effect: 'change',
-    // Check again at a resume: a later step stops this mirror, and there may be more records to copy.
+    // Check again at a resume: a later task stops this mirror, and there may be more records to copy.
     ...(which === 'incoming' && { recheckOnResume: true }),
     aspects: PAIR_ASPECTS,
     guards: [noLoopGuard(which)],

@@ -1,13 +1,13 @@
-// The first steps of a failover or failback. `checkPair` decides whether it is possible and what is left to do. For an
+// The first tasks of a failover or failback. `checkPair` decides whether it is possible and what is left to do. For an
 // unplanned failover, `forecastLoss` finds what the standby lacks, and `acceptFailoverLoss` asks the operator to accept
 // that.
 //
 // The code also calls the source and the target of a move `from` and `to`.
 //
-// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
-// `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A task's
+// `resolve` returns the task's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { compact, unique } from '../../collections.ts'
-import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Decision, decide, type Task, type TaskResolution } from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { primaryLostGuard } from '../../judgement/guards/pair.ts'
 import {
@@ -58,14 +58,14 @@ export interface MovePlan {
 }
 
 /** Returns a refusal if this cluster does not answer, and otherwise null. */
-const refuseIfNoAnswer = (side: Survey, cluster: string, hint: Message): StepResolution<never> | null => {
+const refuseIfNoAnswer = (side: Survey, cluster: string, hint: Message): TaskResolution<never> | null => {
   if (side.contents.known) return null
   const why = `${cluster} does not answer: ${side.contents.why}`
   return { blocked: why, hint }
 }
 
 /** Returns the refusal if this move is not possible or not needed, and otherwise null. */
-const findMoveRefusal = (move: PairMove, now: Survey): StepResolution<never> | null => {
+const findMoveRefusal = (move: PairMove, now: Survey): TaskResolution<never> | null => {
   const { kind, settings } = move
   const { source, from, to, isPlanned, incoming } = getPair(now)
   // kdr stores the state of the last move on both clusters. `movingTo` is set while a move is unfinished. `seeded` says
@@ -112,7 +112,7 @@ const findMoveRefusal = (move: PairMove, now: Survey): StepResolution<never> | n
   }
 }
 
-/** Builds the step that refuses a move which is not possible, and otherwise decides what the run has to do. */
+/** Builds the task that refuses a move which is not possible, and otherwise decides what the run has to do. */
 export const checkPair = (move: PairMove): Decision<MovePlan> => {
   const [from, to] = [move.incoming.source.cluster, move.incoming.target.cluster]
   const resolve = resolveOnPair<MovePlan>((now) => {
@@ -195,7 +195,7 @@ const findNewestRecordTime = async (now: Survey, world: ReadWorld, signal: Abort
  */
 const MIN_MIRROR_IDLE_MS = { heartbeat: seconds(3), record: seconds(15) } as const
 
-/** Builds the step that estimates what an unplanned failover loses, and how much each group will read again. */
+/** Builds the task that estimates what an unplanned failover loses, and how much each group will read again. */
 export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader): Decision<LossForecast> =>
   decide<LossForecast>({
     id: 'forecast-loss',
@@ -211,7 +211,7 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
       const by = incoming.heartbeat.known ? 'heartbeat' : 'record'
       const copiedAt = valueOrSafeChoice(incoming.heartbeat, null) ?? (await findNewestRecordTime(now, world, signal))
 
-      // A primary that kdr cannot reach may still work for its clients and for the mirror. To find that out, this step
+      // A primary that kdr cannot reach may still work for its clients and for the mirror. To find that out, this task
       // notes where the mirrored topics end, and then sleeps, so that a working mirror has time to copy something.
       // `acceptFailoverLoss` refuses if one of these topics has grown.
       const isPrimaryUnreachable = judgeWriteAccess(now, 'source') === 'unknown'
@@ -295,12 +295,12 @@ export const listRereadLines = (groups: readonly RereadForecast[]): readonly str
     groups.length > MAX_LISTED_GROUPS && `and ${groups.length - MAX_LISTED_GROUPS} more groups that read less again`,
   ])
 
-/** Builds the step in which the operator accepts that the records which the mirror has not copied are lost. */
+/** Builds the task in which the operator accepts that the records which the mirror has not copied are lost. */
 export const acceptFailoverLoss = (
   { incoming: { source, target: standby } }: PairMove,
   forecast: Decision<LossForecast>,
   uncopied: Decision<UncopiedTopics>,
-): Step =>
+): Task =>
   act<{ readonly since: Instant | null; readonly at: Instant }>({
     id: 'accept-failover',
     title: `Accept that ${standby.cluster} lacks the newest records`,
@@ -324,7 +324,7 @@ export const acceptFailoverLoss = (
     }),
     resolve: async () => ({ target: { since: forecast.value().copiedAt, at: forecast.value().at } }),
     preview: () => `give up ${source.cluster}, and move its clients to ${standby.cluster}`,
-    // There is nothing to change: the step exists only to get and journal the operator's approval.
+    // There is nothing to change: the task exists only to get and journal the operator's approval.
     act: async () => undefined,
     expect: (now) => now,
     done: () => ({ state: 'done', detail: describeLastCopy(forecast.value()) }),

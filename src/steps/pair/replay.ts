@@ -15,7 +15,7 @@
 
 import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { sumBy } from '../../collections.ts'
-import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
+import { act, type Decision, type Guard, type Task } from '../../engine/task.ts'
 import { findEndOffset, replayFilterGuard } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, listTopicsOf, SIZE_LIMIT_KEY } from '../../judgement/pair.ts'
 import { type DecodedRecord, encodeBatches } from '../../model/batches/records.ts'
@@ -91,7 +91,7 @@ interface PartitionReplay extends ReturnedPartition {
   readonly maxBytes: number
 }
 
-/** Replays the stranded records of one partition, by the three steps at the top of this file. */
+/** Replays the stranded records of one partition, by the three tasks at the top of this file. */
 const replayPartition = async (
   world: WriteWorld,
   { incoming: { source: standby, target: primary } }: PairMove,
@@ -204,13 +204,13 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
 }
 
 /**
- * Builds the step that replays the records. `savedGuard` refuses unless kdr has first saved all of them in an archive.
+ * Builds the task that replays the records. `savedGuard` refuses unless kdr has first saved all of them in an archive.
  */
 export const replayStranded = (
   move: PairMove,
   strandedSearch: Decision<StrandedFindings>,
   savedGuard: Guard<unknown>,
-): Step =>
+): Task =>
   act<{ readonly records: number }>({
     id: 'replay-stranded',
     title: `Replay the stranded records on ${move.incoming.source.cluster}`,
@@ -250,12 +250,12 @@ export const replayStranded = (
         : { state: 'not-started', detail: 'the replay is not finished' },
   })
 
-/** Builds the step for --no-replay, in which the operator accepts that no consumer gets the stranded records. */
+/** Builds the task for --no-replay, in which the operator accepts that no consumer gets the stranded records. */
 export const leaveOutStranded = (
   move: PairMove,
   strandedSearch: Decision<StrandedFindings>,
   savedGuard: Guard<unknown>,
-): Step =>
+): Task =>
   act<{ readonly records: number }>({
     id: 'leave-out-stranded',
     title: 'Accept that no consumer gets the stranded records',
@@ -277,7 +277,7 @@ export const leaveOutStranded = (
       return records === 0 || isReplayFinished(now) ? { nothing: 'no record is left out' } : { target: { records } }
     }),
     preview: ({ records }) => `leave out ${plural(records, 'stranded record')}`,
-    // There is nothing to change: the step exists only to get and journal the operator's approval.
+    // There is nothing to change: the task exists only to get and journal the operator's approval.
     act: async () => undefined,
     expect: (now) => now,
     done: (_, { records }) => ({ state: 'done', detail: `${plural(records, 'record')} left out`, warning: 'notice' }),

@@ -17,7 +17,7 @@ import { beforeSwitch, type PairMove, surveyPair } from './context.ts'
 import type { SourceSettingsReader } from './settings.ts'
 
 /**
- * Returns `copy`, the steps that copy the schemas before the switch, and `check`, the step that checks them afterwards.
+ * Returns `copy`, the tasks that copy the schemas before the switch, and `check`, the task that checks them afterwards.
  */
 export const moveSchemas = (move: PairMove, readSettings: SourceSettingsReader) => {
   const topic = move.target.schemasTopic
@@ -58,7 +58,7 @@ export const moveSchemas = (move: PairMove, readSettings: SourceSettingsReader) 
   })
 
   // The check gets no saved schemas to compare (`records: []`), so it only tests that the schema ids exist. The copy
-  // step has already compared the schemas, and the source may no longer answer.
+  // task has already compared the schemas, and the source may no longer answer.
   const check = checkRestoredSchemas(
     async (world) => {
       const now = await surveyPair(world)

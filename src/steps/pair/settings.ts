@@ -4,15 +4,15 @@
 // The clients move from the source cluster to the target cluster, and the `incoming` mirror copies in that direction.
 // kdr reads the settings from the source if it answers, and otherwise from the source's newest backup.
 //
-// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
-// `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A task's
+// `resolve` returns the task's data as `{ target: … }`, which has nothing to do with the target cluster.
 
 import { captureClusterMetadata } from '../../backup/create/cluster-metadata.ts'
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
 import { compact, unique } from '../../collections.ts'
-import { act, type Step, waitFor } from '../../engine/step.ts'
+import { act, type Task, waitFor } from '../../engine/task.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
@@ -45,7 +45,7 @@ import { createMissingAcls, createMissingQuotas, forecastAccess } from '../resto
 import { isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
 import { readBackedUpSettings } from './saved-settings.ts'
 
-/** Everything that kdr reads from the source or its backups. Other steps use the schemas and the committed offsets. */
+/** Everything that kdr reads from the source or its backups. Other tasks use the schemas and the committed offsets. */
 export interface SourceSettings {
   readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers'> | null
   /**
@@ -183,10 +183,10 @@ const selectAcls = (now: Survey, acls: readonly AclBinding[], topics: readonly s
 }
 
 /**
- * Returns the steps that create the SCRAM users, ACLs and quotas which the target lacks. If there are no settings to
- * copy, a step gets the text `origin` instead, which says why.
+ * Returns the tasks that create the SCRAM users, ACLs and quotas which the target lacks. If there are no settings to
+ * copy, a task gets the text `origin` instead, which says why.
  */
-export const copyRights = (move: PairMove, read: SourceSettingsReader): readonly Step[] => [
+export const copyRights = (move: PairMove, read: SourceSettingsReader): readonly Task[] => [
   createMissingUsers(async (world) => (await read(world)).metadata ?? { scramUsers: [] }, move.passwordOf),
   createMissingAcls(async (world) => {
     const { metadata, origin } = await read(world)
@@ -204,11 +204,11 @@ export const copyRights = (move: PairMove, read: SourceSettingsReader): readonly
 ]
 
 /**
- * Builds the step that checks that the copied ACLs and quotas stay on the target. A Kubernetes operator that manages
- * users, such as Strimzi's, removes those that no resource declares. The step comes at the end of a move, so that a
+ * Builds the task that checks that the copied ACLs and quotas stay on the target. A Kubernetes operator that manages
+ * users, such as Strimzi's, removes those that no resource declares. The task comes at the end of a move, so that a
  * failure does not delay the clients.
  */
-export const verifyCopiedRights = ({ incoming: { target } }: PairMove, read: SourceSettingsReader): Step =>
+export const verifyCopiedRights = ({ incoming: { target } }: PairMove, read: SourceSettingsReader): Task =>
   waitFor<{ readonly forecast: AccessForecast; readonly until: Instant; readonly wait: Millis }>({
     id: 'verify-declared-access',
     title: `Verify that the ACLs and quotas stay on ${target.cluster}`,
@@ -336,10 +336,10 @@ interface TopicSettingsTarget extends TopicSettingsPlan {
 }
 
 /**
- * Builds the step that copies the topic settings which the mirror leaves out. It must come after the mirror has
+ * Builds the task that copies the topic settings which the mirror leaves out. It must come after the mirror has
  * stopped, because LogAppendTime would change the timestamps of the records that the mirror still copies.
  */
-export const copyTopicSettings = (read: SourceSettingsReader): Step =>
+export const copyTopicSettings = (read: SourceSettingsReader): Task =>
   act<TopicSettingsTarget>({
     id: 'copy-topic-settings',
     title: 'Give the topics the settings that the mirror leaves out',

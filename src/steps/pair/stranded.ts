@@ -1,18 +1,18 @@
 // The first part of a failback. It finds the stranded records, and saves them as an archive before anything else
-// happens to either cluster. A later step replays them.
+// happens to either cluster. A later task replays them.
 //
 // A failback moves the clients from the standby (the `source`) to the primary (the `target`). So `incoming` is the
 // reverse mirror, which copies to the primary, and `outgoing` is the forward mirror, which copies to the standby.
 //
 // `now` is a survey of the primary. `getPairRecord(now)` is the state that the failover has stored on both clusters. A
-// step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
+// task's `resolve` returns the task's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { createHash } from 'node:crypto'
 import { requireKeyOfStore } from '../../backup/create/require-key.ts'
 import { maxOffset } from '../../backup/format/offsets.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { verifyArchiveFiles } from '../../backup/read/verify-file.ts'
 import { compact, pick, sumBy, unique } from '../../collections.ts'
-import { type Decision, decide, type Guard, perform, type Step } from '../../engine/step.ts'
+import { type Decision, decide, type Guard, perform, type Task } from '../../engine/task.ts'
 import { onCode } from '../../errors.ts'
 import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -151,7 +151,7 @@ const describeStrandedFindings = (findings: StrandedFindings): string => {
   ]).join('; ')
 }
 
-/** Builds the step that waits until the old primary's logs are stable, and then finds its stranded records. */
+/** Builds the task that waits until the old primary's logs are stable, and then finds its stranded records. */
 export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> =>
   decide<StrandedFindings>({
     id: 'find-stranded',
@@ -278,11 +278,11 @@ export interface SavedStranded {
 const countRequiredRecords = (findings: UnmirroredRecords): number => (findings.exact ? countStranded(findings) : 1)
 
 interface ArchiveSpec {
-  /** The suffix of the ids of both steps. */
+  /** The suffix of the ids of both tasks. */
   readonly id: string
   /** What the messages call one of these records, such as `stranded record`. */
   readonly noun: string
-  /** The earlier step that has found the records. */
+  /** The earlier task that has found the records. */
   readonly found: Pick<Decision<UnmirroredRecords>, 'value'>
   /** Whether an earlier run has already saved the records, and has stored the archive's name on the clusters. */
   readonly isRecorded?: (now: Survey) => boolean
@@ -295,8 +295,8 @@ const requireKeyOfBackups = async ({ openBackups }: PairMove, { backup }: WriteW
   await requireKeyOfStore(await saveOptions(), { store, backup }, signal)
 }
 
-/** Builds the step that saves the records in an archive, unless a verified archive already has them. */
-const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Step =>
+/** Builds the task that saves the records in an archive, unless a verified archive already has them. */
+const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Task =>
   perform<{ readonly chain: string }>({
     id: `save-${id}`,
     title: `Save the ${noun}s as an archive`,
@@ -325,7 +325,7 @@ const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpe
     summary: (name) => `saved as ${name}`,
   })
 
-/** Builds the step that reads the archive back, and refuses to go on if it is damaged or incomplete. */
+/** Builds the task that reads the archive back, and refuses to go on if it is damaged or incomplete. */
 const verifyArchive = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Decision<SavedStranded> =>
   decide<SavedStranded>({
     id: `verify-${id}`,
@@ -354,7 +354,7 @@ const verifyArchive = (move: PairMove, { id, noun, found, isRecorded }: ArchiveS
   })
 
 /**
- * Returns a step that saves these records, and a step that verifies the archive. The archive has each affected
+ * Returns a task that saves these records, and a task that verifies the archive. The archive has each affected
  * partition of the old primary from the first of these records to its end.
  */
 export const archiveRecords = (move: PairMove, spec: ArchiveSpec) => ({

@@ -1,4 +1,4 @@
-// The last steps of a failover or failback:
+// The last tasks of a failover or failback:
 // 1. `switchActiveSide` makes the "switch": it records the target as the active cluster, and lets applications write
 //    there.
 // 2. `verifyMove` checks that the target serves, and that the source takes no writes.
@@ -8,10 +8,10 @@
 // applications from writing to the target. Messages call that block the fence.
 //
 // In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source.
-// `getPairRecord(now)` is the state of the move, which kdr stores on both clusters. A step's `resolve` returns the
-// step's data as `{ target: … }`, which has nothing to do with the target cluster.
+// `getPairRecord(now)` is the state of the move, which kdr stores on both clusters. A task's `resolve` returns the
+// task's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { compact, sumBy, unique } from '../../collections.ts'
-import { act, type Decision, decide, inspect, type Step, verify } from '../../engine/step.ts'
+import { act, type Decision, decide, inspect, type Task, verify } from '../../engine/task.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
   drainedGuard,
@@ -108,10 +108,10 @@ const findStoppedApplications = ({ kind, source }: PairMove, now: Survey): Surve
 }
 
 /**
- * Builds the step that makes the switch, and then lets applications write to the target. `cut` has the target's end
- * offsets from the moment when the mirror had stopped. The step stores them on the clusters, for the next move.
+ * Builds the task that makes the switch, and then lets applications write to the target. `cut` has the target's end
+ * offsets from the moment when the mirror had stopped. The task stores them on the clusters, for the next move.
  */
-export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step => {
+export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Task => {
   const { alias, cluster } = move.incoming.target
   const toSwitched = (now: Survey): Partial<PairRecord> | null => {
     if (hasSwitched(now)) return null
@@ -268,8 +268,8 @@ const judgeComparison = (now: Survey, { compared }: MoveCut, { leftOut }: MovePl
     : { extent: 'nothing', what: unchecked }
 }
 
-/** Builds the step that waits until the target serves. It fails at once if the source takes writes too. */
-export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decision<MovePlan>): Step =>
+/** Builds the task that waits until the target serves. It fails at once if the source takes writes too. */
+export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decision<MovePlan>): Task =>
   verify<null>({
     id: 'verify-move',
     title: `Verify that ${move.incoming.target.cluster} serves, and that only it takes writes`,
@@ -290,7 +290,7 @@ export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decisio
         : { state: 'under-way', detail, fatalReason: advise`BOTH CLUSTERS TAKE WRITES: ${secondWriter}` }
     },
     // Only a planned failover and a failback compare the records of both clusters. An unplanned failover has reported
-    // its loss in an earlier step.
+    // its loss in an earlier task.
     ...(move.kind !== 'failover' && {
       loss: (now) => {
         const { extent, what } = judgeComparison(now, cut.value(), plan.value())
@@ -309,8 +309,8 @@ export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decisio
     }),
   })
 
-/** Builds the step that marks the move as finished. It changes only kdr's own record, so it asks no question. */
-export const finishMove = (move: PairMove): Step =>
+/** Builds the task that marks the move as finished. It changes only kdr's own record, so it asks no question. */
+export const finishMove = (move: PairMove): Task =>
   act<{ readonly pair: string }>({
     id: 'finish-move',
     title: 'Record that the move is finished',
@@ -358,7 +358,7 @@ export interface PairReport {
   readonly open: readonly Message[]
 }
 
-export const PAIR_REPORT_STEP_ID = 'report-move'
+export const PAIR_REPORT_TASK_ID = 'report-move'
 
 interface ReportInputs {
   readonly plan: Decision<MovePlan>
@@ -447,10 +447,10 @@ const listOpenItems = async (
   ])
 }
 
-/** Builds the step that collects the report of the move: the groups, the stranded records and the open items. */
-export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
+/** Builds the task that collects the report of the move: the groups, the stranded records and the open items. */
+export const reportMove = (move: PairMove, inputs: ReportInputs): Task =>
   decide<PairReport>({
-    id: PAIR_REPORT_STEP_ID,
+    id: PAIR_REPORT_TASK_ID,
     title: 'Name what remains open',
     why: 'The next shift needs to know what kdr could not do.',
     budget: { ...SHORT_BUDGET, deadline: minutes(10) },
@@ -500,11 +500,11 @@ export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
   }).step
 
 /**
- * Builds the step that checks whether applications may write to the target. It matters only if kdr could not read the
+ * Builds the task that checks whether applications may write to the target. It matters only if kdr could not read the
  * source's ACLs, and so has copied none. It comes last in a failover, so that its failure does not keep the clients
  * from the standby.
  */
-export const verifyWriteAcls = ({ incoming: { target } }: PairMove, readSettings: SourceSettingsReader): Step =>
+export const verifyWriteAcls = ({ incoming: { target } }: PairMove, readSettings: SourceSettingsReader): Task =>
   inspect<null>({
     id: 'verify-acls',
     title: `Verify that the applications may write to ${target.cluster}`,

@@ -2,7 +2,7 @@
 // consumer cannot read past the start of an open transaction (the last stable offset).
 //
 // `now` and `initial` are surveys of that cluster.
-import { inspect, type Step } from '../../engine/step.ts'
+import { inspect, type Task } from '../../engine/task.ts'
 import { listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getPair, listPairTopics } from '../../judgement/pair.ts'
@@ -46,8 +46,8 @@ export const doAllHang = ({ transactions }: Survey, open: readonly { readonly na
 export const adviseOnOpenTransaction = (now: Survey, goOn: Message) =>
   advise`${asNext(kdrOn(getPair(now).to.cluster, 'diagnose'))}, then ${goOn}`
 
-/** Builds the step that waits for the transactions that are open when it begins. Later ones are normal traffic. */
-export const verifyStableOffsets = (): Step =>
+/** Builds the task that waits for the transactions that are open when it begins. Later ones are normal traffic. */
+export const verifyStableOffsets = (): Task =>
   inspect<null>({
     id: 'verify-stable-offsets',
     title: 'Verify that no transaction hangs',

@@ -1,9 +1,9 @@
-// The steps of an unplanned failover for the topics and partitions that the mirror had not found yet. All their records
+// The tasks of an unplanned failover for the topics and partitions that the mirror had not found yet. All their records
 // are part of the loss. kdr creates them empty on the standby, so that their clients can work.
 import { openBackupChain } from '../../backup/read/chain.ts'
 import { listStoredPartitions } from '../../backup/read/stored-partitions.ts'
 import { joinTruncated, sumBy } from '../../collections.ts'
-import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
+import { type Decision, decide, perform, type Task } from '../../engine/task.ts'
 import { getPair, hasSwitched, listTopicsOf } from '../../judgement/pair.ts'
 import { kdrOn, type Message } from '../../model/advice.ts'
 import { countRecords, selectMissing } from '../../model/inventory/compare.ts'
@@ -143,8 +143,8 @@ interface CreationTarget {
   readonly grown: readonly NewTopic[]
 }
 
-/** Builds the step that creates them. A failure does not hold up the failover: the closing comparison reports it. */
-export const createUncopiedTopics = (move: PairMove, read: SourceSettingsReader): Step =>
+/** Builds the task that creates them. A failure does not hold up the failover: the closing comparison reports it. */
+export const createUncopiedTopics = (move: PairMove, read: SourceSettingsReader): Task =>
   perform<CreationTarget, readonly string[]>({
     id: 'create-uncopied-topics',
     title: 'Create the topics and partitions that the standby lacks',

@@ -9,7 +9,7 @@
 // target, and `getPair(now).source` is that of the source.
 import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { sumBy } from '../../collections.ts'
-import { type Decision, decide, type Guard } from '../../engine/step.ts'
+import { type Decision, decide, type Guard } from '../../engine/task.ts'
 import { onKdrError } from '../../errors.ts'
 import { buildRefusal, forceAsLoss, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -147,7 +147,7 @@ interface EarlyComparison {
   readonly partitions: readonly UnreadComparison[]
 }
 
-/** Builds the step that makes the first comparison, while producers are still writing. */
+/** Builds the task that makes the first comparison, while producers are still writing. */
 export const compareBeforeWriteBlock = (move: PairMove): Decision<EarlyComparison> =>
   decide<EarlyComparison>({
     id: 'compare-unread',

@@ -1,5 +1,5 @@
-// The steps of a failover or failback that keep applications from writing to the cluster that is not active. The code
-// calls this the "write block". The configuration, the step ids and the screen call it a "fence". It has three kinds:
+// The tasks of a failover or failback that keep applications from writing to the cluster that is not active. The code
+// calls this the "write block". The configuration, the task ids and the screen call it a "fence". It has three kinds:
 // - `acl` adds ACLs that deny writes to the applications' principals;
 // - `size` sets max.message.bytes to 0;
 // - `stop` relies on the operator to stop the producers.
@@ -12,7 +12,7 @@
 // the move, which kdr stores on both clusters.
 
 import { pick, unique } from '../../collections.ts'
-import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Guard, type Task, type TaskProgress } from '../../engine/task.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
@@ -140,12 +140,12 @@ const projectWriteBlock = (side: Survey, writeBlock: WriteBlock, topics: readonl
   }))
 }
 
-/** The data of a step that sets a write block. Its `resolve` returns it as `{ target: … }`, which is not a cluster. */
+/** The data of a task that sets a write block. Its `resolve` returns it as `{ target: … }`, which is not a cluster. */
 interface TopicsToBlock {
   readonly topics: readonly string[]
 }
 
-const checkWriteBlock = (side: Survey, writeBlock: WriteBlock, { topics }: TopicsToBlock): StepProgress => {
+const checkWriteBlock = (side: Survey, writeBlock: WriteBlock, { topics }: TopicsToBlock): TaskProgress => {
   const whyUnknown = explainUnseenWriteBlock(side, writeBlock)
   if (whyUnknown !== null) return { state: 'unknown', detail: whyUnknown }
   const unblockedCount = topics.length - listWriteBlockedTopics(side, writeBlock, topics).length
@@ -171,10 +171,10 @@ const previewWriteBlock = (
 }
 
 /**
- * Builds the step that blocks writes to the target until it becomes the active cluster. It works only with the kind
+ * Builds the task that blocks writes to the target until it becomes the active cluster. It works only with the kind
  * `acl`, because the mirror must still be able to write there.
  */
-export const blockTargetWrites = (move: PairMove): Step => {
+export const blockTargetWrites = (move: PairMove): Task => {
   const [{ writeBlock }, { target }] = [move.settings, move.incoming]
   return act<TopicsToBlock>({
     id: 'fence-target',
@@ -210,8 +210,8 @@ const MEMBERLESS_WARNING =
   'kdr cannot see consumers that work without group members, such as Flink jobs: ' +
   'stop them first, or they read some records again after the switch'
 
-/** Builds the step that blocks writes to the source, and stores that as `isSourceClosed` in the state of the move. */
-export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown>[]): Step => {
+/** Builds the task that blocks writes to the source, and stores that as `isSourceClosed` in the state of the move. */
+export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown>[]): Task => {
   const {
     settings: { writeBlock, name },
     incoming: { source },
@@ -231,7 +231,7 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
       // which topics have transactional producers, it assumes that some do.
       const hangsTransactions =
         writeBlock.kind === 'size' && valueOrSafeChoice(getPair(now).transactional, null)?.length !== 0
-      // An unplanned failover skips a write block that it cannot set safely. Later steps then stop the brokers, or have
+      // An unplanned failover skips a write block that it cannot set safely. Later tasks then stop the brokers, or have
       // the operator accept the risk.
       if (kind === 'failover' && (writeBlock.kind === 'stop' || hangsTransactions || !isSourceServing(now)))
         return { nothing: `kdr cannot fence ${source.cluster}`, warning: 'followed-up' }
@@ -300,10 +300,10 @@ const canHold = (node: ClusterNode): boolean => {
 }
 
 /**
- * Builds the step that keeps the source's brokers stopped. It leaves separate controllers and ZooKeeper servers
+ * Builds the task that keeps the source's brokers stopped. It leaves separate controllers and ZooKeeper servers
  * running. It deletes nothing, because the disks have the records that the mirror never copied.
  */
-export const holdBrokersDown = (cluster: string): Step =>
+export const holdBrokersDown = (cluster: string): Task =>
   act<BrokersToHold>({
     id: 'hold-primary',
     title: `Hold the brokers of ${cluster} down`,
@@ -370,7 +370,7 @@ export const holdBrokersDown = (cluster: string): Step =>
               (after, { name }) => projectNode(withNodeStopped(after, name), name, { restartPolicy: 'never' }),
               now as Survey,
             ),
-    // A broker whose state cannot be read counts as done here. The next step then asks the operator to accept that the
+    // A broker whose state cannot be read counts as done here. The next task then asks the operator to accept that the
     // source may take writes.
     done: (now, { sets, running }) => {
       if (!hasFacts(now, 'members'))
@@ -391,8 +391,8 @@ export const holdBrokersDown = (cluster: string): Step =>
     },
   })
 
-/** Builds the step in which the operator accepts that the source may still take writes. */
-export const acceptUnblockedSource = (move: PairMove): Step => {
+/** Builds the task in which the operator accepts that the source may still take writes. */
+export const acceptUnblockedSource = (move: PairMove): Task => {
   const { cluster } = move.incoming.source
   return act<{ readonly cluster: string }>({
     id: 'accept-unfenced',

@@ -1,5 +1,5 @@
 // Checks after the repair of partitions that the coordinators of groups and transactions serve.
-import { inspect, type Step } from '../../engine/step.ts'
+import { inspect, type Task } from '../../engine/task.ts'
 import { checkCoordinators, listUncheckedCoordinators } from '../../judgement/diagnosis/coordinators.ts'
 import { listUnloadableReplicas } from '../../judgement/plans/failed-coordinators.ts'
 import { describeStallFindings } from '../../judgement/plans/stalled-replicas.ts'
@@ -8,7 +8,7 @@ import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
 
-export const requireCoordinatorsServe = (): Step =>
+export const requireCoordinatorsServe = (): Task =>
   inspect<string>({
     id: 'demand-coordinators',
     title: 'Check that the coordinators serve',

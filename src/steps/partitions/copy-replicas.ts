@@ -1,12 +1,12 @@
 // Copies partition folders between stopped brokers. kdr does this when no start order and no election would keep every
-// record. The step plans from the current state of the disks, so a resume or a new run copies only what is left.
+// record. The task plans from the current state of the disks, so a resume or a new run copies only what is left.
 //
 // A failed copy does not end the run. Instead, kdr later refuses to start the broker that lacks the records and names
 // the cause, and the operator can force that start.
 //
 // `disks` has what the run has read of the replicas on the brokers' disks (see replica-disks.ts).
 import { compact, compareNames, sumBy, unique } from '../../collections.ts'
-import { forEach, type Guard, nothingUnless, perform, type RunbookPart, type Step } from '../../engine/step.ts'
+import { forEach, type Guard, nothingUnless, perform, type RunbookPart, type Task } from '../../engine/task.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { findMissedFact, hasQuorum } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -131,10 +131,10 @@ const describeRoute = ({ from, to, folders, records }: CopyRoute): string =>
   `from broker ${from.broker} to broker ${to.broker}, which lacks ${plural(records, 'record')}: ${joinTruncatedNames(folders)}`
 
 /**
- * Builds one of the two copy steps. With `required`, the step runs if at least one planned copy is needed to keep
- * acknowledged records. Without it, the step is optional, and runs only if no planned copy is needed for that.
+ * Builds one of the two copy tasks. With `required`, the task runs if at least one planned copy is needed to keep
+ * acknowledged records. Without it, the task is optional, and runs only if no planned copy is needed for that.
  */
-const copyReplicas = (disks: ReplicaDisks, plan: CopyPlanner, required: boolean): Step =>
+const copyReplicas = (disks: ReplicaDisks, plan: CopyPlanner, required: boolean): Task =>
   perform<CopyTarget>({
     id: required ? 'copy-replicas' : 'copy-longer-replicas',
     title: required
@@ -178,8 +178,8 @@ const copyReplicas = (disks: ReplicaDisks, plan: CopyPlanner, required: boolean)
     summary: (result) => result,
   })
 
-/** Returns the required and the optional copy step, and a second attempt from other disks if a copy has failed. */
-const buildCopySteps = (disks: ReplicaDisks, plan: CopyPlanner): readonly RunbookPart[] => {
+/** Returns the required and the optional copy task, and a second attempt from other disks if a copy has failed. */
+const buildCopyTasks = (disks: ReplicaDisks, plan: CopyPlanner): readonly RunbookPart[] => {
   const listSteps = () => [true, false].map((required) => copyReplicas(disks, plan, required))
   const again = forEach({
     id: 'copy-again',
@@ -193,7 +193,7 @@ const buildCopySteps = (disks: ReplicaDisks, plan: CopyPlanner): readonly Runboo
 }
 
 /**
- * Returns the copy steps that run before `broker` starts. If that broker needs a copy, the steps also make the copies
+ * Returns the copy tasks that run before `broker` starts. If that broker needs a copy, the tasks also make the copies
  * for the brokers in `later`, which start after it.
  */
 export const copyBeforeBrokerStart = (
@@ -201,7 +201,7 @@ export const copyBeforeBrokerStart = (
   broker: number,
   later: readonly number[],
 ): readonly RunbookPart[] =>
-  buildCopySteps(disks, async (world, now) => {
+  buildCopyTasks(disks, async (world, now) => {
     if (!now.partitions.known) return []
     // A StatefulSet may start other brokers together with this one.
     const starting = listCoStartedBrokers(now, broker)
@@ -211,11 +211,11 @@ export const copyBeforeBrokerStart = (
   })
 
 /**
- * Returns the copy steps for brokers that are also controllers. They must start before there is a quorum, and so before
+ * Returns the copy tasks for brokers that are also controllers. They must start before there is a quorum, and so before
  * kdr can read the ISRs.
  */
 export const copyBeforeQuorumStart = (disks: ReplicaDisks, applies: () => boolean): RunbookPart => {
-  const parts = buildCopySteps(disks, async (world, now) => {
+  const parts = buildCopyTasks(disks, async (world, now) => {
     if (now.partitions.known) return []
     await disks.refresh(world, now, [])
     // The "late" nodes are those that lack records, and so should start last.

@@ -1,6 +1,6 @@
-// The steps that give a leader to partitions whose brokers all run, but for which Kafka elects none. Every wait for
+// The tasks that give a leader to partitions whose brokers all run, but for which Kafka elects none. Every wait for
 // replicas runs them as one of its repairs (wait-for-isr.ts), so no recovery leaves such a partition behind.
-import type { Step, StepResolution } from '../../engine/step.ts'
+import type { Task, TaskResolution } from '../../engine/task.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { chooseLeaderByLogs, type LeaderByLogs } from '../../judgement/plans/leader-by-logs.ts'
 import { areAllReplicasRunning } from '../../judgement/plans/unclean-election.ts'
@@ -15,7 +15,7 @@ import { isProjected } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import type { ReplicaDisks } from '../replicas/replica-disks.ts'
-import { buildElectionStep, findPartitionRow, restoreReplicaOrder } from './elect-replica.ts'
+import { buildElectionTask, findPartitionRow, restoreReplicaOrder } from './elect-replica.ts'
 import { cancelMovesBeforeElection } from './reassign.ts'
 
 /** A partition without a leader. `assigned` is its replica order before the election. */
@@ -62,7 +62,7 @@ const resolveElectionsByLogs = async (
   disks: ReplicaDisks,
   partitions: readonly TopicPartition[],
   losesRecords: boolean,
-): Promise<StepResolution<{ readonly elections: readonly LeaderByLogs[] }>> => {
+): Promise<TaskResolution<{ readonly elections: readonly LeaderByLogs[] }>> => {
   const { now, elections: all, unread } = await compareLeaderlessLogs(world, disks, partitions)
   if (!hasFacts(now, 'partitions', 'brokers')) return explainUnread(now, 'partitions', 'brokers')
   const elections = all.filter(({ lost }) => (lost !== 0) === losesRecords)
@@ -81,22 +81,22 @@ const describeElectionLoss = ({ name, because, lost }: Pick<LeaderByLogs, 'name'
 
 const WHY = 'Every replica runs, but Kafka elects none. The longest log of the latest epoch has the most records.'
 
-/** Returns the steps that cancel reassignments in the way, elect by the logs, and restore the replica order. */
+/** Returns the tasks that cancel reassignments in the way, elect by the logs, and restore the replica order. */
 export const electLeadersByLogs = (
   disks: ReplicaDisks,
   partitions: readonly LeaderlessPartition[],
-): readonly Step[] => [
+): readonly Task[] => [
   // Cancelling deletes the replicas that a reassignment has added, so it must lose nothing.
   cancelMovesBeforeElection(async (world) =>
     (await compareLeaderlessLogs(world, disks, partitions)).elections.filter(({ mayBeBehind }) => !mayBeBehind),
   ),
-  buildElectionStep({
+  buildElectionTask({
     id: 'elect-by-logs',
     title: 'Compare the logs, and elect the replicas that have every record',
     why: WHY,
     resolve: (world) => resolveElectionsByLogs(world, disks, partitions, false),
   }),
-  buildElectionStep({
+  buildElectionTask({
     id: 'elect-by-logs-with-loss',
     title: 'Compare the logs, and elect the replicas that have the most records',
     why: WHY,

@@ -15,9 +15,9 @@ import {
   type Guard,
   nothingUnless,
   type RunbookPart,
-  type Step,
-  type StepResolution,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskResolution,
+} from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy, sortIds } from '../../judgement/findings.ts'
@@ -200,12 +200,12 @@ const describeReplicaOrder = (order: ReplicaOrder): string =>
   `${formatPartition(order)} to [${order.replicas.join(',')}]`
 
 /**
- * Builds the step that gives each partition its original replica order (`assigned`) back after an election. It skips a
+ * Builds the task that gives each partition its original replica order (`assigned`) back after an election. It skips a
  * partition whose set of replicas has changed since.
  */
 export const restoreReplicaOrder = (
   partitions: readonly (TopicPartition & { readonly assigned: readonly number[] })[],
-): Step =>
+): Task =>
   act<{ readonly orders: readonly ReplicaOrder[] }>({
     id: 'restore-order',
     title: 'Restore the replica order of the partition',
@@ -284,14 +284,14 @@ const ELECTION_TITLES = {
   'elect-longer': 'Elect the replicas whose last records may have been acknowledged',
 } as const
 
-type ElectionStepId = keyof typeof ELECTION_TITLES
+type ElectionTaskId = keyof typeof ELECTION_TITLES
 
 /**
- * Returns the id of the step that makes an election, or null if kdr makes none. `harmful` means that the election
+ * Returns the id of the task that makes an election, or null if kdr makes none. `harmful` means that the election
  * protects records which were probably acknowledged. Without a sign of that, kdr offers the election as optional if it
  * provably loses nothing, and makes none if another replica may have more.
  */
-const chooseElectionStep = (harmful: boolean, lost: number | null, mayBeBehind: boolean): ElectionStepId | null => {
+const chooseElectionTask = (harmful: boolean, lost: number | null, mayBeBehind: boolean): ElectionTaskId | null => {
   if (lost === 0) return harmful ? 'elect-whole' : 'elect-longer'
   return harmful || !mayBeBehind ? 'elect-furthest' : null
 }
@@ -304,7 +304,7 @@ const planProtectiveElections = (
   now: Survey,
   disks: ReplicaDisks,
   broker: number,
-  step: ElectionStepId,
+  step: ElectionTaskId,
 ): readonly ProtectiveElection[] => {
   if (!hasFacts(now, 'partitions')) return []
   const [facts, starting] = [disks.facts(), listCoStartedBrokers(now, broker)]
@@ -344,7 +344,7 @@ const planProtectiveElections = (
       copies.some(({ broker: id, foreignRecords }) => foreignRecords > furthestEnd && eligible?.includes(id))
     const logEnd = whole.find((copy) => copy.broker === leader)?.end ?? furthestEnd
     const lost = mayBeBehind ? null : countElectionLoss(now, facts, compared, { row, logs: copies, end: logEnd })
-    if (chooseElectionStep(cause.harmful, lost, mayBeBehind) !== step) return []
+    if (chooseElectionTask(cause.harmful, lost, mayBeBehind) !== step) return []
 
     const because = describeIncompleteReplica(name, cause)
     return [{ topic, partition, name, leader, leaderEpoch, reordered, because, lost, mayBeBehind, logEnd }]
@@ -388,7 +388,7 @@ const resolveProtectiveElections = async (
   world: ReadWorld,
   disks: ReplicaDisks,
   broker: number,
-  step: ElectionStepId,
+  step: ElectionTaskId,
 ) => {
   let elections: readonly ProtectiveElection[] = []
   const areLeaderless = async (now: Survey): Promise<boolean> => {
@@ -416,9 +416,9 @@ const describeProtectiveLoss = ({ name, leader, lost, mayBeBehind }: ProtectiveE
   return `${name}: ${loss}. If a folder was only moved, answer no and put it back`
 }
 
-interface ElectionStepSpec extends Pick<Step, 'id' | 'title' | 'why'> {
-  readonly resolve: (world: ReadWorld) => Promise<StepResolution<ProtectiveElectionsTarget>>
-  /** Says what one election loses. Omitted if the step loses no record. */
+interface ElectionTaskSpec extends Pick<Task, 'id' | 'title' | 'why'> {
+  readonly resolve: (world: ReadWorld) => Promise<TaskResolution<ProtectiveElectionsTarget>>
+  /** Says what one election loses. Omitted if the task loses no record. */
   readonly describeLoss?: (election: ProtectiveElection) => string
   readonly optional?: true
 }
@@ -454,8 +454,8 @@ const summarizeElectionLoss = (
   logEnds: Object.fromEntries(elections.map(({ name, logEnd }) => [name, logEnd])),
 })
 
-/** Builds a step that elects the replicas that `resolve` has chosen. */
-export const buildElectionStep = ({ describeLoss, ...spec }: ElectionStepSpec): Step =>
+/** Builds a task that elects the replicas that `resolve` has chosen. */
+export const buildElectionTask = ({ describeLoss, ...spec }: ElectionTaskSpec): Task =>
   act<ProtectiveElectionsTarget>({
     ...spec,
     brief: true,
@@ -499,9 +499,9 @@ export const buildElectionStep = ({ describeLoss, ...spec }: ElectionStepSpec): 
     },
   })
 
-/** Builds one of the three protective steps. Each makes the elections that `chooseElectionStep` assigns to its id. */
-const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionStepId): Step =>
-  buildElectionStep({
+/** Builds one of the three protective tasks. Each makes the elections that `chooseElectionTask` assigns to its id. */
+const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionTaskId): Task =>
+  buildElectionTask({
     id,
     title: ELECTION_TITLES[id],
     why: 'Kafka would elect a broker that lacks records, and the other replicas would delete theirs.',
@@ -511,7 +511,7 @@ const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionS
   })
 
 /**
- * Returns the steps of the protective elections before `broker` starts: cancel reassignments, elect, and restore the
+ * Returns the tasks of the protective elections before `broker` starts: cancel reassignments, elect, and restore the
  * replica order.
  */
 export const buildElections = (
@@ -522,7 +522,7 @@ export const buildElections = (
   cancelMovesBeforeElection(async (world) => {
     const now = await world.survey()
     await disks.refresh(world, now, listCoStartedBrokers(now, broker))
-    const steps = Object.keys(ELECTION_TITLES) as ElectionStepId[]
+    const steps = Object.keys(ELECTION_TITLES) as ElectionTaskId[]
     // Cancelling deletes the replicas that a reassignment has added. So skip an election if such a replica may have
     // more records than the new leader.
     return steps.flatMap((id) => planProtectiveElections(now, disks, broker, id)).filter((each) => !each.mayBeBehind)
@@ -542,7 +542,7 @@ export const electBeforeBrokerStart = (disks: ReplicaDisks, broker: number): rea
   return endangered.length === 0 ? [] : buildElections(disks, broker, endangered)
 }
 
-/** Returns the steps of a single-broker run that read the stopped broker's disk and make the protective elections. */
+/** Returns the tasks of a single-broker run that read the stopped broker's disk and make the protective elections. */
 export const compareReplicasAndElect = ({ from: failedBroker, disks }: BrokerStartInputs): readonly RunbookPart[] => [
   disks.record('compare-replicas').step,
   forEach({

@@ -3,7 +3,7 @@
 // (elect-replica.ts). A fresh survey guards each batch. If it differs from what the operator has approved, kdr asks
 // again for the partitions that are left.
 //
-// One partition must not keep the others offline. If kdr may not elect it now, it is postponed: the step elects the
+// One partition must not keep the others offline. If kdr may not elect it now, it is postponed: the task elects the
 // others, and then begins again for the rest.
 
 import { compact } from '../../collections.ts'
@@ -17,10 +17,10 @@ import {
   forEach,
   type Guard,
   type GuardRefusal,
-  type Step,
-  type StepProgress,
-  type StepResolution,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskProgress,
+  type TaskResolution,
+} from '../../engine/task.ts'
 import { resolveStillGone, stillGoneGuard } from '../../judgement/brokers/gone-brokers.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy, sortIds } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -42,7 +42,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectElectedLeaders } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { electChosenLeaders, findPartitionRow, formatElectionCommands, restoreReplicaOrder } from './elect-replica.ts'
-import { ELECT_UNCLEAN_STEP } from './election-records.ts'
+import { ELECT_UNCLEAN_TASK } from './election-records.ts'
 import {
   getVerdictName,
   LEADERLESS_ASPECTS,
@@ -151,7 +151,7 @@ const resolveUncleanElections = async (
   now: Survey,
   planned: readonly UncleanElection[],
   inputs: LeaderlessInputs,
-): Promise<StepResolution<UncleanTarget>> => {
+): Promise<TaskResolution<UncleanTarget>> => {
   if (!hasFacts(now, 'partitions', 'members', 'brokers')) return explainUnread(now, 'partitions', 'members', 'brokers')
   const verdicts = await judgeAgain(world, now, planned, inputs)
   if (verdicts.length === 0)
@@ -218,13 +218,13 @@ const electUncleanInBatches = (
     },
   })
 
-const checkElected = (now: Survey, { elections }: UncleanTarget): StepProgress => {
+const checkElected = (now: Survey, { elections }: UncleanTarget): TaskProgress => {
   if (!now.partitions.known)
     return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
   const rows = elections.map((election) => ({ election, row: findPartitionRow(now, election) }))
   const nameRows = (some: typeof rows) => joinTruncatedBy(some, ({ election }) => election.name)
 
-  // Report `not-started` even if some are elected, so that kdr offers the step again for the rest after a crash.
+  // Report `not-started` even if some are elected, so that kdr offers the task again for the rest after a crash.
   const left = rows.filter(({ election, row }) => row && (row.leader < 0 || row.leaderEpoch <= election.leaderEpoch))
   if (left.length > 0) return { state: 'not-started', detail: `no leader yet: ${nameRows(left)}` }
   const unread = rows.filter(({ row }) => row === undefined)
@@ -234,10 +234,10 @@ const checkElected = (now: Survey, { elections }: UncleanTarget): StepProgress =
   return { state: 'done', detail: `${leaders} ${namePartitions(elections)}; ${describeLostRecords(elections)}` }
 }
 
-/** Builds the step that makes the unclean elections. It judges the `planned` partitions again. */
-const electWithLoss = (planned: readonly UncleanElection[], inputs: LeaderlessInputs): Step =>
+/** Builds the task that makes the unclean elections. It judges the `planned` partitions again. */
+const electWithLoss = (planned: readonly UncleanElection[], inputs: LeaderlessInputs): Task =>
   act<UncleanTarget>({
-    id: ELECT_UNCLEAN_STEP,
+    id: ELECT_UNCLEAN_TASK,
     title: 'Elect leaders outside the last known ISR and lose the records they lack',
     brief: true,
     why:
@@ -266,8 +266,8 @@ const electWithLoss = (planned: readonly UncleanElection[], inputs: LeaderlessIn
     done: checkElected,
   })
 
-/** Builds the step that cancels the reassignments which would prevent these elections. */
-const cancelMovesOf = (planned: readonly UncleanElection[], inputs: LeaderlessInputs): Step =>
+/** Builds the task that cancels the reassignments which would prevent these elections. */
+const cancelMovesOf = (planned: readonly UncleanElection[], inputs: LeaderlessInputs): Task =>
   cancelMovesBeforeElection(async (world) => {
     const verdicts = await judgeAgain(world, await world.survey(LEADERLESS_ASPECTS), planned, inputs)
     // Cancel nothing if another replica has a longer log. Cancelling a reassignment deletes the added replicas, and
@@ -279,7 +279,7 @@ const cancelMovesOf = (planned: readonly UncleanElection[], inputs: LeaderlessIn
     )
   })
 
-/** The loop has at most one item, so that a team's own steps at these steps run only if there are such elections. */
+/** The loop has at most one item, so that a team's own steps at these tasks run only if there are such elections. */
 export const electUncleanLeaders = (judged: Decision<LeaderlessVerdicts>, inputs: LeaderlessInputs): ForEachPart => {
   const listSteps = (planned: readonly UncleanElection[]) => [
     cancelMovesOf(planned, inputs),

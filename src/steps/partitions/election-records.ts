@@ -12,10 +12,10 @@ import { callWithin } from '../../ports/async.ts'
 import type { JournalledChange, ReadWorld } from '../../ports/world.ts'
 import { minutes } from '../../units.ts'
 
-export const ELECT_UNCLEAN_STEP = 'elect-unclean'
-export const START_EMPTY_STEP = 'start-empty'
-/** The other steps that elect with a loss. Their targets have only its lower limit, `lost`. */
-const LOSSY_ELECTION_STEPS = ['elect-furthest', 'elect-by-logs-with-loss']
+export const ELECT_UNCLEAN_TASK = 'elect-unclean'
+export const START_EMPTY_TASK = 'start-empty'
+/** The other tasks that elect with a loss. Their targets have only its lower limit, `lost`. */
+const LOSSY_ELECTION_TASKS = ['elect-furthest', 'elect-by-logs-with-loss']
 
 export type JournalledElection = Pick<UncleanElection, 'name' | 'leaderEpoch' | 'acknowledged'> &
   Omit<JournalledChange, 'target'> & {
@@ -25,16 +25,16 @@ export type JournalledElection = Pick<UncleanElection, 'name' | 'leaderEpoch' | 
 
 /** Lists the elections of the incident. If kdr has asked again about a partition, the last answer counts. */
 export const listJournalledElections = ({ incident }: ReadWorld): readonly JournalledElection[] => {
-  const all = incident.listChanges(ELECT_UNCLEAN_STEP).flatMap(({ target, ...state }) => {
+  const all = incident.listChanges(ELECT_UNCLEAN_TASK).flatMap(({ target, ...state }) => {
     // Up to kdr 0.8.0, the target was a single election.
     const stored = target as UncleanElection | { readonly elections: readonly UncleanElection[] }
     return ('elections' in stored ? stored.elections : [stored]).map((election) => ({ ...election, ...state }))
   })
-  const compared = LOSSY_ELECTION_STEPS.flatMap(incident.listChanges).flatMap(({ target, ...state }) => {
+  const compared = LOSSY_ELECTION_TASKS.flatMap(incident.listChanges).flatMap(({ target, ...state }) => {
     const { elections } = target as { readonly elections: readonly LeaderByLogs[] }
     return elections.map((each) => ({ ...each, acknowledged: { atLeast: each.lost ?? 0, atMost: null }, ...state }))
   })
-  const emptied = incident.listChanges(START_EMPTY_STEP).flatMap(({ target, ...state }) => {
+  const emptied = incident.listChanges(START_EMPTY_TASK).flatMap(({ target, ...state }) => {
     const { starts } = target as {
       readonly starts: readonly Pick<UncleanElection, 'name' | 'leaderEpoch' | 'acknowledged'>[]
     }

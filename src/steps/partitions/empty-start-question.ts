@@ -3,7 +3,7 @@
 
 import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
 import { formatPartitionRanges } from '../../engine/accepted-loss.ts'
-import type { PossibleLosses, PreviewText } from '../../engine/step.ts'
+import type { PossibleLosses, PreviewText } from '../../engine/task.ts'
 import { sortIds } from '../../judgement/findings.ts'
 import { formatRestoreBesideCommand } from '../../judgement/loss/backup-comparison.ts'
 import type { RecordCountRange } from '../../judgement/loss/election-loss.ts'

@@ -3,7 +3,7 @@
 // happens. The same request again makes Kafka check once more.
 
 import { inChunks, joinTruncatedBy } from '../../collections.ts'
-import { act, doneWith, type Step } from '../../engine/step.ts'
+import { act, doneWith, type Task } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { type GoneBrokers, listStillGone, stillGoneGuard } from '../../judgement/brokers/gone-brokers.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -36,8 +36,8 @@ export const requestMovesAgain = async (world: WriteWorld, moves: readonly Repli
   }
 }
 
-/** Builds the step that ends the reassignments which an unclean election has left open. */
-export const endCaughtUpMoves = (getDeclared: () => GoneBrokers): Step =>
+/** Builds the task that ends the reassignments which an unclean election has left open. */
+export const endCaughtUpMoves = (getDeclared: () => GoneBrokers): Task =>
   act<Pick<ReplicaMovePlan, 'moves'>>({
     id: 'end-moves',
     title: 'End the reassignments whose new replicas are in sync',

@@ -1,8 +1,8 @@
-// The steps that take the replicas off the brokers of `--gone`. Each one checks that these brokers are still gone, also
+// The tasks that take the replicas off the brokers of `--gone`. Each one checks that these brokers are still gone, also
 // after its question and in a resume. reassign.ts, throttle.ts and start-empty.ts have the changes themselves.
 
 import { compact } from '../../collections.ts'
-import { choose, type Decision, type RunbookPart, type Step, type StepResolution } from '../../engine/step.ts'
+import { choose, type Decision, type RunbookPart, type Task, type TaskResolution } from '../../engine/task.ts'
 import {
   describeReturnedBrokers,
   listReturnedBrokers,
@@ -37,7 +37,7 @@ const reviseMoves = async (
   world: ReadWorld,
   outage: BrokerOutage,
   plan: ReplicaMovePlan,
-): Promise<StepResolution<ReplicaMovePlan>> => {
+): Promise<TaskResolution<ReplicaMovePlan>> => {
   const emptied = new Set(listEmptiedBrokers(plan.moves))
   const planned = outage.gone.filter((id) => emptied.has(id))
   if (planned.length === 0) return { target: plan }
@@ -52,12 +52,12 @@ const reviseMoves = async (
   return moves.length === 0 ? { nothing: describeReturnedBrokers(returned) } : { target: { ...plan, moves } }
 }
 
-/** Builds the steps that throttle and move, which follow a revised plan if a broker has returned since it was made. */
+/** Builds the tasks that throttle and move, which follow a revised plan if a broker has returned since it was made. */
 const throttleAndMove = (
   outage: Decision<BrokerOutage>,
   plan: Decision<ReplicaMovePlan>,
   gone: readonly number[],
-): readonly Step[] => {
+): readonly Task[] => {
   const revise = (world: ReadWorld) => reviseMoves(world, outage.value(), plan.value())
   const throttle = setReplicationThrottle(plan)
   const guard = stillGoneGuard<ReplicaMovePlan>(outage.value, ({ moves }) => listEmptiedBrokers(moves))

@@ -1,4 +1,4 @@
-// The steps for partitions that still have no leader after every broker that can start is back:
+// The tasks for partitions that still have no leader after every broker that can start is back:
 // 1. `judgeLeaderlessPartitions` decides for each partition which broker may lead it.
 // 2. `electUncleanLeaders` in elect-unclean.ts handles the partitions that no broker can lead without losing records.
 // 3. `startLostPartitionsEmpty` in start-empty.ts handles those that have no replica left.
@@ -7,7 +7,7 @@
 // The brokers in `gone` are those that the operator has given up.
 
 import { compact } from '../../collections.ts'
-import { type Decision, decide, doneWith, type Step, waitFor } from '../../engine/step.ts'
+import { type Decision, decide, doneWith, type Task, waitFor } from '../../engine/task.ts'
 import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getCure } from '../../judgement/brokers/failure-rules.ts'
 import { listStillGone } from '../../judgement/brokers/gone-brokers.ts'
@@ -44,7 +44,7 @@ export interface LeaderlessVerdicts {
   readonly stuck: readonly string[]
 }
 
-/** The inputs of these steps: the state when the run began, the brokers that are down or given up, and their disks. */
+/** The inputs of these tasks: the state when the run began, the brokers that are down or given up, and their disks. */
 export interface LeaderlessInputs {
   readonly snapshot: Decision<OutageSnapshot>
   readonly outage: Decision<BrokerOutage>
@@ -181,13 +181,13 @@ const findPartitionsLostWith = (
   new Set(gone.length === 0 ? [] : listPartitionsWithoutReplica(now, [...gone, ...withoutNode]).map(formatPartition))
 
 /**
- * Builds a step that elects the preferred leaders early if some partition is lost for good. Such a run stops before it
+ * Builds a task that elects the preferred leaders early if some partition is lost for good. Such a run stops before it
  * reaches the usual election after the verification.
  */
 export const electPreferredIfAnyLost = (
   judged: Decision<LeaderlessVerdicts>,
   { outage, disks }: LeaderlessInputs,
-): Step =>
+): Task =>
   electPreferredLeaders({
     leaderStarts: disks.leaderStarts,
     id: 'elect-beside-lost',
@@ -210,14 +210,14 @@ const adviseOnFailedBroker = (now: Survey, brokers: readonly number[]): Message 
   })[0]
 
 /**
- * Builds a step that stops the run while a partition has no leader. It runs after all possible brokers are back. The
- * step `demand-lost` checks the partitions whose replicas were all on lost brokers, and `demand-led` the others.
+ * Builds a task that stops the run while a partition has no leader. It runs after all possible brokers are back. The
+ * task `demand-lost` checks the partitions whose replicas were all on lost brokers, and `demand-led` the others.
  */
 export const requirePartitionLeaders = (
   judged: Decision<LeaderlessVerdicts>,
   inputs: LeaderlessInputs,
   id: keyof typeof REQUIRE_LEADER_TEXTS,
-): Step =>
+): Task =>
   waitFor<{ readonly stuck: readonly string[] }>({
     id,
     title: REQUIRE_LEADER_TEXTS[id].title,

@@ -2,7 +2,7 @@
 // the other, and clients have to wait for that. If thousands of partitions were elected at once, they would be
 // unavailable for half a minute.
 import { compact, unique } from '../../collections.ts'
-import { act, nothingUnless, type Step } from '../../engine/step.ts'
+import { act, nothingUnless, type Task } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -114,7 +114,7 @@ export const electInBatches = async (
     const batch = partitions.slice(at, at + ELECTIONS_PER_BATCH)
     const refused = await world.change.kafka.electLeaders('preferred', batch, signal)
     const elected = batch.filter((each) => !refused.has(formatPartition(each)))
-    // After the last batch, the step itself waits for the leaders.
+    // After the last batch, the task itself waits for the leaders.
     if (at + ELECTIONS_PER_BATCH < total) await waitForLeaderMetadata(world, elected, signal)
     await waitForLeaderResponses(world, batch, signal)
     report(at + batch.length)
@@ -171,7 +171,7 @@ interface PreferredElectionOptions {
 }
 
 /**
- * Builds the step that elects preferred leaders. It usually follows the verification, so that a broker gets thousands
+ * Builds the task that elects preferred leaders. It usually follows the verification, so that a broker gets thousands
  * of partitions to lead only after it is proven to serve.
  */
 export const electPreferredLeaders = ({
@@ -180,7 +180,7 @@ export const electPreferredLeaders = ({
   id = 'elect-preferred',
   title = 'Elect preferred leaders',
   skipReason,
-}: PreferredElectionOptions): Step =>
+}: PreferredElectionOptions): Task =>
   act<PreferredElectionTarget>({
     id,
     title,
@@ -196,7 +196,7 @@ export const electPreferredLeaders = ({
       if (reason !== null) return { nothing: reason }
       const now = await world.survey()
       const broker = getBroker()
-      // In a dry run without a live broker, the leaders are not known yet. Show the step, because it may be needed.
+      // In a dry run without a live broker, the leaders are not known yet. Show the task, because it may be needed.
       if (!now.partitions.known && isProjected(now)) return { target: { broker, partitions: [] } }
       if (!hasFacts(now, 'partitions', 'brokers')) return explainUnread(now, 'partitions', 'brokers')
 

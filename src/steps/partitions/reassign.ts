@@ -10,12 +10,12 @@ import {
   type Decision,
   decide,
   type Guard,
-  type Step,
-  type StepProgress,
-  type StepResolution,
-  type WriteStepSpec,
+  type Task,
+  type TaskProgress,
+  type TaskResolution,
+  type WriteTaskSpec,
   waitFor,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import {
   type GoneBrokers,
@@ -86,7 +86,7 @@ export const surveyStillGone = async (world: ReadWorld, declared: GoneBrokers) =
 export const resolveReplicaMoves = async (
   world: ReadWorld,
   declared: GoneBrokers,
-): Promise<StepResolution<ReplicaMovePlan>> => {
+): Promise<TaskResolution<ReplicaMovePlan>> => {
   const now = await world.survey([...MOVE_ASPECTS, 'log-dirs'])
   const needed = ['partitions', 'throttles', 'members', 'brokers', 'reassigning'] as const
   if (!hasFacts(now, ...needed)) return explainUnread(now, ...needed)
@@ -101,7 +101,7 @@ export const resolveReplicaMoves = async (
   if (unread !== null) return unread
 
   const { moves, stuck, lost } = planReassignment(now, gone)
-  // Do not refuse in a dry run. It only guesses the future leaders, and an earlier step has already reported partitions
+  // Do not refuse in a dry run. It only guesses the future leaders, and an earlier task has already reported partitions
   // that would have none.
   if (stuck.length > 0 && !isProjected(now)) {
     const reasons = joinTruncatedBy(stuck, ({ name, because }) => `${name}: ${because}`, 3)
@@ -186,12 +186,12 @@ export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonl
 
 const MOVE_WAIT_ASPECTS = ['members', 'brokers', 'partitions', 'reassigning', 'lagging', 'stalls'] as const
 
-/** Returns a function that adds the new replicas which do not catch up, and their causes, to a step's progress. */
+/** Returns a function that adds the new replicas which do not catch up, and their causes, to a task's progress. */
 const createMoveStallReporter = (timeout: Millis) => {
   const reportGrowingLag = createGrowingLagReporter(timeout)
   // `false` means that the run was not started for stuck replicas, so a replica gets more time to make progress.
   const detectStalls = createStallDetector(false)
-  return (now: Survey, moves: readonly ReplicaMove[], progress: StepProgress): StepProgress => {
+  return (now: Survey, moves: readonly ReplicaMove[], progress: TaskProgress): TaskProgress => {
     const names = new Set(moves.map(formatPartition))
     const isAwaited = ({ row }: ReplicaStall) => names.has(formatPartition(row))
     // A throttle is expected during these moves, so it counts as a stall only if the replica has copied nothing for too
@@ -204,7 +204,7 @@ const createMoveStallReporter = (timeout: Millis) => {
 
 interface MoveOptions {
   /** Resolves to the plan as it applies now, if the reason for some of its moves may be gone. */
-  readonly revise?: (world: ReadWorld) => Promise<StepResolution<ReplicaMovePlan>>
+  readonly revise?: (world: ReadWorld) => Promise<TaskResolution<ReplicaMovePlan>>
   readonly guards?: readonly Guard<ReplicaMovePlan>[]
   readonly gone?: readonly number[]
 }
@@ -212,7 +212,7 @@ interface MoveOptions {
 export const moveReplicas = (
   plan: Decision<ReplicaMovePlan>,
   { revise, guards = [], gone = [] }: MoveOptions = {},
-): Step => {
+): Task => {
   /** The partitions that the controller has refused to move in this process, with its errors. */
   let refused: ReadonlyMap<string, string> = new Map()
   const deadline = minutes(600)
@@ -303,14 +303,14 @@ export const excludeGoneBrokers =
     }
   }
 
-// The next step waits for reassignments that were already moving replicas off a lost broker. They restore the lost
+// The next task waits for reassignments that were already moving replicas off a lost broker. They restore the lost
 // replicas, so kdr does not replace them.
 
 /**
  * Returns the progress of these reassignments. One that has ended with a replica still on a lost broker was cancelled,
- * and fails the step.
+ * and fails the task.
  */
-const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: readonly number[]): StepProgress => {
+const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: readonly number[]): TaskProgress => {
   if (!hasFacts(now, 'partitions', 'reassigning'))
     return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
   const running = listMovingPartitions(now.reassigning.value)
@@ -330,8 +330,8 @@ const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: reado
   return { state: 'not-started', detail: text, fatalReason: `${text}; start a new run with --gone ${gone.join(',')}` }
 }
 
-/** Builds the step that waits for the reassignments which were already moving replicas off the brokers in `gone`. */
-export const waitForRunningMoves = (gone: readonly number[]): Step => {
+/** Builds the task that waits for the reassignments which were already moving replicas off the brokers in `gone`. */
+export const waitForRunningMoves = (gone: readonly number[]): Task => {
   const deadline = minutes(60)
   const addStalls = createMoveStallReporter(deadline)
   return waitFor<Pick<ReplicaMovePlan, 'moves'>>({
@@ -401,14 +401,14 @@ const adviseOnRefusedCancellations = (
   }
 }
 
-interface CancelStepSpec extends Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' | 'why' | 'resolve'> {
+interface CancelTaskSpec extends Pick<WriteTaskSpec<CancelTarget>, 'id' | 'title' | 'why' | 'resolve'> {
   readonly listAlternatives?: () => readonly AlternativeMove[]
 }
 
-const buildCancelStep = (
-  { listAlternatives = () => [], ...spec }: CancelStepSpec,
+const buildCancelTask = (
+  { listAlternatives = () => [], ...spec }: CancelTaskSpec,
   guards: readonly Guard<CancelTarget>[] = [],
-): Step =>
+): Task =>
   act<CancelTarget>({
     ...spec,
     effect: 'change',
@@ -461,9 +461,9 @@ const listAwaitedByCancelled = (now: Survey, { partitions }: CancelTarget, gone:
     .flatMap((each) => each.replicas.filter((id) => stillGone.includes(id) || !stuck.has(formatPartition(each))))
 }
 
-/** Builds the step that cancels the reassignments which wait for a broker that is still gone. */
-export const cancelStuckMoves = (lost: Pick<Decision<GoneBrokers>, 'value'>): Step =>
-  buildCancelStep(
+/** Builds the task that cancels the reassignments which wait for a broker that is still gone. */
+export const cancelStuckMoves = (lost: Pick<Decision<GoneBrokers>, 'value'>): Task =>
+  buildCancelTask(
     {
       id: 'cancel-moves',
       title: 'Cancel reassignments that wait for a lost broker',
@@ -497,12 +497,12 @@ interface PlannedLeader {
 }
 
 /**
- * Builds the step that cancels the reassignments which prevent the planned elections. Cancelling deletes the replicas
- * that a reassignment has added, so the step keeps a reassignment if the planned leader is one of those.
+ * Builds the task that cancels the reassignments which prevent the planned elections. Cancelling deletes the replicas
+ * that a reassignment has added, so the task keeps a reassignment if the planned leader is one of those.
  */
-export const cancelMovesBeforeElection = (plan: (world: ReadWorld) => Promise<readonly PlannedLeader[]>): Step => {
+export const cancelMovesBeforeElection = (plan: (world: ReadWorld) => Promise<readonly PlannedLeader[]>): Task => {
   let alternatives: readonly AlternativeMove[] = []
-  return buildCancelStep({
+  return buildCancelTask({
     id: 'cancel-leaderless-moves',
     title: 'Cancel reassignments that prevent an election',
     why: 'Without a leader they never end, and Kafka would elect a replica that lacks records. Start them again later.',

@@ -1,4 +1,4 @@
-// Repairs replicas on running brokers, with Kafka's own requests and without stopping a broker. The three steps:
+// Repairs replicas on running brokers, with Kafka's own requests and without stopping a broker. The three tasks:
 // - `moveLeadersOffDamage` gives the leadership to a replica whose copy is not damaged.
 // - `restartDeadCleaners` makes a broker start its log cleaner again.
 // - `fetchReplicasAgain` removes a replica from a partition and adds it back, so that the broker copies it again.
@@ -6,16 +6,16 @@
 // A "copy" is the log that one broker has of a partition, and a "refetch" is the planned deletion of such copies.
 
 import { compact } from '../../collections.ts'
-import type { WriteStepSpec } from '../../engine/step/kinds.ts'
+import type { WriteTaskSpec } from '../../engine/task/kinds.ts'
 import {
   act,
   type Decision,
   doneWith,
   type Guard,
   nothingUnless,
-  type Step,
-  type StepResolution,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskResolution,
+} from '../../engine/task.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -104,14 +104,14 @@ interface OrderedLeaderMove extends LeaderChange {
   readonly order: readonly number[]
 }
 
-interface LeaderMoveSpec extends Pick<WriteStepSpec<unknown>, 'id' | 'title' | 'why' | 'requires'> {
-  readonly planMoves: (world: ReadWorld) => Promise<StepResolution<readonly LeaderChange[]>>
+interface LeaderMoveSpec extends Pick<WriteTaskSpec<unknown>, 'id' | 'title' | 'why' | 'requires'> {
+  readonly planMoves: (world: ReadWorld) => Promise<TaskResolution<readonly LeaderChange[]>>
   /** What the operator should know before the answer. */
   readonly listNotes: (moves: readonly LeaderChange[]) => readonly string[]
 }
 
-/** Builds a step that puts the old leader last in the order of the replicas, and elects the new one. */
-export const buildLeaderMoveStep = ({ planMoves, listNotes, ...spec }: LeaderMoveSpec): Step =>
+/** Builds a task that puts the old leader last in the order of the replicas, and elects the new one. */
+export const buildLeaderMoveTask = ({ planMoves, listNotes, ...spec }: LeaderMoveSpec): Task =>
   act<{ readonly moves: readonly OrderedLeaderMove[] }>({
     ...spec,
     effect: 'change',
@@ -184,8 +184,8 @@ export const buildLeaderMoveStep = ({ planMoves, listNotes, ...spec }: LeaderMov
     },
   })
 
-export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
-  buildLeaderMoveStep({
+export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Task =>
+  buildLeaderMoveTask({
     id: 'leave-damaged-copies',
     title: 'Move leadership off damaged copies',
     why: 'Followers and consumers cannot read past the damage. Another replica in sync has the same records.',
@@ -221,7 +221,7 @@ const restartLogCleaner = async (world: WriteWorld, broker: number, signal: Abor
   }
 }
 
-export const restartDeadCleaners = (): Step =>
+export const restartDeadCleaners = (): Task =>
   act<{ readonly brokers: readonly number[]; readonly because: string }>({
     id: 'restart-cleaners',
     title: 'Start dead log cleaners again',
@@ -266,7 +266,7 @@ export const restartDeadCleaners = (): Step =>
       const unread = brokers.filter((id) => findBrokerNode(now, id)?.replicaEvents === undefined)
       if (unread.length > 0) return { state: 'unknown', detail: `the log of ${nameBrokers(unread)} could not be read` }
       const dead = listDeadCleaners(now).filter(({ broker, instead }) => brokers.includes(broker) && instead === null)
-      // If the cleaner dies again and a restart cannot help, this step passes. A later check reports that cleaner.
+      // If the cleaner dies again and a restart cannot help, this task passes. A later check reports that cleaner.
       return dead.length === 0
         ? { state: 'done', detail: `${nameBrokers(brokers, 'has', 'have')} started a new cleaner` }
         : { state: 'not-started', detail: describeStallFindings(dead) }
@@ -464,18 +464,18 @@ const describePostponed = (count: number): readonly string[] =>
   count === 0 ? [] : [`kdr deletes ${plural(count, 'more copy', 'more copies')} only after records have arrived here`]
 
 /**
- * Builds the step that deletes replicas and has their brokers fetch them again. Before it deletes one, it checks that:
+ * Builds the task that deletes replicas and has their brokers fetch them again. Before it deletes one, it checks that:
  * 1. a broker's log still shows that the problem lies in that replica itself;
  * 2. the broker can copy from the leader, so that the replica will come back;
  * 3. the leader has all records of that replica, and that the leader's copy is intact if it is the only other one;
  * 4. the new coordinator answers, if the damaged copy is that of a former one. Its log or its records must also show
  *    that it could load everything.
  *
- * The same step removes the replica and adds it back, so that kdr never waits for an answer in between. The assignment
- * is the same before and after, so it cannot show whether the step has run. After a crash, kdr therefore offers the
- * step again for the replicas that still need it.
+ * The same task removes the replica and adds it back, so that kdr never waits for an answer in between. The assignment
+ * is the same before and after, so it cannot show whether the task has run. After a crash, kdr therefore offers the
+ * task again for the replicas that still need it.
  */
-export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
+export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Task => {
   /** The partitions, each with its leader, that have passed the checks. kdr does not read their records again. */
   const checkedLeaders = new Set<string>()
   let hasActed = false

@@ -7,7 +7,7 @@
 import type { PartitionBackupFinder, PartitionBackupMatch } from '../../backup/choose/partition-backups.ts'
 import { joinTruncatedBy } from '../../collections.ts'
 import { OutdatedGuardsError } from '../../engine/expired-lock.ts'
-import { act, type Guard, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
+import { act, type Guard, type Task, type TaskProgress, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage, onCode } from '../../errors.ts'
 import {
   type GoneBrokers,
@@ -40,7 +40,7 @@ import { projectElectedLeaders, projectEndedMoves } from '../../survey/projectio
 import { minutes, plural, seconds } from '../../units.ts'
 import type { SavedStateFinder } from '../replicas/saved-replicas.ts'
 import { electChosenLeaders, findPartitionRow } from './elect-replica.ts'
-import { START_EMPTY_STEP } from './election-records.ts'
+import { START_EMPTY_TASK } from './election-records.ts'
 import {
   describeEmptyStartLosses,
   type EmptyStartTarget,
@@ -151,14 +151,14 @@ const checkStartedEmpty = (
   now: Survey,
   { starts }: EmptyStartTarget,
   mayBeRefilled: (start: EmptyStart) => boolean,
-): StepProgress => {
+): TaskProgress => {
   if (!hasFacts(now, 'partitions', 'members', 'brokers'))
     return { state: 'unknown', detail: explainUnread(now, 'partitions', 'members', 'brokers').unknown }
   const left = starts.filter((start) => {
     const row = findPartitionRow(now, start)
     return row === undefined || row.leader < 0 || row.leaderEpoch <= start.leaderEpoch
   })
-  // Report `not-started` even if some have a leader, so that kdr offers the step again for the rest after a crash.
+  // Report `not-started` even if some have a leader, so that kdr offers the task again for the rest after a crash.
   if (left.length > 0)
     return { state: 'not-started', detail: `no leader yet: ${joinTruncatedBy(left, ({ name }) => name)}` }
   const refilled = starts.filter(mayBeRefilled)
@@ -169,16 +169,16 @@ const checkStartedEmpty = (
 
 const NOTHING_TO_START = { nothing: 'kdr has no lost partition to start empty' }
 
-/** The run may go on, because a later step stops it for every lost partition that is left. */
-const explainWaitingPartitions = (verdicts: readonly LostPartitionVerdict[]): StepResolution<never> => {
+/** The run may go on, because a later task stops it for every lost partition that is left. */
+const explainWaitingPartitions = (verdicts: readonly LostPartitionVerdict[]): TaskResolution<never> => {
   const [why] = verdicts.flatMap((each) =>
     each.can === 'not-yet' && each.isUnread ? `kdr cannot start ${each.start.name} empty yet: ${each.because}` : [],
   )
   return why === undefined ? NOTHING_TO_START : { unknown: why, mayContinue: true }
 }
 
-/** Builds the step that starts those partitions empty whose replicas were all on the brokers of `--gone`. */
-export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources: EmptyStartSources): Step => {
+/** Builds the task that starts those partitions empty whose replicas were all on the brokers of `--gone`. */
+export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources: EmptyStartSources): Task => {
   const isLost = (now: Survey, start: EmptyStart) => areOldDisksLost(now, start, getDeclared())
   const stillGone = stillGoneGuard<EmptyStartTarget>(getDeclared, ({ starts }) =>
     starts.flatMap(({ before }) => before),
@@ -196,7 +196,7 @@ export const startLostPartitionsEmpty = (getDeclared: () => GoneBrokers, sources
   let read: { readonly names: ReadonlySet<string>; readonly evidence: LostPartitionEvidence } | undefined
 
   return act<EmptyStartTarget>({
-    id: START_EMPTY_STEP,
+    id: START_EMPTY_TASK,
     title: 'Start the lost partitions empty and lose their records',
     brief: true,
     why: 'Every replica of these partitions was on a lost broker. Until they start empty, clients cannot use them.',

@@ -5,10 +5,10 @@ import {
   act,
   type Decision,
   nothingUnless,
-  type Step,
-  type StepProgress,
-  type WriteStepSpec,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskProgress,
+  type WriteTaskSpec,
+} from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import type { ReplicaRepairPlan } from '../../judgement/plans/replica-repairs.ts'
@@ -21,8 +21,8 @@ import type { ReplicationThrottle } from '../../model/survey.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
 
-/** The timeout of a throttle step. Each topic takes one request, and there may be thousands of topics. */
-const THROTTLE_STEP_TIMEOUT_MS = minutes(20)
+/** The timeout of a throttle task. Each topic takes one request, and there may be thousands of topics. */
+const THROTTLE_TASK_TIMEOUT_MS = minutes(20)
 
 type ThrottleValues = ReplicationThrottle['values']
 
@@ -40,7 +40,7 @@ interface ThrottledMovePlan {
   readonly throttled: readonly PlannedThrottle[]
 }
 
-type ThrottleStepTarget = Pick<ThrottledMovePlan, 'throttled'>
+type ThrottleTaskTarget = Pick<ThrottledMovePlan, 'throttled'>
 
 const getThrottleKeys = ({ type }: ThrottledResource): readonly string[] => THROTTLE_KEYS[type]
 
@@ -114,23 +114,23 @@ const computeRevertConfigs = (
 const hasEntries = (changes: object): boolean => Object.keys(changes).length > 0
 const formatResource = ({ type, name }: ThrottledResource): string => `${type} ${name}`
 
-interface ThrottleStepSpec
-  extends Pick<WriteStepSpec<ThrottleStepTarget>, 'id' | 'title' | 'why' | 'resolve' | 'preview'> {
+interface ThrottleTaskSpec
+  extends Pick<WriteTaskSpec<ThrottleTaskTarget>, 'id' | 'title' | 'why' | 'resolve' | 'preview'> {
   readonly computeChanges: typeof computeRevertConfigs
   /**
    * Returns the progress when `left` of `total` brokers and topics still need their changes. Until all have them, the
-   * state must be `not-started`, so that kdr offers the step again after a crash.
+   * state must be `not-started`, so that kdr offers the task again after a crash.
    */
-  readonly done: (left: number, total: number) => StepProgress
+  readonly done: (left: number, total: number) => TaskProgress
 }
 
-const buildThrottleStep = ({ computeChanges, done, ...spec }: ThrottleStepSpec): Step =>
-  act<ThrottleStepTarget>({
+const buildThrottleTask = ({ computeChanges, done, ...spec }: ThrottleTaskSpec): Task =>
+  act<ThrottleTaskTarget>({
     ...spec,
     brief: true,
     effect: 'change',
     aspects: ['brokers', 'throttles'],
-    budget: { expected: seconds(10), deadline: THROTTLE_STEP_TIMEOUT_MS },
+    budget: { expected: seconds(10), deadline: THROTTLE_TASK_TIMEOUT_MS },
     guards: [hasQuorumGuard()],
     act: async (world, { throttled }, signal) => {
       const { throttles } = await world.survey(['brokers', 'partitions', 'throttles'])
@@ -150,8 +150,8 @@ const buildThrottleStep = ({ computeChanges, done, ...spec }: ThrottleStepSpec):
     },
   })
 
-export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step =>
-  buildThrottleStep({
+export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Task =>
+  buildThrottleTask({
     id: 'lay-throttle',
     title: 'Throttle replication before replicas move',
     why: 'Without a throttle, copying takes the disks and the network that clients need.',
@@ -194,11 +194,11 @@ const describeNothingToRemove = (all: readonly ReplicationThrottle[], hasSetThro
 }
 
 /**
- * Builds the step that removes the throttles of this run and of unfinished ones. It runs after every outcome, because a
+ * Builds the task that removes the throttles of this run and of unfinished ones. It runs after every outcome, because a
  * forgotten throttle slows down replication for good.
  */
-export const removeReplicationThrottle = (plan: Pick<Decision<ThrottledMovePlan>, 'valueOrNull'>): Step =>
-  buildThrottleStep({
+export const removeReplicationThrottle = (plan: Pick<Decision<ThrottledMovePlan>, 'valueOrNull'>): Task =>
+  buildThrottleTask({
     id: 'lift-throttle',
     title: 'Remove the throttle',
     why: 'With the throttle on, followers fall out of sync under normal load.',
@@ -253,8 +253,8 @@ interface ThrottleLiftTarget {
   readonly removals: readonly ThrottleRemoval[]
 }
 
-/** Builds a step that lifts a throttle which an operator or another tool has set. The operator may decline it. */
-const buildLiftStep = (spec: Pick<WriteStepSpec<ThrottleLiftTarget>, 'id' | 'title' | 'resolve'>): Step =>
+/** Builds a task that lifts a throttle which an operator or another tool has set. The operator may decline it. */
+const buildLiftTask = (spec: Pick<WriteTaskSpec<ThrottleLiftTarget>, 'id' | 'title' | 'resolve'>): Task =>
   act<ThrottleLiftTarget>({
     ...spec,
     brief: true,
@@ -262,7 +262,7 @@ const buildLiftStep = (spec: Pick<WriteStepSpec<ThrottleLiftTarget>, 'id' | 'tit
     effect: 'change',
     optional: true,
     aspects: ['brokers', 'reassigning', 'throttles'],
-    budget: { expected: seconds(5), deadline: THROTTLE_STEP_TIMEOUT_MS },
+    budget: { expected: seconds(5), deadline: THROTTLE_TASK_TIMEOUT_MS },
     guards: [hasQuorumGuard()],
     preview: ({ removals }, commands) => ({
       sentence: `remove the replication throttle from ${joinTruncated(removals.map(formatResource))}`,
@@ -291,9 +291,9 @@ const buildLiftStep = (spec: Pick<WriteStepSpec<ThrottleLiftTarget>, 'id' | 'tit
     },
   })
 
-/** Builds the step that lifts any throttle which delays a replica, unless a running reassignment needs it. */
-export const liftLeftoverThrottle = (plan: Decision<ReplicaRepairPlan>): Step =>
-  buildLiftStep({
+/** Builds the task that lifts any throttle which delays a replica, unless a running reassignment needs it. */
+export const liftLeftoverThrottle = (plan: Decision<ReplicaRepairPlan>): Task =>
+  buildLiftTask({
     id: 'lift-leftover-throttle',
     title: 'Lift a throttle that no reassignment needs',
     resolve: async (world) => {
@@ -317,11 +317,11 @@ const listTopicsThrottling = (all: readonly ReplicationThrottle[], brokers: read
 }
 
 /**
- * Builds the step that lifts the throttle of the reassignments which kdr has cancelled, as Kafka's own tool does. It
+ * Builds the task that lifts the throttle of the reassignments which kdr has cancelled, as Kafka's own tool does. It
  * finds them by the lost brokers in the throttle's lists, so a resumed run needs no record of them.
  */
-export const liftCancelledThrottle = (gone: readonly number[]): Step =>
-  buildLiftStep({
+export const liftCancelledThrottle = (gone: readonly number[]): Task =>
+  buildLiftTask({
     id: 'lift-cancelled-throttle',
     title: 'Lift the throttle of reassignments that included a lost broker',
     resolve: async (world) => {

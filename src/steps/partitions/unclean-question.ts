@@ -2,7 +2,7 @@
 // one row for each topic, and names partitions only as examples. The facts about each partition go into its `details`.
 
 import { compact, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
-import type { PossibleLosses, PreviewText } from '../../engine/step.ts'
+import type { PossibleLosses, PreviewText } from '../../engine/task.ts'
 import { joinTruncated, sortIds } from '../../judgement/findings.ts'
 import type { RecordCountRange } from '../../judgement/loss/election-loss.ts'
 import { formatRecordRange, type UncleanElection } from '../../judgement/plans/unclean-election.ts'

@@ -4,7 +4,7 @@
 // 3. Repair the cause (elect a leader, lift a throttle, move leadership, or fetch the replica again), and begin the
 //    next round.
 //
-// A "refetch" is the deletion of a replica, so that its broker fetches it again. A `fatalReason` in a step's progress
+// A "refetch" is the deletion of a replica, so that its broker fetches it again. A `fatalReason` in a task's progress
 // ends the wait with a failure.
 
 import { compact, pick, unique } from '../../collections.ts'
@@ -15,10 +15,10 @@ import {
   type ForEachPart,
   forEach,
   type RunbookPart,
-  type Step,
-  type StepProgress,
+  type Task,
+  type TaskProgress,
   waitFor,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import {
   describeLogDirRepair,
   findMissingMetadataReason,
@@ -90,16 +90,16 @@ interface ReplicaWait {
   readonly id: string
   readonly title: string
   readonly why: string
-  readonly waitsFor?: Step['waitsFor']
+  readonly waitsFor?: Task['waitsFor']
   readonly awaits?: AwaitedNodes<null>
   /** The wait is what its numbered step is about. */
   readonly isMainCheck?: true
-  /** The result of an earlier step that the wait depends on. A dry run shows the wait only if that result exists. */
+  /** The result of an earlier task that the wait depends on. A dry run shows the wait only if that result exists. */
   readonly needs: Decision<unknown>
   readonly disks: ReplicaDisks
   readonly sentence: () => string
   readonly expect: (now: Survey) => Survey
-  readonly check: (now: Survey) => StepProgress
+  readonly check: (now: Survey) => TaskProgress
   /** Whether `check` waits for this replica. */
   readonly isAwaited: (stall: ReplicaStall) => boolean
   /**
@@ -115,7 +115,7 @@ interface RepairRound extends ReplicaRepairPlan {
 }
 
 interface ReplicaWaitResult {
-  readonly progress: StepProgress
+  readonly progress: TaskProgress
   readonly repairs: RepairRound | null
 }
 
@@ -148,13 +148,13 @@ const projectAllInSync = (now: Survey): Survey =>
   )
 
 /**
- * Returns the steps of the wait, followed by one round of repairs each time that a wait ends with a repair plan. A
+ * Returns the tasks of the wait, followed by one round of repairs each time that a wait ends with a repair plan. A
  * resumed run rebuilds the same rounds from the plans in its journal.
  */
 const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
   const { isSuspected } = wait
   const plans: Decision<RepairRound>[] = []
-  const buildRound = (round: number): readonly Step[] => {
+  const buildRound = (round: number): readonly Task[] => {
     /** Returns the repair plans of the rounds before this one. */
     const earlierPlans = () => compact(plans.slice(0, round).map((each) => each.valueOrNull()))
     const refetched = () => earlierPlans().flatMap(({ refetches }) => refetches)
@@ -227,7 +227,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       isMainCheck: () => wait.isMainCheck === true,
       budget: { expected: minutes(5), deadline: CATCH_UP_TIMEOUT_MS },
       resolve: async () => {
-        // This call throws if the earlier step has no result yet.
+        // This call throws if the earlier task has no result yet.
         wait.needs.value()
         return { target: null }
       },
@@ -296,9 +296,9 @@ const describeRepairPlan = ({ leaderless, throttled, moves, refetches }: RepairR
 /** Keeps the wait going until the replicas that the run has refetched are in sync too, on whichever broker. */
 const includeRefetched = (
   now: SurveyWith<'partitions'>,
-  progress: StepProgress,
+  progress: TaskProgress,
   refetched: readonly ReplicaRefetch[],
-): StepProgress => {
+): TaskProgress => {
   const left = refetched.filter((each) => {
     const row = now.partitions.value.find(each)
     return each.brokers.some((id) => row?.replicas.includes(id) === true && !row.isr.includes(id))
@@ -381,14 +381,14 @@ export const repairStuckReplicas = (
     isSuspected: true,
   })
 
-const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow) => boolean): StepProgress => {
+const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow) => boolean): TaskProgress => {
   if (!hasFacts(now, 'partitions', 'brokers'))
     return { state: 'unknown', detail: explainUnread(now, 'partitions', 'brokers').unknown }
   const unread = now.brokers.value.find(({ id, registered }) => !registered.known && !isOutOfService(now, id))
   if (unread !== undefined)
     return { state: 'unknown', detail: `kdr cannot tell whether broker ${unread.id} is registered` }
 
-  // Ignore the brokers that hang or accept no new connections: no replica can copy from them, and a later step restarts
+  // Ignore the brokers that hang or accept no new connections: no replica can copy from them, and a later task restarts
   // them.
   const hung = now.brokers.value.flatMap(({ id }) => (isHungWhileRegistered(now, id) ? id : []))
   const unconnectable = [...listUnconnectableBrokers(now), ...hung]
@@ -424,9 +424,9 @@ const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow)
 const checkCopying = (
   now: Survey,
   brokers: readonly number[],
-  progress: Omit<StepProgress, 'state'>,
+  progress: Omit<TaskProgress, 'state'>,
   isCounted: Parameters<typeof countRecordsToCopy>[1],
-): StepProgress => {
+): TaskProgress => {
   const [fatalReason] = brokers.flatMap((id) => findMissingMetadataReason(now, id) ?? [])
   if (fatalReason !== undefined) return { state: 'under-way', ...progress, fatalReason }
   const copying = { state: 'under-way' as const, ...progress, ...countRecordsToCopy(now, isCounted) }
@@ -436,7 +436,7 @@ const checkCopying = (
     : copying
 }
 
-export const checkBrokerInSync = (now: Survey, { broker }: FailedBroker): StepProgress => {
+export const checkBrokerInSync = (now: Survey, { broker }: FailedBroker): TaskProgress => {
   // If this is the only broker, the partitions stay unread for as long as the controller does not reach it.
   const staysUnread = findBrokerById(now, broker)?.failingAddress !== undefined || isOnlyBrokerUninformed(now, broker)
   const unreached = staysUnread ? findMissingMetadataReason(now, broker) : null

@@ -1,21 +1,21 @@
-// The steps of a quorum recovery that deal with the brokers once ZooKeeper or the KRaft quorum is back. They check that
+// The tasks of a quorum recovery that deal with the brokers once ZooKeeper or the KRaft quorum is back. They check that
 // the quorum belongs to the brokers' cluster, wait until the running brokers have registered again, and start the
 // brokers that are down.
 //
 // `disks` has what the run has read of the replicas on the brokers' disks (see partitions/replica-disks.ts).
 
 import { compact, unique } from '../../collections.ts'
-import { doneWith } from '../../engine/step/facts.ts'
+import { doneWith } from '../../engine/task/facts.ts'
 import {
   type Decision,
   decide,
   forEach,
   type RunbookPart,
-  type Step,
-  type StepProgress,
-  type StepResolution,
+  type Task,
+  type TaskProgress,
+  type TaskResolution,
   waitFor,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import {
   findMissedPing,
   findUnknownStatus,
@@ -56,7 +56,7 @@ import { formatDuration, type Instant, type Millis, minutes, seconds } from '../
 import { type BrokerArrivals, watchArrivals } from '../brokers/arrivals.ts'
 import { findLogRecoveryActivity } from '../brokers/start.ts'
 import {
-  buildStartStep,
+  buildStartTask,
   getNodeState,
   isAutoRestarting,
   observeNode,
@@ -78,7 +78,7 @@ import {
   type RevivalInputs,
   reviveEachBroker,
 } from '../revive/revive.ts'
-import type { QuorumStepInputs } from './failed-quorum.ts'
+import type { QuorumTaskInputs } from './failed-quorum.ts'
 
 interface BrokerWait {
   readonly since: Instant
@@ -90,14 +90,14 @@ const beginBrokerWait = (now: Survey): BrokerWait => ({ since: now.takenAt, sess
 
 /**
  * Returns the progress of a wait for running brokers that have not found the KRaft controllers. The wait fails after
- * `session`: these brokers would give the later steps old metadata or none, and the canary no leaders.
+ * `session`: these brokers would give the later tasks old metadata or none, and the canary no leaders.
  */
 const awaitBrokersOrFail = (
   now: Survey,
   wait: BrokerWait,
   brokers: readonly number[],
   detail: string,
-): StepProgress => {
+): TaskProgress => {
   if (now.takenAt - wait.since < wait.session) return { state: 'under-way', detail }
   const why = `the quorum has been back for ${formatDuration(wait.session)}, and ${detail}`
   // The cures are part of the reason, because the ending shows no repair if the diagnosis leads to another recovery.
@@ -111,7 +111,7 @@ const awaitBrokersOrFail = (
 }
 
 /** Returns null if kdr sees no running broker that does not follow the KRaft leader. */
-const checkAwayBrokers = (now: Survey, wait: BrokerWait): StepProgress | null => {
+const checkAwayBrokers = (now: Survey, wait: BrokerWait): TaskProgress | null => {
   const away = listBrokersAwayFromLeader(now)
   return away.length === 0 ? null : awaitBrokersOrFail(now, wait, away, describeAwayBrokers(away))
 }
@@ -120,7 +120,7 @@ const checkAwayBrokers = (now: Survey, wait: BrokerWait): StepProgress | null =>
  * Returns the progress while no broker reports the cluster id. A KRaft broker may fetch the metadata log, but send its
  * heartbeats to a dead address in its settings. The controllers then fence it, and it lists no broker.
  */
-const checkSilentBrokers = (now: Survey, wait: BrokerWait, why: string): StepProgress => {
+const checkSilentBrokers = (now: Survey, wait: BrokerWait, why: string): TaskProgress => {
   if (getKraftView(now) === null || !hasQuorum(now) || !hasFacts(now, 'brokers'))
     return { state: 'under-way', detail: why }
   const running = listBrokersNotUp(now).filter((id) => getNodeState(findBrokerNode(now, id)) === 'running')
@@ -133,7 +133,7 @@ const checkSilentBrokers = (now: Survey, wait: BrokerWait, why: string): StepPro
   return awaitBrokersOrFail(now, wait, fenced, `${nameBrokers(fenced, 'runs, but is', 'run, but are')} not registered`)
 }
 
-export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =>
+export const checkQuorumClusterId = ({ failedQuorum }: QuorumTaskInputs): Task =>
   waitFor<BrokerWait & { readonly clusterId: string | null }>({
     id: 'check-cluster-id',
     title: 'Check that the quorum still belongs to this cluster',
@@ -172,7 +172,7 @@ export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =
     }),
   })
 
-/** Whether the broker stays down until a person or a later step starts it. */
+/** Whether the broker stays down until a person or a later task starts it. */
 const isBrokerLeftDown = (now: Survey, id: number): boolean => {
   const node = findBrokerNode(now, id)
   if (node === undefined) return isBrokerWithoutNode(now, id)
@@ -187,7 +187,7 @@ interface ReregistrationTarget extends BrokerWait {
  * Keeps a wait open while the KRaft leader has not said which brokers follow it. If kdr's login may not ask that, the
  * brokers' own metadata has to do.
  */
-const checkLeaderAnswer = (now: Survey): StepProgress | null => {
+const checkLeaderAnswer = (now: Survey): TaskProgress | null => {
   const view = getKraftView(now)
   if (view === null || isProjected(now) || isDenied(view.voters) || (view.voters.known && hasQuorum(now))) return null
   const why = view.voters.known ? 'no majority has a leader' : view.voters.why
@@ -196,10 +196,10 @@ const checkLeaderAnswer = (now: Survey): StepProgress | null => {
 
 /**
  * Returns the progress of the wait. Once `session` has passed, the wait is done even if brokers are missing, because a
- * later step starts them. Only a broker whose status kdr cannot read keeps it open, and one that does not follow the
+ * later task starts them. Only a broker whose status kdr cannot read keeps it open, and one that does not follow the
  * KRaft leader fails it.
  */
-const checkReregistered = (now: Survey, { since, session, brokers }: ReregistrationTarget): StepProgress => {
+const checkReregistered = (now: Survey, { since, session, brokers }: ReregistrationTarget): TaskProgress => {
   const open = checkAwayBrokers(now, { since, session }) ?? checkLeaderAnswer(now)
   if (open !== null) return open
 
@@ -234,7 +234,7 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
 const hasRunningBroker = (now: SurveyWith<'members'>): boolean =>
   now.members.value.some((node) => node.roles.includes('broker') && getNodeState(node) !== 'stopped')
 
-export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step =>
+export const waitForReregistration = ({ failedQuorum }: QuorumTaskInputs): Task =>
   waitFor<ReregistrationTarget>({
     id: 'await-brokers',
     title: 'Wait until the running brokers have registered again',
@@ -271,16 +271,16 @@ export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step 
     done: checkReregistered,
   })
 
-// The next steps restart the brokers that kdr has stopped to restore a ZooKeeper snapshot. The first broker that is up
+// The next tasks restart the brokers that kdr has stopped to restore a ZooKeeper snapshot. The first broker that is up
 // may become leader, so they start one at a time, in the order that snapshot.ts has derived from their disks.
 
 type StoppedBrokerOrder = Pick<SnapshotRestorePlan, 'order'>
 
 /**
- * Builds the step that waits until the sessions in the restored snapshot have expired, and with them its old broker
+ * Builds the task that waits until the sessions in the restored snapshot have expired, and with them its old broker
  * registrations.
  */
-export const waitForSnapshotSessions = (plan: Decision<StoppedBrokerOrder>): Step =>
+export const waitForSnapshotSessions = (plan: Decision<StoppedBrokerOrder>): Task =>
   waitFor<{ readonly brokers: readonly number[]; readonly session: Millis }>({
     id: 'await-expired',
     title: 'Wait until the registrations in the snapshot have expired',
@@ -310,8 +310,8 @@ const isOldRegistrationGone = (now: Survey, id: number): boolean => {
   return (registered !== undefined && isKnownFalse(registered)) || (state !== null && state !== 'stopped')
 }
 
-const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
-  buildStartStep<Pick<FailedBroker, 'broker'> & StartTarget>({
+const startStoppedBroker = (broker: number, disks: ReplicaDisks): Task =>
+  buildStartTask<Pick<FailedBroker, 'broker'> & StartTarget>({
     id: 'start-stopped-broker',
     title: 'Start the broker again and wait until it serves',
     brief: true,
@@ -381,7 +381,7 @@ const SESSION_EXPIRY_TIMEOUT_MS = seconds(40)
 const listBrokersNotUp = (now: SurveyWith<'brokers'>): readonly number[] =>
   listAllBrokerIds(now).filter((id) => !isBrokerWithoutNode(now, id) && !isBrokerUp(now, id))
 
-const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
+const resolveDeadBrokers = (now: Survey): TaskResolution<BrokerOutage> => {
   if (!hasFacts(now, 'brokers')) return explainUnread(now, 'brokers')
   if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   // A running broker whose status is unknown is not restarted: the verification checks it again.
@@ -406,7 +406,7 @@ const isSettled = (now: Survey): boolean =>
   (hasFacts(now, 'brokers', 'partitions') &&
     listBrokersNotUp(now).every((id) => getBrokerStatus(now, id).status !== 'unknown'))
 
-/** Builds the step that finds the brokers that are down. The result is journalled, so a resume uses the same ones. */
+/** Builds the task that finds the brokers that are down. The result is journalled, so a resume uses the same ones. */
 export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
   decide<BrokerOutage>({
     id: 'find-dead-brokers',
@@ -434,7 +434,7 @@ const requireDeadBrokersBack = (
   plan: Decision<BrokerStartOrder>,
   arrivals: BrokerArrivals,
   mayStart: () => boolean,
-): Step =>
+): Task =>
   waitFor<{ readonly left: Message }>({
     id: 'demand-brokers',
     title: 'Check that every broker is back',
@@ -473,8 +473,8 @@ interface DeadBrokerRevival extends BrokerRevival {
 }
 
 /**
- * Returns the steps that start the dead brokers. Brokers that have lost their data start last, once the others lead the
- * partitions. If `mayStart` returns false, the steps start no broker, and only report those that are down.
+ * Returns the tasks that start the dead brokers. Brokers that have lost their data start last, once the others lead the
+ * partitions. If `mayStart` returns false, the tasks start no broker, and only report those that are down.
  */
 export const reviveDeadBrokers = (
   outage: Decision<BrokerOutage>,

@@ -1,7 +1,7 @@
 // Checks whether the only surviving ZooKeeper node had outdated metadata. While the quorum is lost, kdr records the
 // leader epochs that the brokers know. As soon as there is a quorum again, it compares them with ZooKeeper's. A lower
 // epoch in ZooKeeper means old metadata, which may have elected a leader that lacks records.
-import { type Decision, decide } from '../../engine/step.ts'
+import { type Decision, decide } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getHighestLeaderEpochs, listRaisedEpochs, listStaleEpochs } from '../../judgement/quorum/stale-metadata.ts'
@@ -156,7 +156,7 @@ const compareEpochsWithZooKeeper = async (
 }
 
 /**
- * Builds the step that compares the epochs. The run calls it after each start of a node with an empty disk, and it does
+ * Builds the task that compares the epochs. The run calls it after each start of a node with an empty disk, and it does
  * nothing until there is a quorum. It thus runs as early as possible, before elections raise the epochs.
  */
 export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decision<EpochComparison> => {

@@ -1,6 +1,6 @@
 // Saves the evidence of a broken quorum before any node starts: the nodes' logs, and ZooKeeper's status answers. If the
 // majority has lost its data, kdr also copies the surviving node's data, which may be the only copy of the metadata.
-import { type Decision, decide, perform, type Step, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, perform, type Task, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
 import { isWaitingFor } from '../../judgement/survey-views.ts'
@@ -11,8 +11,8 @@ import { raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import { getNodeState } from '../nodes.ts'
-import { buildEvidenceStep, type SavedEvidence, saveNodeEvidence } from '../outage/evidence.ts'
-import { listFailedNodesWithData, type QuorumStepInputs } from './failed-quorum.ts'
+import { buildEvidenceTask, type SavedEvidence, saveNodeEvidence } from '../outage/evidence.ts'
+import { listFailedNodesWithData, type QuorumTaskInputs } from './failed-quorum.ts'
 
 const FOUR_LETTER_WORDS = ['srvr', 'mntr'] as const
 
@@ -38,8 +38,8 @@ const saveFourLetterWords = async (world: ReadWorld, addresses: readonly string[
   return [world.saveEvidence('zookeeper-words.txt', `${text.join('\n')}\n`)]
 }
 
-export const captureQuorumEvidence = ({ failedQuorum }: QuorumStepInputs): Decision<SavedEvidence> =>
-  buildEvidenceStep({
+export const captureQuorumEvidence = ({ failedQuorum }: QuorumTaskInputs): Decision<SavedEvidence> =>
+  buildEvidenceTask({
     id: 'capture-evidence',
     why:
       'A restart overwrites the logs that explain the failure. ' +
@@ -98,7 +98,7 @@ const describeCopyFailure = (node: string, error: unknown): string =>
 const copyReadableNodes = async (
   world: ReadWorld,
   nodes: readonly string[],
-): Promise<StepResolution<SurvivorCopies>> => {
+): Promise<TaskResolution<SurvivorCopies>> => {
   const files: string[] = []
   const left: string[] = []
   for (const node of nodes) {
@@ -122,8 +122,8 @@ const summarizeCopies = ({ files, left }: SurvivorCopies): string => {
   return left.length > 0 ? `${saved}; ${left.join(', ')} can be read only while it runs: kdr copies it then` : saved
 }
 
-/** Builds the step that copies the data of the broken nodes that still have some: the "survivors". */
-export const copySurvivorData = ({ failedQuorum }: QuorumStepInputs): Decision<SurvivorCopies> => {
+/** Builds the task that copies the data of the broken nodes that still have some: the "survivors". */
+export const copySurvivorData = ({ failedQuorum }: QuorumTaskInputs): Decision<SurvivorCopies> => {
   const nodes = () => listFailedNodesWithData(failedQuorum.value())
   return decide<SurvivorCopies>({
     id: 'copy-survivor',
@@ -138,10 +138,10 @@ export const copySurvivorData = ({ failedQuorum }: QuorumStepInputs): Decision<S
 }
 
 /**
- * Builds the step that copies the data of the nodes whose disks kdr could not read while they were stopped. It runs
+ * Builds the task that copies the data of the nodes whose disks kdr could not read while they were stopped. It runs
  * after those nodes have started, and before any node with an empty disk starts.
  */
-export const copyRunningSurvivorData = (first: Decision<SurvivorCopies>): Step =>
+export const copyRunningSurvivorData = (first: Decision<SurvivorCopies>): Task =>
   perform<Pick<SurvivorCopies, 'left'>, void>({
     id: 'copy-running-survivor',
     title: 'Copy the data of a surviving node that could not be read earlier',

@@ -1,15 +1,15 @@
 // Stops the KRaft controllers that run with an expired certificate, so that the repair of the quorum starts them with the
 // renewed one. All stop before any starts: otherwise a node with the old certificate could come to lead partitions, from
 // which no other broker can copy.
-import { forEach, type RunbookPart, SAMPLE_NAME, type Step, type StepResolution } from '../../engine/step.ts'
+import { forEach, type RunbookPart, SAMPLE_NAME, type Task, type TaskResolution } from '../../engine/task.ts'
 import { isQuorumLost } from '../../judgement/brokers/status.ts'
 import { quorumStartGuards, quorumStopGuards } from '../../judgement/guards/start-stop.ts'
 import { needsRestartForCertificate, RENEW_CERTIFICATES_ADVICE } from '../../judgement/quorum/expired.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import type { SurveyAspect } from '../../model/survey.ts'
 import { seconds } from '../../units.ts'
-import { buildStopStep, observeNode, unknownNodeState, withNodeStopped } from '../nodes.ts'
-import { QUORUM_ASPECTS, type QuorumStepInputs } from './failed-quorum.ts'
+import { buildStopTask, observeNode, unknownNodeState, withNodeStopped } from '../nodes.ts'
+import { QUORUM_ASPECTS, type QuorumTaskInputs } from './failed-quorum.ts'
 import { type QuorumNodeInputs, toQuorumNodeTarget } from './repair-node.ts'
 import { SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
 
@@ -17,8 +17,8 @@ type StopTarget = ReturnType<typeof toQuorumNodeTarget>
 
 const ASPECTS: readonly SurveyAspect[] = [...QUORUM_ASPECTS, 'brokers']
 
-const stopExpiredNode = (inputs: QuorumNodeInputs): Step =>
-  buildStopStep<StopTarget>({
+const stopExpiredNode = (inputs: QuorumNodeInputs): Task =>
+  buildStopTask<StopTarget>({
     id: 'stop-member',
     title: 'Stop the node whose certificate has expired',
     brief: true,
@@ -29,7 +29,7 @@ const stopExpiredNode = (inputs: QuorumNodeInputs): Step =>
     guards: [...quorumStopGuards<StopTarget>(), ...quorumStartGuards<StopTarget>()],
     // A clean stop needs an answer of the controller, which no broker reaches.
     stop: SHORT_GRACE_STOP_OPTIONS,
-    resolve: async (world): Promise<StepResolution<StopTarget>> => {
+    resolve: async (world): Promise<TaskResolution<StopTarget>> => {
       const { member } = inputs
       const now = await world.survey(ASPECTS)
       const observed = observeNode(now, member)
@@ -53,7 +53,7 @@ const stopExpiredNode = (inputs: QuorumNodeInputs): Step =>
   })
 
 /** Stops these nodes, and then reads the disks again, which no longer change. They decide the order of the starts. */
-export const stopExpiredNodes = (inputs: QuorumStepInputs, applies: () => boolean): RunbookPart => {
+export const stopExpiredNodes = (inputs: QuorumTaskInputs, applies: () => boolean): RunbookPart => {
   const readDisks = inputs.disks.record('compare-stopped-replicas').step
   return forEach({
     id: 'expired',

@@ -1,7 +1,7 @@
-// The first step of a quorum recovery. It decides once which quorum has failed, which nodes are broken, and which
-// "case" this is: the kind of failure, which selects the repair. Later steps read that decision.
+// The first task of a quorum recovery. It decides once which quorum has failed, which nodes are broken, and which
+// "case" this is: the kind of failure, which selects the repair. Later tasks read that decision.
 
-import { type Decision, decide, type Step, type StepResolution, waitFor } from '../../engine/step.ts'
+import { type Decision, decide, type Task, type TaskResolution, waitFor } from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { mayControllersSwap } from '../../judgement/quorum/address-swap.ts'
 import { listExpiredControllers } from '../../judgement/quorum/expired.ts'
@@ -62,7 +62,7 @@ export interface FailedQuorum {
   readonly keepsMajority: boolean
 }
 
-export type QuorumStepInputs = { readonly failedQuorum: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
+export type QuorumTaskInputs = { readonly failedQuorum: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
 
 /**
  * Returns the broken nodes that have their data or whose disks could not be read. The list is empty if `quorum` is
@@ -75,7 +75,7 @@ export const listFailedNodesWithData = (quorum: FailedQuorum | null): readonly s
  * Sorts nodes for their start. The "late" nodes, which are also brokers and lack records, come last. All others have
  * the index -1 in that list, and so keep their order at the front.
  */
-export const sortNodesForStart = ({ disks }: QuorumStepInputs, names: readonly string[]): readonly string[] =>
+export const sortNodesForStart = ({ disks }: QuorumTaskInputs, names: readonly string[]): readonly string[] =>
   [...names].sort((a, b) => disks.lateNodes().indexOf(a) - disks.lateNodes().indexOf(b))
 
 /**
@@ -100,7 +100,7 @@ export const resolveFailedQuorum = (
   now: Survey,
   hasSnapshot: boolean,
   ifNeeded = false,
-): StepResolution<FailedQuorum> => {
+): TaskResolution<FailedQuorum> => {
   const classified = classifyQuorumFailure(now, hasSnapshot)
   const judged = ifNeeded && 'nothingToRecover' in classified ? { target: toRecoveredQuorum(now) } : classified
   if (!('target' in judged)) return judged
@@ -144,14 +144,14 @@ export const checkControllerLogs = (
   now: SurveyWith<'members'>,
   quorum: FailedQuorum,
   copies: readonly NodeCopy[],
-): StepResolution<FailedQuorum> => {
+): TaskResolution<FailedQuorum> => {
   const status = getQuorumStatus(now)
   if (!status.known) return { unknown: `the quorum could not be read: ${status.why}` }
   const forgetful = copies.filter(({ copy }) => hasForgottenCluster(now, copy)).map(({ node }) => node.name)
   const { members, majority } = status.value
   const intact = members.filter(({ name, disk }) => disk === 'intact' && !forgetful.includes(name))
 
-  const toLost = (why: string, keepsMajority = false): StepResolution<FailedQuorum> => ({
+  const toLost = (why: string, keepsMajority = false): TaskResolution<FailedQuorum> => ({
     target: {
       ...quorum,
       case: 'kraft-lost',
@@ -189,8 +189,8 @@ export const QUORUM_ASPECTS: readonly SurveyAspect[] = ['members', 'coordination
 
 export const resolveFromQuorumSurvey = <T>(
   world: ReadWorld,
-  resolve: (now: Survey) => StepResolution<T>,
-): Promise<StepResolution<T>> => world.survey(QUORUM_ASPECTS).then(resolve)
+  resolve: (now: Survey) => TaskResolution<T>,
+): Promise<TaskResolution<T>> => world.survey(QUORUM_ASPECTS).then(resolve)
 
 /** Adds the fields that the journals of older releases lack. */
 export const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<string, unknown>>) => ({
@@ -203,7 +203,7 @@ export const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<stri
 })
 
 /**
- * Builds the step that classifies the failure. `hasSnapshot` is true if the operator has named a copy of ZooKeeper's
+ * Builds the task that classifies the failure. `hasSnapshot` is true if the operator has named a copy of ZooKeeper's
  * data to restore.
  */
 export const identifyFailedQuorum = (hasSnapshot = false, ifNeeded = false): Decision<FailedQuorum> =>
@@ -227,7 +227,7 @@ export const identifyFailedQuorum = (hasSnapshot = false, ifNeeded = false): Dec
     summary: (quorum) => `${formatQuorumName(quorum)}: ${quorum.because}`,
   })
 
-// When all ZooKeeper data is lost and there is no snapshot, no node may start. The step below ends the run, and tells
+// When all ZooKeeper data is lost and there is no snapshot, no node may start. The task below ends the run, and tells
 // the operator which recovery to use instead and to keep the brokers running.
 
 const adviseCompleteLoss = (): Message => advise`otherwise ${adviseRebuildOnNewDisks()}`
@@ -244,7 +244,7 @@ const describeZooKeeperHandOver = () => ({
       ${SNAPSHOT_HINT}; ${adviseCompleteLoss()}`,
 })
 
-export const handOverLostEnsemble = ({ failedQuorum }: QuorumStepInputs): Step =>
+export const handOverLostEnsemble = ({ failedQuorum }: QuorumTaskInputs): Task =>
   waitFor<{ readonly blocked: string }>({
     id: 'hand-over-zookeeper',
     title: 'Hand over: the data of the quorum is gone',

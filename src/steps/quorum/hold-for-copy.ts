@@ -3,7 +3,7 @@
 // and waiting for their quorum. kdr stops them only while no broker serves clients.
 
 import { unique } from '../../collections.ts'
-import { act, forEach, type Guard, nothingUnless, type RunbookPart, type Step } from '../../engine/step.ts'
+import { act, forEach, type Guard, nothingUnless, type RunbookPart, type Task } from '../../engine/task.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -93,7 +93,7 @@ const projectHeld = (now: Survey, name: string): Survey => {
     : withNodeStopped(now, name)
 }
 
-const holdBrokers = (disks: ReplicaDisks): Step =>
+const holdBrokers = (disks: ReplicaDisks): Task =>
   act<BrokerHoldTarget>({
     id: 'hold-brokers',
     title: 'Stop the brokers, so that their platform does not start them',
@@ -127,7 +127,7 @@ const holdBrokers = (disks: ReplicaDisks): Step =>
 const listUninspectedBrokers = (now: SurveyWith<'members'>) =>
   listNodesWithRole(now, 'broker').filter(hasUninspectedDisks)
 
-const inspectStoppedBrokers = (): Step =>
+const inspectStoppedBrokers = (): Task =>
   buildDiskInspection({
     id: 'look-at-broker-claims',
     title: 'Look at the disks of the stopped brokers',
@@ -136,7 +136,7 @@ const inspectStoppedBrokers = (): Step =>
   })
 
 /**
- * Returns the step that reads the brokers' volume claims when no broker answers. In that state, only the disks show
+ * Returns the task that reads the brokers' volume claims when no broker answers. In that state, only the disks show
  * which brokers exist, and whether one of them lacks records.
  */
 export const inspectSilentBrokers = (applies: () => boolean): RunbookPart =>
@@ -153,7 +153,7 @@ export const inspectSilentBrokers = (applies: () => boolean): RunbookPart =>
         : [],
   })
 
-/** Returns the steps that stop the brokers and read their disks. They run only if some replica lacks records. */
+/** Returns the tasks that stop the brokers and read their disks. They run only if some replica lacks records. */
 export const holdBrokersForCopy = (disks: ReplicaDisks, applies = () => true): RunbookPart => {
   const parts = [
     pauseOperatorToHold((now) => listNodesToHold(now, disks), disks),

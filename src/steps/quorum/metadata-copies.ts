@@ -2,7 +2,7 @@
 // them (see rebuild-quorum.ts). kdr does this twice. The first time, the nodes still run, so that any obstacle shows
 // before kdr stops them. The second time, the controllers are stopped and the copies no longer change.
 import { compact } from '../../collections.ts'
-import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, type Task, type TaskResolution } from '../../engine/task.ts'
 import { joinTruncated, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
 import { findBrokersClusterId, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import {
@@ -85,7 +85,7 @@ export interface PreparedRebuild {
 type RebuildPreparation = {
   readonly all: readonly NodeMetadata[]
   readonly unmounted: readonly string[]
-  readonly result: StepResolution<PreparedRebuild>
+  readonly result: TaskResolution<PreparedRebuild>
 }
 
 /**
@@ -184,7 +184,7 @@ export interface CopyComparison {
 }
 
 /** Returns a refusal if kdr cannot be sure to stop every controller and keep it stopped. Otherwise returns null. */
-const findUnstoppableController = (controllers: readonly ClusterNode[]): StepResolution<never> | null => {
+const findUnstoppableController = (controllers: readonly ClusterNode[]): TaskResolution<never> | null => {
   const unreachable = controllers.filter((node) => getNodeState(node) === null)
   if (unreachable.length > 0)
     return {
@@ -201,7 +201,7 @@ const findUnstoppableController = (controllers: readonly ClusterNode[]): StepRes
       }
 }
 
-const findMissingPermission = async (world: ReadWorld): Promise<StepResolution<never> | null> => {
+const findMissingPermission = async (world: ReadWorld): Promise<TaskResolution<never> | null> => {
   const all = await callWithin(world.clock, minutes(1), (signal) => world.platform.permissions('restore', signal))
   // Check only the permissions within the Kubernetes namespace. A rebuild needs no others.
   const denied = all.filter(({ allowed, namespace }) => namespace !== null && isKnownFalse(allowed))
@@ -213,7 +213,7 @@ const findMissingPermission = async (world: ReadWorld): Promise<StepResolution<n
       }
 }
 
-/** Builds the step that compares the copies while the nodes still run, and finds the nodes that must stop. */
+/** Builds the task that compares the copies while the nodes still run, and finds the nodes that must stop. */
 export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparison> =>
   decide<CopyComparison>({
     id: 'compare-metadata-logs',
@@ -237,7 +237,7 @@ export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparis
         return { target: { members: listNames(plan.nodes).toSorted(), summary, doubt: plan.doubt } }
       }
       // No copy could be chosen. That refusal is final, unless there are volume claims left to read.
-      if (unmounted.length === 0) return result as StepResolution<never>
+      if (unmounted.length === 0) return result as TaskResolution<never>
 
       const [unwritable] = compact(
         listReadCopies(all).map((each) => isController(each.node) && findInstallObstacle(now, each)),
@@ -256,10 +256,10 @@ export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparis
   })
 
 /**
- * Builds the step that reads the metadata logs on the volume claims of stopped pods. The logs are not journalled, so a
- * resumed run repeats this step.
+ * Builds the task that reads the metadata logs on the volume claims of stopped pods. The logs are not journalled, so a
+ * resumed run repeats this task.
  */
-export const mountMetadataCopies = ({ mounted }: CopyReader): Step =>
+export const mountMetadataCopies = ({ mounted }: CopyReader): Task =>
   buildDiskInspection({
     id: 'look-at-metadata-logs',
     title: 'Read the metadata log on volume claims that no pod uses',

@@ -10,8 +10,8 @@ import {
   type Guard,
   type RunbookPart,
   SAMPLE_NAME,
-  type Step,
-} from '../../engine/step.ts'
+  type Task,
+} from '../../engine/task.ts'
 import { buildRefusal } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { type QuorumGuardTarget, quorumStopGuards } from '../../judgement/guards/start-stop.ts'
@@ -24,10 +24,10 @@ import { known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { seconds } from '../../units.ts'
-import { buildStopStep, observeNode, unknownNodeState } from '../nodes.ts'
-import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
+import { buildStopTask, observeNode, unknownNodeState } from '../nodes.ts'
+import { QUORUM_ASPECTS, type QuorumTaskInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
 import { isSplitOff, type QuorumNodeInputs, startQuorumNode, toQuorumNodeTarget } from './repair-node.ts'
-import { buildMoveAsideStep, nodeStoppedGuard } from './unusable-data.ts'
+import { buildMoveAsideTask, nodeStoppedGuard } from './unusable-data.ts'
 
 interface OddServers {
   readonly servers: readonly { readonly name: string; readonly isStandalone: boolean }[]
@@ -83,9 +83,9 @@ const withoutOddServer = (now: Survey, { member }: OddServerTarget): Survey => {
   return { ...now, coordination: known({ ...view, servers, comparison }, 'projected') }
 }
 
-const stopOddServer = (inputs: QuorumNodeInputs): Step => {
+const stopOddServer = (inputs: QuorumNodeInputs): Task => {
   const { member } = inputs
-  return buildStopStep<OddServerTarget>({
+  return buildStopTask<OddServerTarget>({
     id: 'stop-odd-member',
     title: 'Stop the ZooKeeper server that has a history of its own',
     brief: true,
@@ -114,8 +114,8 @@ const stopOddServer = (inputs: QuorumNodeInputs): Step => {
   })
 }
 
-const moveOddDataAside = (inputs: QuorumNodeInputs): Step =>
-  buildMoveAsideStep<OddServerTarget>({
+const moveOddDataAside = (inputs: QuorumNodeInputs): Task =>
+  buildMoveAsideTask<OddServerTarget>({
     id: 'set-odd-data-aside',
     title: 'Move the data of the ZooKeeper server aside',
     why: 'The leader sends all data only to a server without data. Any other server keeps its own history.',
@@ -132,7 +132,7 @@ const moveOddDataAside = (inputs: QuorumNodeInputs): Step =>
   })
 
 /** Builds the loop that compares the servers and repairs the odd ones, one at a time. It is empty with KRaft. */
-export const repairOddServers = (inputs: QuorumStepInputs): RunbookPart => {
+export const repairOddServers = (inputs: QuorumTaskInputs): RunbookPart => {
   const found = identifyOddServers()
   const stop = (member: string) => stopOddServer({ ...inputs, member })
   const refill = (member: string) => [

@@ -14,7 +14,7 @@
 // unclean leader election off.
 
 import { compact, compareNames, unique } from '../../collections.ts'
-import { act, type Decision, type Guard, inspect, perform, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Decision, type Guard, inspect, perform, type Task, type TaskProgress } from '../../engine/task.ts'
 import { onCode } from '../../errors.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
@@ -60,7 +60,7 @@ import {
   withVolumesChanged,
 } from '../nodes.ts'
 import { checkQuorumRoute } from '../outage/no-quorum-route.ts'
-import { QUORUM_ASPECTS, type QuorumStepInputs } from './failed-quorum.ts'
+import { QUORUM_ASPECTS, type QuorumTaskInputs } from './failed-quorum.ts'
 import {
   type CopyComparison,
   type CopyReader,
@@ -101,7 +101,7 @@ const findBackupCommand = (now: Survey): Message | null =>
 const offerBackup = (command: Message | null): readonly Message[] =>
   command === null ? [] : [advise`to back up first, run this in another terminal before you answer: ${command}`]
 
-const suggestBackup = (): Step =>
+const suggestBackup = (): Task =>
   inspect<{ readonly command: Message }>({
     id: 'offer-backup',
     title: 'Offer a backup while brokers still serve',
@@ -176,7 +176,7 @@ export const formatHoldCommands = (
     ? sets.map((name) => formatKubectl(commands, `scale statefulset ${shellQuote(name)} --replicas=0`))
     : members.map((name) => commands.stop(name, SHORT_GRACE_STOP_OPTIONS.grace))
 
-export const checkNodesHeld = (now: Survey, { members }: NodesTarget): StepProgress => {
+export const checkNodesHeld = (now: Survey, { members }: NodesTarget): TaskProgress => {
   if (!now.members.known) return { state: 'unknown', detail: `the platform could not be read: ${now.members.why}` }
   const left = [...listNames(findScaledSets(now, members)), ...listNodesToStop(now, members)]
   return left.length === 0
@@ -190,7 +190,7 @@ const projectStopped = (now: Survey, { members, brokers }: StopTarget): Survey =
   return view === null ? stopped : { ...stopped, coordination: asProjected({ ...view, quorum: asProjected(false) }) }
 }
 
-const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
+const stopForRebuild = (compared: Decision<CopyComparison>): Task =>
   act<StopTarget>({
     id: 'stop-controllers',
     title: 'Stop the controllers',
@@ -334,7 +334,7 @@ const projectInstalled = (now: Survey, { members }: NodesTarget): Survey => {
 }
 
 /**
- * Builds the step that installs the best copy. It reads the copies and plans again each time, because an earlier plan
+ * Builds the task that installs the best copy. It reads the copies and plans again each time, because an earlier plan
  * could overwrite a log that has grown since.
  */
 const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>) => {
@@ -397,7 +397,7 @@ const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>)
     expect: projectInstalled,
     summary: (_, { members, source }) => `${source} is on ${joinTruncated(members)}`,
   })
-  // `doubt` returns why the chosen copy may have cost records, or null. A resumed run that skips this step has no plan,
+  // `doubt` returns why the chosen copy may have cost records, or null. A resumed run that skips this task has no plan,
   // so it takes the answer from step 1, which has compared the copies.
   const doubt = () => (prepared === null ? (compared.valueOrNull()?.doubt ?? null) : prepared.plan.doubt)
   return { step, doubt }
@@ -405,7 +405,7 @@ const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>)
 
 // Step 4: start the controllers.
 
-const checkControllersBack = (now: Survey, { members }: NodesTarget): StepProgress => {
+const checkControllersBack = (now: Survey, { members }: NodesTarget): TaskProgress => {
   const observed = members.map((name) => observeNode(now, name))
   if (observed.includes(null)) return { state: 'unknown', detail: 'not every controller could be read' }
   const down = compact(observed).filter(({ state, node }) => state === 'stopped' && !isAutoRestarting(node))
@@ -419,7 +419,7 @@ const checkControllersBack = (now: Survey, { members }: NodesTarget): StepProgre
 const findUnseenController = (now: SurveyWith<'members'>) =>
   listKraftNodes(now).find((node) => isController(node) && !node.state.known)
 
-const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
+const startRebuiltControllers = ({ disks }: QuorumTaskInputs): Task => {
   /** The brokers on the nodes that start. kdr must read their disks again after that. */
   let brokers: readonly number[] = []
   return act<NodesTarget & { readonly unpause: readonly string[] }>({
@@ -476,10 +476,10 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
 }
 
 /**
- * Returns the steps of the rebuild. The result's `doubt` says why the rebuild may have lost more records than kdr can
+ * Returns the tasks of the rebuild. The result's `doubt` says why the rebuild may have lost more records than kdr can
  * measure, or returns null.
  */
-export const rebuildKraftQuorum = (inputs: QuorumStepInputs) => {
+export const rebuildKraftQuorum = (inputs: QuorumTaskInputs) => {
   const reader = createCopyReader(() => inputs.failedQuorum.value().keepsMajority)
   const compared = compareMetadataCopies(reader)
   const { step: install, doubt } = installBestCopy(reader, compared)

@@ -1,4 +1,4 @@
-// The steps that bring back one ZooKeeper server or KRaft controller: reconnect it, stop it if it hangs, start it, and
+// The tasks that bring back one ZooKeeper server or KRaft controller: reconnect it, stop it if it hangs, start it, and
 // wait for it. A "combined" node is both controller and broker, so its start also needs the checks of a broker.
 //
 // kdr refuses to stop or start a node that has restarted since kdr last read its state. It never formats the empty disk
@@ -7,7 +7,7 @@
 // The field `member` is the name of a node. The "late" nodes are combined nodes that lack records of other brokers.
 
 import { compact } from '../../collections.ts'
-import { type RunbookPart, type Step, type StepProgress, type StepResolution, waitFor } from '../../engine/step.ts'
+import { type RunbookPart, type Task, type TaskProgress, type TaskResolution, waitFor } from '../../engine/task.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
@@ -50,9 +50,9 @@ import { minutes, seconds } from '../../units.ts'
 import { formatRepairQuestion, getLastLogSignal } from '../brokers/start.ts'
 import { repairDamagedFiles } from '../disks/damaged-files.ts'
 import {
-  buildReconnectStep,
-  buildStartStep,
-  buildStopStep,
+  buildReconnectTask,
+  buildStartTask,
+  buildStopTask,
   getNodeState,
   isAutoRestarting,
   type NodeTarget,
@@ -65,11 +65,11 @@ import {
 } from '../nodes.ts'
 import { checkQuorumRoute } from '../outage/no-quorum-route.ts'
 import { createRejoinWait } from '../polling.ts'
-import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey, sortNodesForStart } from './failed-quorum.ts'
+import { QUORUM_ASPECTS, type QuorumTaskInputs, resolveFromQuorumSurvey, sortNodesForStart } from './failed-quorum.ts'
 import { listForgetfulControllers } from './metadata-copies.ts'
 import { findVoters } from './votes.ts'
 
-export type QuorumNodeInputs = QuorumStepInputs & { readonly member: string }
+export type QuorumNodeInputs = QuorumTaskInputs & { readonly member: string }
 
 interface QuorumNodeTarget extends QuorumGuardTarget, NodeTarget {
   readonly disk: 'intact' | 'unknown' | 'blank'
@@ -135,7 +135,7 @@ export const startsLaterAsBroker = (
  * know how many nodes a majority needs. And the sooner all combined nodes are up, the fewer partitions elect a leader
  * without them.
  */
-const checkNodeStarted = (now: Survey, { failedQuorum, disks, member }: QuorumNodeInputs): StepProgress => {
+const checkNodeStarted = (now: Survey, { failedQuorum, disks, member }: QuorumNodeInputs): TaskProgress => {
   const observed = observeNode(now, member)
   const quorum = getQuorumStatus(now)
   const stillToStart = (failedQuorum.valueOrNull()?.broken ?? []).filter(
@@ -160,14 +160,14 @@ const checkNodeStarted = (now: Survey, { failedQuorum, disks, member }: QuorumNo
 }
 
 /** A node that fails at its first start does not fail the run. `repairExitedNodes` follows after the other starts. */
-const postponeRepair = ({ fatalReason, detail }: StepProgress): StepProgress => ({
+const postponeRepair = ({ fatalReason, detail }: TaskProgress): TaskProgress => ({
   state: 'done',
   detail: advise`${fatalReason ?? detail}; kdr looks for the cause after the other starts`,
   warning: 'followed-up',
 })
 
 /** Like `checkNodeStarted`, but also done once the node has exited at a damaged file, which no restart repairs. */
-const checkFirstStart = (now: Survey, inputs: QuorumNodeInputs): StepProgress => {
+const checkFirstStart = (now: Survey, inputs: QuorumNodeInputs): TaskProgress => {
   const progress = checkNodeStarted(now, inputs)
   const signals = findNodeByName(now, inputs.member)?.signals
   const isDamaged = signals?.known === true && findLoggedDamage(now, signals.value) !== null
@@ -183,7 +183,7 @@ export const isSplitOff = (now: Survey, name: string): boolean =>
   getZooKeeperView(now)?.servers.some((server) => server.member === name && server.isSplitOff) === true
 
 /** Returns the progress of a node that should take part in the quorum, or at least wait for the other nodes. */
-const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
+const checkNodeInQuorum = (now: Survey, name: string): TaskProgress => {
   const observed = observeNode(now, name)
   const quorum = getQuorumStatus(now)
   if (observed === null || !quorum.known)
@@ -258,10 +258,10 @@ const describeDeferredStart = (now: Survey, node: string): string =>
 /** Refuses the start of a ZooKeeper server if the disks call for another repair than the one under way. */
 const findEnsembleObstacle = (
   now: SurveyWith<'members'>,
-  { failedQuorum }: QuorumStepInputs,
+  { failedQuorum }: QuorumTaskInputs,
   node: ClusterNode,
   commands: PlatformCommands,
-): StepResolution<never> | null => {
+): TaskResolution<never> | null => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known) return { unknown: `the quorum could not be read: ${quorum.why}` }
   const split = findSplitWithoutQuorum(now)
@@ -293,7 +293,7 @@ const resolveNodeStart = (
   inputs: QuorumNodeInputs,
   commands: PlatformCommands,
   isLastStart: boolean,
-): StepResolution<QuorumStartTarget> => {
+): TaskResolution<QuorumStartTarget> => {
   const { member, failedQuorum } = inputs
   const repair = findQuorumRepair(now)
   if (repair !== null) return { blocked: repair.because, hint: formatManualRepair(repair) }
@@ -359,13 +359,13 @@ const describeNodeStart = (target: QuorumStartTarget) => {
 }
 
 /**
- * Builds the step that starts a node. Use the id `start-member-again` for a second start, after the node has exited and
+ * Builds the task that starts a node. Use the id `start-member-again` for a second start, after the node has exited and
  * was repaired. `start-follower` and `start-odd-member` are for nodes that kdr has stopped although they worked.
  */
 export const startQuorumNode = (
   inputs: QuorumNodeInputs,
   id: 'start-member' | 'start-member-again' | 'start-follower' | 'start-odd-member' = 'start-member',
-): Step => {
+): Task => {
   /**
    * Whether this kdr process has tried to start the node. A failed start before a resume does not count, because the
    * operator may have repaired the node since.
@@ -375,7 +375,7 @@ export const startQuorumNode = (
   let hasRequestFailed = false
   /** The brokers on this node and on those that start with it. */
   let brokers: readonly number[] = []
-  return buildStartStep<QuorumStartTarget & StartTarget>({
+  return buildStartTask<QuorumStartTarget & StartTarget>({
     id,
     title: 'Start the node and wait until it takes part',
     brief: true,
@@ -451,10 +451,10 @@ export const startQuorumNode = (
 }
 
 /**
- * Builds the step that waits for a node to take part in the quorum. With `isFirstStart`, it does not fail if the node
- * cannot come: a later step repairs it.
+ * Builds the task that waits for a node to take part in the quorum. With `isFirstStart`, it does not fail if the node
+ * cannot come: a later task repairs it.
  */
-export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false): Step => {
+export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false): Task => {
   const { member } = inputs
   return waitFor<{ readonly member: string }>({
     id: 'await-member',
@@ -482,8 +482,8 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false
   })
 }
 
-const reconnectQuorumNode = (inputs: QuorumNodeInputs): Step =>
-  buildReconnectStep<QuorumNodeTarget>({
+const reconnectQuorumNode = (inputs: QuorumNodeInputs): Task =>
+  buildReconnectTask<QuorumNodeTarget>({
     id: 'reconnect-member',
     title: 'Reconnect the node to its network',
     brief: true,
@@ -532,10 +532,10 @@ const mayBeRejoining = (now: Survey, name: string): boolean => {
   return observed?.state === 'running' && isOutOfQuorum(now, observed.node)
 }
 
-const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
+const stopStuckNode = (inputs: QuorumNodeInputs): Task => {
   const { member: name } = inputs
   const surveyAfterRejoin = createRejoinWait(QUORUM_ASPECTS)
-  return buildStopStep<QuorumNodeTarget>({
+  return buildStopTask<QuorumNodeTarget>({
     id: 'stop-member',
     title: 'Stop the hung node',
     brief: true,
@@ -546,7 +546,7 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
     stop: { grace: GRACEFUL_STOP_MS },
     resolve: (world) =>
       surveyAfterRejoin(world, name, (now) => mayBeRejoining(now, name)).then(
-        (now): StepResolution<QuorumNodeTarget> => {
+        (now): TaskResolution<QuorumNodeTarget> => {
           const observed = observeNode(now, name)
           if (observed === null) return unknownNodeState(name)
           if (observed.state === 'running' && !hasFacts(now, 'coordination')) return explainUnread(now, 'coordination')
@@ -574,7 +574,7 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
 }
 
 /**
- * Returns the steps that repair a controller's damaged files, or null for ZooKeeper. The round `files` runs before the
+ * Returns the tasks that repair a controller's damaged files, or null for ZooKeeper. The round `files` runs before the
  * first start, when there may be no quorum yet, and so may postpone a repair. The round `files-again` runs after the
  * node has exited.
  */
@@ -586,7 +586,7 @@ export const repairControllerFiles = (
     ? repairDamagedFiles({ member: () => member, disks, round, mayPostpone: round === 'files' })
     : null
 
-/** Returns all steps that one node may need, in order. */
+/** Returns all tasks that one node may need, in order. */
 export const repairQuorumNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] => [
   reconnectQuorumNode(inputs),
   stopStuckNode(inputs),
@@ -596,7 +596,7 @@ export const repairQuorumNode = (inputs: QuorumNodeInputs): readonly RunbookPart
 ]
 
 /** Names the nodes that do not serve yet. A combined node with an empty disk starts later, with the dead brokers. */
-const listAwaitedVoters = (now: Survey, { failedQuorum, disks }: QuorumStepInputs): readonly string[] => {
+const listAwaitedVoters = (now: Survey, { failedQuorum, disks }: QuorumTaskInputs): readonly string[] => {
   const later = listNames(
     (failedQuorum.valueOrNull()?.broken ?? []).filter(({ disk, combined }) => combined && disk === 'blank'),
   )
@@ -607,8 +607,8 @@ const listAwaitedVoters = (now: Survey, { failedQuorum, disks }: QuorumStepInput
   )
 }
 
-/** Builds the step that waits until a majority follows a leader. The answers of single nodes do not prove that. */
-export const waitForQuorum = ({ failedQuorum, disks }: QuorumStepInputs): Step =>
+/** Builds the task that waits until a majority follows a leader. The answers of single nodes do not prove that. */
+export const waitForQuorum = ({ failedQuorum, disks }: QuorumTaskInputs): Task =>
   waitFor<{ readonly kind: 'zookeeper' | 'kraft' }>({
     id: 'await-quorum',
     awaits: awaitNodes((_, now) => listAwaitedVoters(now, { failedQuorum, disks })),

@@ -1,14 +1,14 @@
 // Replaces the controller of a ZooKeeper cluster, where one of the brokers has that role. If the controller has stopped
 // doing its work, kdr deletes its znode. The brokers then elect a new controller, which reads everything from ZooKeeper
 // again. No broker is stopped.
-import { act, type Step } from '../../engine/step.ts'
+import { act, type Task } from '../../engine/task.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { getZooKeeperView } from '../../judgement/survey-views.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { CONTROLLER_ZNODE } from '../../model/formats/zookeeper-data.ts'
 import { known } from '../../model/known.ts'
 import { seconds } from '../../units.ts'
-import type { QuorumStepInputs } from './failed-quorum.ts'
+import type { QuorumTaskInputs } from './failed-quorum.ts'
 
 interface StalledController {
   /** A value that changes with each election of a controller, and so identifies the stalled one. */
@@ -19,7 +19,7 @@ interface StalledController {
 
 const describeUnreadStall = (why: string): string => `kdr cannot tell whether the controller acts: ${why}`
 
-export const replaceStalledController = ({ failedQuorum }: QuorumStepInputs): Step =>
+export const replaceStalledController = ({ failedQuorum }: QuorumTaskInputs): Task =>
   act<StalledController>({
     id: 'replace-controller',
     title: 'Make the brokers elect a controller that acts',
@@ -61,7 +61,7 @@ export const replaceStalledController = ({ failedQuorum }: QuorumStepInputs): St
       if (view.stallUnread !== undefined) return { state: 'unknown', detail: describeUnreadStall(view.stallUnread) }
       if (view.stalled?.election === election) return { state: 'not-started', detail: view.stalled.because }
       const controller = view.controller.value
-      // The step is done once there is a controller. The verification at the end of the run shows whether it works.
+      // The task is done once there is a controller. The verification at the end of the run shows whether it works.
       return controller === null
         ? { state: 'under-way', detail: 'the brokers have not elected a controller yet' }
         : { state: 'done', detail: `broker ${controller} is the controller` }

@@ -3,7 +3,7 @@
 //
 // These tasks come before the wait for the whole quorum, so that a resume starts a controller that they have stopped.
 
-import { type Decision, decide, forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
+import { type Decision, decide, forEach, type RunbookPart, SAMPLE_NAME, type Task } from '../../engine/task.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'
 import { quorumStopGuards } from '../../judgement/guards/start-stop.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
@@ -15,9 +15,9 @@ import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { buildStopStep, observeNode, unknownNodeState } from '../nodes.ts'
+import { buildStopTask, observeNode, unknownNodeState } from '../nodes.ts'
 import { surveyUntil } from '../polling.ts'
-import type { QuorumStepInputs } from './failed-quorum.ts'
+import type { QuorumTaskInputs } from './failed-quorum.ts'
 import { type QuorumNodeInputs, startQuorumNode, toQuorumNodeTarget } from './repair-node.ts'
 
 const ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination']
@@ -32,7 +32,7 @@ const surveyUntilFollowed = (world: ReadWorld, timeout: Millis): Promise<Survey>
     onWait: () => world.reportProgress({ detail: 'waiting until the brokers follow the leader' }),
   })
 
-const identifySuspectFollowers = ({ failedQuorum }: QuorumStepInputs): Decision<ControllerSwap> =>
+const identifySuspectFollowers = ({ failedQuorum }: QuorumTaskInputs): Decision<ControllerSwap> =>
   decide<ControllerSwap>({
     id: 'find-swapped-controllers',
     title: 'Check whether brokers take a follower for the leader',
@@ -55,11 +55,11 @@ const stopSuspectFollower = (
   inputs: QuorumNodeInputs,
   suspects: Decision<ControllerSwap>,
   followsRestart: boolean,
-): Step => {
+): Task => {
   const { member } = inputs
   // The restart of the follower before this one may have been enough.
   let timeout = followsRestart ? RECONNECT_TIMEOUT_MS : 0
-  return buildStopStep<ReturnType<typeof toQuorumNodeTarget>>({
+  return buildStopTask<ReturnType<typeof toQuorumNodeTarget>>({
     id: 'stop-follower',
     title: 'Stop the following controller',
     brief: true,
@@ -87,7 +87,7 @@ const stopSuspectFollower = (
 }
 
 /** Builds the loop that restarts the suspect followers, one at a time. It is empty where addresses cannot be swapped. */
-export const restartSwappedFollowers = (inputs: QuorumStepInputs): RunbookPart => {
+export const restartSwappedFollowers = (inputs: QuorumTaskInputs): RunbookPart => {
   const suspects = identifySuspectFollowers(inputs)
   const restart = (member: string, followsRestart = false) => [
     stopSuspectFollower({ ...inputs, member }, suspects, followsRestart),

@@ -1,9 +1,9 @@
 // Stops brokers and ZooKeeper on Kubernetes, so that a ZooKeeper snapshot can be installed. A StatefulSet restarts
-// every stopped pod, so kdr scales the StatefulSets to 0, and then inspects their unmounted disks. Later steps start
+// every stopped pod, so kdr scales the StatefulSets to 0, and then inspects their unmounted disks. Later tasks start
 // the nodes one by one, which scales the StatefulSets up again.
 
-import { doneWith } from '../../engine/step/facts.ts'
-import { act, type Decision, type Step, type StepResolution } from '../../engine/step.ts'
+import { doneWith } from '../../engine/task/facts.ts'
+import { act, type Decision, type Task, type TaskResolution } from '../../engine/task.ts'
 import { onCode } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
@@ -48,7 +48,7 @@ const describeUnreadableDisk = (now: Survey): string | null => {
   return doubtful === undefined ? null : `the disk of ${doubtful.name} could not be read`
 }
 
-const resolveScaleDown = (now: Survey, { sets: plannedSets }: ClusterStopPlan): StepResolution<ScaleDownTarget> => {
+const resolveScaleDown = (now: Survey, { sets: plannedSets }: ClusterStopPlan): TaskResolution<ScaleDownTarget> => {
   if (plannedSets.length === 0) return { nothing: 'no StatefulSet runs these nodes' }
   if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   const unowned = now.members.value.find(
@@ -110,11 +110,11 @@ const describeScaleDown = ({ sets, running }: ScaleDownTarget): string => {
 }
 
 /**
- * Builds the step that scales the StatefulSets to 0. The brokers stop before ZooKeeper. An empty ZooKeeper node does no
+ * Builds the task that scales the StatefulSets to 0. The brokers stop before ZooKeeper. An empty ZooKeeper node does no
  * harm while it runs, and if the run is interrupted, that node shows the resumed run that the snapshot is not installed
  * yet.
  */
-export const scaleDownStatefulSets = (stopPlan: Decision<ClusterStopPlan>): Step =>
+export const scaleDownStatefulSets = (stopPlan: Decision<ClusterStopPlan>): Task =>
   act<ScaleDownTarget>({
     id: 'stop-sets',
     title: 'Scale the StatefulSets of the brokers and of ZooKeeper to 0',
@@ -175,9 +175,9 @@ const projectInspected = ({ roles, volumes }: ClusterNode): Partial<ClusterNode>
 })
 
 /**
- * Builds the step that reads the disks of the stopped nodes. Its result is not journalled, so a resumed run repeats it.
+ * Builds the task that reads the disks of the stopped nodes. Its result is not journalled, so a resumed run repeats it.
  */
-export const inspectStoppedDisks = (stopPlan: Decision<ClusterStopPlan>): Step =>
+export const inspectStoppedDisks = (stopPlan: Decision<ClusterStopPlan>): Task =>
   buildDiskInspection({
     id: 'look-at-stopped',
     title: 'Look at the volume claims that no pod uses now',

@@ -1,9 +1,9 @@
-// The steps that restore a lost ZooKeeper ensemble from a "snapshot", which here is a copy of one node's data
+// The tasks that restore a lost ZooKeeper ensemble from a "snapshot", which here is a copy of one node's data
 // directory. kdr compares the snapshot with the brokers' disks twice: while the brokers still serve, and again when
 // they are stopped and their logs no longer change.
 
 import { compact } from '../../collections.ts'
-import { act, type Decision, decide, type Guard, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Decision, decide, type Guard, type Task, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -35,7 +35,7 @@ import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatInstant, type Instant, minutes, seconds } from '../../units.ts'
 import { getNodeState, listNodeVolumes, withVolumesChanged } from '../nodes.ts'
-import { type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
+import { type QuorumTaskInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
 import { isBrokerOrZooKeeper } from './stop-cluster.ts'
 
 /**
@@ -87,7 +87,7 @@ const readClusterMetadata = async (world: ReadWorld, snapshot: ZkSnapshotFiles, 
 }
 
 /**
- * The refusal if the operator has not passed --snapshot. A dry run can also reach these steps without one, if it does
+ * The refusal if the operator has not passed --snapshot. A dry run can also reach these tasks without one, if it does
  * not know the kind of failure yet.
  */
 const NO_SNAPSHOT_GIVEN = {
@@ -99,10 +99,10 @@ const describeSnapshot = ({ zxid, at, topics }: ZkSnapshotSummary): string =>
   `${topics} topics, as of zxid ${zxid}${at === null ? '' : `, ${formatInstant(at)}`}; ` +
   'later changes to configurations, ACLs, quotas and SCRAM users are lost'
 
-/** Builds the step that reads the snapshot, and refuses one that has another cluster's metadata. */
+/** Builds the task that reads the snapshot, and refuses one that has another cluster's metadata. */
 export const readZkSnapshot = (
   snapshot: ZkSnapshotFiles | null,
-  { failedQuorum }: QuorumStepInputs,
+  { failedQuorum }: QuorumTaskInputs,
 ): Decision<ZkSnapshotSummary> =>
   decide<ZkSnapshotSummary>({
     id: 'read-snapshot',
@@ -198,7 +198,7 @@ const compareWithDisks = async (
   metadata: ZooKeeperMetadata,
   expected: readonly number[],
   fileName: string,
-): Promise<StepResolution<SnapshotComparison>> => {
+): Promise<TaskResolution<SnapshotComparison>> => {
   const read = await readBrokerDisks(world, expected).catch((error: unknown) => {
     if (!hasCode(error, 'data-unreachable')) throw error
     return {
@@ -231,13 +231,13 @@ const describeSnapshotComparison = ({ order, late, revived, file }: SnapshotComp
   ]).join('; ')
 
 /**
- * Builds a step that refuses a snapshot which is older than the brokers' disks. `compare-disks` runs while the brokers
+ * Builds a task that refuses a snapshot which is older than the brokers' disks. `compare-disks` runs while the brokers
  * still serve, so that nothing stops for an unsuitable snapshot. `compare-stopped` repeats it after the stop.
  */
 export const compareSnapshotWithDisks = (
   id: 'compare-disks' | 'compare-stopped',
   snapshot: ZkSnapshotFiles | null,
-  { failedQuorum }: QuorumStepInputs,
+  { failedQuorum }: QuorumTaskInputs,
 ): Decision<SnapshotComparison> =>
   decide<SnapshotComparison>({
     id,
@@ -309,14 +309,14 @@ const classifyDisk = (now: Survey, name: string): 'intact' | 'blank' | 'unknown'
 }
 
 /** Returns the node that gets the snapshot, which is the first broken one by name. */
-export const chooseSnapshotNode = ({ failedQuorum }: QuorumStepInputs): string | null =>
+export const chooseSnapshotNode = ({ failedQuorum }: QuorumTaskInputs): string | null =>
   [...(failedQuorum.valueOrNull()?.broken ?? [])].map(({ name }) => name).sort()[0] ?? null
 
 export const installZkSnapshot = (
-  inputs: QuorumStepInputs,
+  inputs: QuorumTaskInputs,
   snapshot: ZkSnapshotFiles | null,
   compared: Decision<unknown>,
-): Step =>
+): Task =>
   act<{ readonly member: string; readonly files: ZkSnapshotFiles }>({
     id: 'place-snapshot',
     title: 'Put the snapshot on one ZooKeeper node',

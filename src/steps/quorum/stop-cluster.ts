@@ -9,9 +9,9 @@ import {
   type Guard,
   type RunbookPart,
   SAMPLE_NAME,
-  type Step,
-  type StepResolution,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskResolution,
+} from '../../engine/task.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
@@ -26,8 +26,8 @@ import { getNodeStatefulSet } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
-import { buildStopStep, type NodeTarget, observeNode, unknownNodeState } from '../nodes.ts'
-import type { QuorumStepInputs } from './failed-quorum.ts'
+import { buildStopTask, type NodeTarget, observeNode, unknownNodeState } from '../nodes.ts'
+import type { QuorumTaskInputs } from './failed-quorum.ts'
 
 /**
  * The options for stopping a node while there is no quorum. A broker that shuts down first asks ZooKeeper for the
@@ -54,7 +54,7 @@ export const quorumLostGuard = <T>(): Guard<T> =>
   })
 
 /** Returns the node as the target of a stop, unless it is already stopped. */
-export const resolveRunningNode = (now: Survey, name: string): StepResolution<NodeTarget> => {
+export const resolveRunningNode = (now: Survey, name: string): TaskResolution<NodeTarget> => {
   const observed = observeNode(now, name)
   if (observed === null) return unknownNodeState(name)
   return observed.state === 'stopped'
@@ -107,8 +107,8 @@ const listStatefulSetsToStop = (nodes: readonly ClusterNode[]): readonly Origina
   return [...sets.values()]
 }
 
-const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =>
-  buildStopStep<NodeTarget>({
+const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Task =>
+  buildStopTask<NodeTarget>({
     id,
     title: id === 'stop-broker' ? 'Stop the broker' : 'Stop the empty ZooKeeper node',
     why: 'While kdr replaces the metadata, no broker may register, and no ZooKeeper node may elect a leader.',
@@ -133,7 +133,7 @@ const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =
     expect: (stopped, { member }) => listBrokersOnNodes(stopped, [member]).reduce(projectBrokerDown, stopped),
   })
 
-export const stopEmptyZooKeepers = ({ failedQuorum }: QuorumStepInputs): RunbookPart =>
+export const stopEmptyZooKeepers = ({ failedQuorum }: QuorumTaskInputs): RunbookPart =>
   forEach({
     id: 'running-empty',
     title: 'each ZooKeeper node that runs on an empty disk: stop it',
@@ -159,7 +159,7 @@ const describeStopPlan = ({ brokers, sets }: ClusterStopPlan): string =>
   [...brokers.map(({ member }) => member), ...sets.map(({ kind, name }) => `${kind} ${name}`)].join(', ')
 
 /**
- * Builds the step that decides what must stop. The result is journalled, so a resume continues with the same brokers.
+ * Builds the task that decides what must stop. The result is journalled, so a resume continues with the same brokers.
  */
 export const planClusterStop = (): Decision<ClusterStopPlan> =>
   decide<ClusterStopPlan>({

@@ -6,7 +6,7 @@
 // A "copy" is one node's metadata log. The case `kraft` of a failure means that a majority still has that log, and
 // `kraft-lost` that the quorum must be rebuilt.
 import { compact, pick } from '../../collections.ts'
-import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, type Task, type TaskResolution } from '../../engine/task.ts'
 import { listNames } from '../../judgement/findings.ts'
 import { isController, isInstalledCopy, listBrokerFolders } from '../../judgement/quorum/metadata-copies.ts'
 import { describeUnwitnessedWrites } from '../../judgement/quorum/rebuild-plan.ts'
@@ -52,7 +52,7 @@ const listServersToMount = (now: SurveyWith<'members'>, { broken }: FailedQuorum
     .filter(({ name }) => listNames(broken).includes(name))
     .filter((node) => hasUninspectedDisks(node) && !isAutoRestarting(node) && !lacksMachine(node))
 
-const inspectStoppedNodes = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies): Step =>
+const inspectStoppedNodes = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies): Task =>
   buildDiskInspection({
     id: 'look-at-quorum-claims',
     title: 'Look at the volume claims of the quorum that no pod uses',
@@ -76,7 +76,7 @@ interface ConfirmedQuorum {
   readonly doubt: string | null
 }
 
-const reclassifyEnsemble = (now: Survey, before: FailedQuorum): StepResolution<ConfirmedQuorum> => {
+const reclassifyEnsemble = (now: Survey, before: FailedQuorum): TaskResolution<ConfirmedQuorum> => {
   // A dry run has mounted no disk, so it knows no more than before.
   const after = isProjected(now) ? null : resolveFailedQuorum(now, false)
   if (after !== null && 'unknown' in after) return after
@@ -89,7 +89,7 @@ const reclassifyEnsemble = (now: Survey, before: FailedQuorum): StepResolution<C
   return { target: { quorum, doubt: null } }
 }
 
-/** Builds the step that classifies the failure again, with all that kdr has read from the volume claims. */
+/** Builds the task that classifies the failure again, with all that kdr has read from the volume claims. */
 const confirmCase = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies): Decision<ConfirmedQuorum> =>
   decide<ConfirmedQuorum>({
     id: 'confirm-quorum-case',
@@ -139,8 +139,8 @@ const confirmCase = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies)
   })
 
 /**
- * Returns the steps that confirm the classification (`parts`), and the classification for later steps to read
- * (`quorum`). Until the steps have run, `quorum` has the value of `firstCheck`.
+ * Returns the tasks that confirm the classification (`parts`), and the classification for later tasks to read
+ * (`quorum`). Until the tasks have run, `quorum` has the value of `firstCheck`.
  */
 export const confirmFailedQuorum = (firstCheck: Decision<FailedQuorum>) => {
   const mounted: MountedCopies = new Map()

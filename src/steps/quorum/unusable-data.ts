@@ -12,10 +12,10 @@ import {
   inspect,
   type RunbookPart,
   SAMPLE_NAME,
-  type Step,
-  type StepResolution,
-  type WriteStepSpec,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskResolution,
+  type WriteTaskSpec,
+} from '../../engine/task.ts'
 import { findExitCause, pickCauseSignal } from '../../judgement/brokers/exit-cause.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -37,7 +37,7 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import {
-  buildStopStep,
+  buildStopTask,
   hasJustCrashed,
   isAutoRestarting,
   listNodeVolumes,
@@ -51,7 +51,7 @@ import {
   listEmptyQuorumNodes,
   listFailedNodesWithData,
   QUORUM_ASPECTS,
-  type QuorumStepInputs,
+  type QuorumTaskInputs,
   resolveFromQuorumSurvey,
 } from './failed-quorum.ts'
 import {
@@ -117,7 +117,7 @@ const adviseOnHeldServers = (member: string, held: readonly string[]): Message =
  * Returns the refusal for a node whose data is corrupt but which the quorum needs. The advice depends on how many other
  * servers have damaged data too.
  */
-const explainUnreadableMajority = (now: Survey, member: string, blocked: string): StepResolution<never> => {
+const explainUnreadableMajority = (now: Survey, member: string, blocked: string): TaskResolution<never> => {
   if (!hasFacts(now, 'members')) return { blocked, hint: kdr('diagnose') }
   const missing = findMissingSnapshots(now)
   if (missing !== null) return { blocked: missing.because, hint: missing.advice }
@@ -155,7 +155,7 @@ const isBetweenCrashes = (now: Survey, member: string): boolean => {
 }
 
 /** Returns the node if it has exited by itself, so that only its log can say why. */
-const resolveExitedNode = (now: Survey, nodeInputs: QuorumNodeInputs): StepResolution<ClusterNode> => {
+const resolveExitedNode = (now: Survey, nodeInputs: QuorumNodeInputs): TaskResolution<ClusterNode> => {
   const { member } = nodeInputs
   const observed = observeNode(now, member)
   if (observed === null) return unknownNodeState(member)
@@ -186,8 +186,8 @@ const findCorruptDataLine = ({ roles, signals }: ClusterNode): string | undefine
   return found ? compact([found.line.trim(), found.root]).join(', caused by ') : undefined
 }
 
-/** Builds the step that stops the run if a node has exited for a reason that kdr cannot repair. */
-const explainExit = (nodeInputs: QuorumNodeInputs, wasRepaired: () => boolean): Step =>
+/** Builds the task that stops the run if a node has exited for a reason that kdr cannot repair. */
+const explainExit = (nodeInputs: QuorumNodeInputs, wasRepaired: () => boolean): Task =>
   inspect<{ readonly member: string }>({
     id: 'explain-exit',
     title: 'Find out why the node has exited',
@@ -220,7 +220,7 @@ const explainExit = (nodeInputs: QuorumNodeInputs, wasRepaired: () => boolean): 
   })
 
 /** Returns a target only if the node cannot read its data, and moving that aside is a safe repair. */
-const resolveCorruptData = (now: Survey, nodeInputs: QuorumNodeInputs): StepResolution<CorruptDataTarget> => {
+const resolveCorruptData = (now: Survey, nodeInputs: QuorumNodeInputs): TaskResolution<CorruptDataTarget> => {
   const exited = resolveExitedNode(now, nodeInputs)
   if (!('target' in exited)) return exited
   const [node, { member }] = [exited.target, nodeInputs]
@@ -245,7 +245,7 @@ const resolveCorruptData = (now: Survey, nodeInputs: QuorumNodeInputs): StepReso
 }
 
 /** The action that moves the data of a stopped ZooKeeper node aside, next to its new, empty folder. */
-const MOVE_DATA_ASIDE_ACTION: Pick<WriteStepSpec<{ readonly member: string }>, 'act' | 'expect'> = {
+const MOVE_DATA_ASIDE_ACTION: Pick<WriteTaskSpec<{ readonly member: string }>, 'act' | 'expect'> = {
   act: async (world, { member }, signal) => {
     // Installing no files keeps the old folder under another name, and leaves an empty one.
     await world.change.platform.installZooKeeperData({ name: member, uid: null }, [], signal)
@@ -254,12 +254,12 @@ const MOVE_DATA_ASIDE_ACTION: Pick<WriteStepSpec<{ readonly member: string }>, '
     withVolumesChanged(now, member, (volume) => ({ ...volume, state: known('blank', 'projected') })),
 }
 
-/** Builds a step that empties a stopped ZooKeeper server while the others have a quorum. `explain` gives the reason. */
-export const buildMoveAsideStep = <T extends QuorumGuardTarget>(
-  spec: Pick<WriteStepSpec<T>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & {
+/** Builds a task that empties a stopped ZooKeeper server while the others have a quorum. `explain` gives the reason. */
+export const buildMoveAsideTask = <T extends QuorumGuardTarget>(
+  spec: Pick<WriteTaskSpec<T>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & {
     readonly explain: (target: T) => string
   } & NoOptionalFields<T>,
-): Step =>
+): Task =>
   act<T>({
     ...spec,
     effect: 'change',
@@ -284,8 +284,8 @@ export const buildMoveAsideStep = <T extends QuorumGuardTarget>(
     },
   })
 
-const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
-  buildMoveAsideStep<CorruptDataTarget>({
+const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Task =>
+  buildMoveAsideTask<CorruptDataTarget>({
     id: 'set-data-aside',
     title: 'Move the unreadable data of the node aside',
     why:
@@ -303,7 +303,7 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
  * Whether the node's start was postponed because it lacks records. Such a node has not exited and needs no repair, but
  * the quorum may need it now that another node has exited.
  */
-const isLateNode = ({ disks }: QuorumStepInputs, node: string): boolean => disks.lateNodes().includes(node)
+const isLateNode = ({ disks }: QuorumTaskInputs, node: string): boolean => disks.lateNodes().includes(node)
 
 /** Whether the node is stopped although it should run, and its platform is not about to start it. */
 const mayHaveExited = (now: Survey, inputs: QuorumNodeInputs): boolean => {
@@ -331,7 +331,7 @@ const isCrashingController = (now: Survey, member: string): boolean => {
   )
 }
 
-const listExitedNodes = (now: Survey, inputs: QuorumStepInputs): string[] => {
+const listExitedNodes = (now: Survey, inputs: QuorumTaskInputs): string[] => {
   const quorum = inputs.failedQuorum.valueOrNull()
   const isDown = (member: string) =>
     mayHaveExited(now, { ...inputs, member }) || findVoterObstacle(now, member) !== null
@@ -355,11 +355,11 @@ const repairExitedNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] => {
 }
 
 /**
- * Returns the steps that repair and restart each quorum node that exited after its start. They run after every node
+ * Returns the tasks that repair and restart each quorum node that exited after its start. They run after every node
  * was started. For example, ZooKeeper exits at every start if a full disk has truncated its transaction log.
  * If the others have quorum, kdr moves that data aside, and the leader sends all data again.
  */
-export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
+export const repairExitedNodes = (inputs: QuorumTaskInputs): RunbookPart =>
   forEach({
     id: 'exited-members',
     title: 'each node that exited again: find out why, repair it, start it',
@@ -412,8 +412,8 @@ const withEnsembleDown = (now: Survey): Survey => {
   return { ...now, coordination: known({ ...view, ...lostParts }, 'projected') }
 }
 
-const stopForeignNode = (name: string): Step =>
-  buildStopStep<NodeTarget>({
+const stopForeignNode = (name: string): Task =>
+  buildStopTask<NodeTarget>({
     id: 'stop-foreign-member',
     title: 'Stop the ZooKeeper node that has no data of this cluster',
     why: 'It serves a tree without the topics and users of this cluster. kdr replaces its data with the copy.',
@@ -437,7 +437,7 @@ const isDiskBlank = (now: Survey, name: string): boolean | null => {
     : volumes.every(({ state }) => state.known && state.value !== 'intact')
 }
 
-const moveForeignDataAside = (name: string): Step =>
+const moveForeignDataAside = (name: string): Task =>
   act<NodeTarget>({
     id: 'empty-foreign-member',
     title: 'Move the data of the ZooKeeper node aside',
@@ -467,7 +467,7 @@ const moveForeignDataAside = (name: string): Step =>
     },
   })
 
-export const clearForeignZooKeeperNodes = ({ failedQuorum }: QuorumStepInputs): RunbookPart =>
+export const clearForeignZooKeeperNodes = ({ failedQuorum }: QuorumTaskInputs): RunbookPart =>
   forEach({
     id: 'foreign-members',
     title: 'each ZooKeeper node that has no data of this cluster: stop it, move its data aside',

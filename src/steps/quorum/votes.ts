@@ -1,4 +1,4 @@
-// The steps that move a controller's vote to its new disk. In a dynamic KRaft quorum (KIP-853), a voter is identified
+// The tasks that move a controller's vote to its new disk. In a dynamic KRaft quorum (KIP-853), a voter is identified
 // by its node id and the directory id of its disk. A controller that comes back on a new disk is therefore only an
 // observer. Once it has caught up, kdr removes the voter with the lost disk and adds one with the new disk.
 
@@ -9,9 +9,9 @@ import {
   forEach,
   type Guard,
   type RunbookPart,
-  type Step,
-  type StepResolution,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskResolution,
+} from '../../engine/task.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
@@ -25,7 +25,7 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { retry } from '../../ports/retry.ts'
 import { projectQuorumNodeUp } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
-import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
+import { QUORUM_ASPECTS, type QuorumTaskInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
 
 interface VoteTransfer {
   readonly member: string
@@ -63,7 +63,7 @@ const findVoteTransfer = (now: Survey, member: string): VoteTransfer | null => {
 
 const NO_QUORUM_YET = { unknown: 'kdr reads the votes once there is a quorum' }
 
-const resolveVotes = (now: Survey): StepResolution<{ readonly votes: readonly VoteTransfer[] }> => {
+const resolveVotes = (now: Survey): TaskResolution<{ readonly votes: readonly VoteTransfer[] }> => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known) return { unknown: `the quorum could not be read: ${quorum.why}` }
   if (quorum.value.hasQuorum !== true) return NO_QUORUM_YET
@@ -77,10 +77,10 @@ const resolveVotes = (now: Survey): StepResolution<{ readonly votes: readonly Vo
 }
 
 /**
- * Builds the step that finds the votes to move. They are journalled, because after a crash between removing a vote and
+ * Builds the task that finds the votes to move. They are journalled, because after a crash between removing a vote and
  * adding the new one, the controller would look like one that never voted.
  */
-const findOrphanedVotes = ({ failedQuorum }: QuorumStepInputs): Decision<{ readonly votes: readonly VoteTransfer[] }> =>
+const findOrphanedVotes = ({ failedQuorum }: QuorumTaskInputs): Decision<{ readonly votes: readonly VoteTransfer[] }> =>
   decide<{ readonly votes: readonly VoteTransfer[] }>({
     id: 'find-moved-votes',
     title: 'Find controllers whose vote belongs to a lost disk',
@@ -91,7 +91,7 @@ const findOrphanedVotes = ({ failedQuorum }: QuorumStepInputs): Decision<{ reado
     resolve: async (world) => {
       if (failedQuorum.value().kind === 'zookeeper') return { nothing: 'ZooKeeper has no such votes' }
       const found = await resolveFromQuorumSurvey(world, resolveVotes)
-      // A missing quorum is `unknown` only so that kdr waits for it a while. It does not fail this step.
+      // A missing quorum is `unknown` only so that kdr waits for it a while. It does not fail this task.
       return found === NO_QUORUM_YET ? { nothing: NO_QUORUM_YET.unknown } : found
     },
     summary: ({ votes }) =>
@@ -99,7 +99,7 @@ const findOrphanedVotes = ({ failedQuorum }: QuorumStepInputs): Decision<{ reado
   })
 
 /** Checks that the transfer is still needed, and that the controller has caught up as an observer. */
-const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransfer> => {
+const resolveVote = (now: Survey, vote: VoteTransfer): TaskResolution<VoteTransfer> => {
   const view = findVoters(now)
   if (view === null) return { unknown: `kdr cannot tell whether ${vote.member} has a vote` }
   const voter = view.voters.find(({ id }) => id === vote.id)
@@ -150,7 +150,7 @@ const otherVotersActiveGuard: Guard<VoteTransfer> = defineGuard({
   },
 })
 
-export const replaceKraftVoter = (vote: VoteTransfer): Step =>
+export const replaceKraftVoter = (vote: VoteTransfer): Task =>
   act<VoteTransfer>({
     id: 'move-vote',
     title: 'Give the vote of the lost disk to the new one',
@@ -214,13 +214,13 @@ export const replaceKraftVoter = (vote: VoteTransfer): Step =>
     },
   })
 
-/** Returns the steps that move the votes of lost disks to new ones. They do nothing until there is a quorum. */
-export const replaceVotersOfLostDisks = (inputs: QuorumStepInputs): readonly RunbookPart[] => {
+/** Returns the tasks that move the votes of lost disks to new ones. They do nothing until there is a quorum. */
+export const replaceVotersOfLostDisks = (inputs: QuorumTaskInputs): readonly RunbookPart[] => {
   const found = findOrphanedVotes(inputs)
   const each = forEach({
     id: 'moved-votes',
     title: 'each controller whose vote belongs to a lost disk: give the vote to the new disk',
-    // This step never runs. kdr reads only its id, so it needs no real transfer.
+    // This task never runs. kdr reads only its id, so it needs no real transfer.
     sample: () => [replaceKraftVoter({} as VoteTransfer)],
     items: () =>
       (found.valueOrNull()?.votes ?? []).map((vote) => ({

@@ -1,9 +1,9 @@
-// The step of a rebuild that looks for the backups that kdr protect made during an earlier restore. It cannot fail a
+// The task of a rebuild that looks for the backups that kdr protect made during an earlier restore. It cannot fail a
 // recovery.
 
 import { formatFolderRestore, listOpenedFolders } from '../../backup/protect/opened-folders.ts'
 import { compact } from '../../collections.ts'
-import { type Decision, decide } from '../../engine/step.ts'
+import { type Decision, decide } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { seconds } from '../../units.ts'

@@ -1,4 +1,4 @@
-// The steps before a lost cluster is rebuilt:
+// The tasks before a lost cluster is rebuilt:
 // 1. `checkCompleteLoss` decides whether everything is really lost. While any data is left, another scenario can save
 //    it.
 // 2. `checkBackupCoverage` plans the restore, so that its problems show before the cluster is built.
@@ -13,7 +13,7 @@ import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { compareChoices } from '../../backup/restore/past-restores.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { compact, sumBy } from '../../collections.ts'
-import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Decision, decide, type Task, type TaskResolution } from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import {
   classifyCompleteLoss,
@@ -120,7 +120,7 @@ const resolveCompleteLoss = async (
   findPriorRestore: PriorRestoreCheck,
   oldDisks: OldDiskInputs | null,
   evidence: StopEvidence | undefined,
-): Promise<StepResolution<CompleteLoss>> => {
+): Promise<TaskResolution<CompleteLoss>> => {
   const classify = (now: Survey) => classifyCompleteLoss(now, declared, world.platform.rebuild !== null)
   // Require the deployment files now, so that applications are not stopped for a cluster that cannot be built.
   const lacksFiles = (now: Survey) =>
@@ -142,7 +142,7 @@ const resolveCompleteLoss = async (
     target: { how, because, ...findEndOfLoss(now, how, evidence) },
   })
 
-  const requireFiles = (how: CompleteLoss['how'], because: string): StepResolution<CompleteLoss> => {
+  const requireFiles = (how: CompleteLoss['how'], because: string): TaskResolution<CompleteLoss> => {
     if (now.deployment.known) return toTarget(how, because)
     const { why, hint = 'name the files of its deployment: --deployment PATH' } = now.deployment
     return { unknown: `${because}, and the deployment files of the cluster could not be read: ${why}`, hint }
@@ -176,7 +176,7 @@ const resolveCompleteLoss = async (
 }
 
 /** Returns the refusal and the manual steps for a platform on which kdr cannot build clusters. */
-const explainManualRebuild = ({ how, because }: CompleteLoss, restore: Message): StepResolution<CompleteLoss> => ({
+const explainManualRebuild = ({ how, because }: CompleteLoss, restore: Message): TaskResolution<CompleteLoss> => ({
   blocked: `${because}, and kdr cannot rebuild clusters on this platform`,
   hint: how === 'lost' ? describeManualRebuild(restore) : advise`restore the backup: ${restore}`,
 })
@@ -188,7 +188,7 @@ const formatRestoreCommand = ({ name, store }: RebuildBackupRef, cluster: string
 type RebuildBackupRef = Pick<RestoreOptions, 'name' | 'store'>
 
 /**
- * Builds the step that checks that everything is lost. It refuses if `backup` is null, as there is nothing to restore.
+ * Builds the task that checks that everything is lost. It refuses if `backup` is null, as there is nothing to restore.
  */
 export const checkCompleteLoss = (
   declared: DeclaredLosses,
@@ -225,19 +225,19 @@ export const checkCompleteLoss = (
   })
 
 /**
- * The ids of the steps that build the new cluster. Once one of them is done, any data that kdr sees belongs to the new
+ * The ids of the tasks that build the new cluster. Once one of them is done, any data that kdr sees belongs to the new
  * cluster.
  */
-const BUILDING_STEPS = ['apply-deployment', 'note-brokers']
+const BUILDING_TASKS = ['apply-deployment', 'note-brokers']
 
 /**
- * Returns a check for the steps before the new cluster is built. The check blocks a step if data of the lost cluster
+ * Returns a check for the tasks before the new cluster is built. The check blocks a task if data of the lost cluster
  * has come back since kdr proved the loss, for example with its machines.
  */
 export const createStillLostCheck =
   (lost: Decision<CompleteLoss>, declared: DeclaredLosses): StillLostCheck =>
   async (world, stepId) => {
-    const mayBeRebuilt = lost.value().how !== 'lost' || [stepId, ...BUILDING_STEPS].some((id) => world.hasSettled?.(id))
+    const mayBeRebuilt = lost.value().how !== 'lost' || [stepId, ...BUILDING_TASKS].some((id) => world.hasSettled?.(id))
     if (mayBeRebuilt) return null
 
     const { state, because } = classifyCompleteLoss(await world.survey(), declared)
@@ -334,7 +334,7 @@ const EMPTY_CONTENTS: ClusterContents = {
 }
 
 /**
- * Returns the cluster's topics for the forecast. A cluster in which no broker answers counts as empty: an earlier step
+ * Returns the cluster's topics for the forecast. A cluster in which no broker answers counts as empty: an earlier task
  * has proved the loss, and the restore is planned again on the running brokers.
  */
 const getFutureContents = ({ contents, brokers }: Survey): Survey['contents'] =>
@@ -354,12 +354,12 @@ const describeOutlook = (coverage: RebuildCoverage | null): readonly Message[] =
         ...(isForecastNotable(coverage.forecast) ? describeForecast(coverage.forecast) : []),
       ])
 
-/** Builds the step that plans the restore before the cluster exists, and journals what the backup covers. */
+/** Builds the task that plans the restore before the cluster exists, and journals what the backup covers. */
 export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContext['open']): Decision<RebuildCoverage> =>
   decide<RebuildCoverage>({
     id: 'check-coverage',
     title: 'Check what the backup can restore',
-    // Hide the result, because the next step shows the same warnings when it asks the operator to accept the loss.
+    // Hide the result, because the next task shows the same warnings when it asks the operator to accept the loss.
     isRoutine: () => true,
     why: 'Problems with the restore must show up before the cluster is built.',
     budget: { expected: seconds(10), deadline: hours(12) },
@@ -488,7 +488,7 @@ export const acceptLossSinceBackup = ({
   toTime,
   restorableAt,
   checkStillLost,
-}: AcceptLossInputs): Step =>
+}: AcceptLossInputs): Task =>
   act<AcceptedLossWindow>({
     id: ACCEPT_LOSS_ID,
     title: 'Accept the loss of records written after the backup',
@@ -535,7 +535,7 @@ export const acceptLossSinceBackup = ({
       changes: describeOutlook(coverage.valueOrNull()),
       commands: [kdr('backup', 'list')],
     }),
-    // There is nothing to change: the step exists only to get and journal the operator's approval.
+    // There is nothing to change: the task exists only to get and journal the operator's approval.
     act: async () => undefined,
     expect: (now) => now,
     done: (_, target) => ({

@@ -10,11 +10,11 @@ import {
   type Decision,
   decide,
   type Guard,
-  type Step,
-  type StepProgress,
-  type WriteStepSpec,
+  type Task,
+  type TaskProgress,
+  type WriteTaskSpec,
   waitFor,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
@@ -66,7 +66,7 @@ const noOldDataGuard = (declared: DeclaredLosses): Guard<ApplyDeploymentTarget> 
     },
   })
 
-const checkClusterBuilt = (now: Survey): StepProgress => {
+const checkClusterBuilt = (now: Survey): TaskProgress => {
   if (!hasFacts(now, 'members')) return { state: 'unknown', detail: explainUnread(now, 'members').unknown }
   const nodes = listDataNodes(now)
   const running = nodes.filter(({ state }) => isKnownAs(state, 'running')).length
@@ -83,7 +83,7 @@ const checkClusterBuilt = (now: Survey): StepProgress => {
     : { state: 'not-started', detail: `${detail}; still missing: ${pendingChange.what}`, measure }
 }
 
-const checkBrokersRegistered = (now: Survey): StepProgress => {
+const checkBrokersRegistered = (now: Survey): TaskProgress => {
   if (!hasFacts(now, 'brokers', 'members'))
     return { state: 'unknown', detail: explainUnread(now, 'brokers', 'members').unknown }
   const ids = now.brokers.value.map(({ id }) => id)
@@ -127,8 +127,8 @@ export const applyDeployment = (
   files: readonly string[],
   declared: DeclaredLosses,
   movedFrom?: PlatformLocation,
-): Step =>
-  buildDeployStep(files, [...declared.goneNodes, ...declared.gone.map(String)], {
+): Task =>
+  buildDeployTask(files, [...declared.goneNodes, ...declared.gone.map(String)], {
     movedFrom,
     id: 'apply-deployment',
     title: 'Build the cluster again from its deployment files',
@@ -140,18 +140,18 @@ export const applyDeployment = (
 const describeDestination = (location: string | null, movedFrom?: PlatformLocation): string =>
   compact([Boolean(location) && `, in ${location}`, movedFrom && `; ${describeMove(movedFrom)}`]).join('')
 
-/** Builds a step that applies deployment files. `lost` names what the operator has declared gone for good. */
-export const buildDeployStep = (
+/** Builds a task that applies deployment files. `lost` names what the operator has declared gone for good. */
+export const buildDeployTask = (
   files: readonly string[],
   lost: readonly string[],
   {
     movedFrom,
     ...spec
   }: { readonly movedFrom: PlatformLocation | undefined } & Pick<
-    WriteStepSpec<ApplyDeploymentTarget>,
+    WriteTaskSpec<ApplyDeploymentTarget>,
     'id' | 'title' | 'why' | 'guards'
   >,
-): Step =>
+): Task =>
   act<ApplyDeploymentTarget>({
     ...spec,
     guards: [...spec.guards, rebuiltEnsembleGuard()],
@@ -223,7 +223,7 @@ export const buildDeployStep = (
     followUps: ({ followUps = [] }) => followUps,
   })
 
-const checkQuorumElected = (now: Survey): StepProgress => {
+const checkQuorumElected = (now: Survey): TaskProgress => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known) return { state: 'unknown', detail: `the quorum could not be read: ${quorum.why}` }
   const { hasQuorum, members, synced } = quorum.value
@@ -265,8 +265,8 @@ const countNewNodes = async (world: ReadWorld) => {
   return hasFacts(now, 'members') ? { target: { nodes: listDataNodes(now).length } } : explainUnread(now, 'members')
 }
 
-/** Builds the step that waits until a majority follows one leader. Running processes alone prove nothing. */
-export const waitForNewQuorum = (): Step =>
+/** Builds the task that waits until a majority follows one leader. Running processes alone prove nothing. */
+export const waitForNewQuorum = (): Task =>
   waitFor<NewNodes>({
     id: 'await-election',
     awaits: awaitNodes((_, now) =>
@@ -285,7 +285,7 @@ export const waitForNewQuorum = (): Step =>
     done: (now, { refusedSince = null }) => applyRefusal(checkQuorumElected(now), now, refusedSince),
   })
 
-export const waitForNewBrokers = (): Step =>
+export const waitForNewBrokers = (): Task =>
   waitFor<NewNodes>({
     id: 'await-built-brokers',
     awaits: awaitNodes((_, now) => listNewNodes(now).map(({ name }) => name)),

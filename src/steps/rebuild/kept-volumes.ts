@@ -1,10 +1,10 @@
-// The steps for a cluster that is gone from Kubernetes while its volumes still exist, as after a deleted namespace. kdr
+// The tasks for a cluster that is gone from Kubernetes while its volumes still exist, as after a deleted namespace. kdr
 // takes only the cluster's resource definitions from the backup. It restores no records: the nodes start on their own
 // data.
 import type { ArchiveManifest } from '../../backup/format/manifest.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { unique } from '../../collections.ts'
-import { type Guard, inspect, type Step } from '../../engine/step.ts'
+import { type Guard, inspect, type Task } from '../../engine/task.ts'
 import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { adviseOnUnknown, kdr, spellCommands } from '../../model/advice.ts'
@@ -16,9 +16,9 @@ import { minutes, plural, seconds } from '../../units.ts'
 import type { LossMeter } from '../checks/loss-meter.ts'
 import type { RecoveryStoreOpener } from '../data-context.ts'
 import { findTargetExtent } from '../restore/context.ts'
-import { buildDeployStep } from './deploy.ts'
+import { buildDeployTask } from './deploy.ts'
 
-export const checkKeptVolumes = (): Step =>
+export const checkKeptVolumes = (): Task =>
   inspect<{ readonly volumes: readonly string[] }>({
     id: 'check-kept-volumes',
     title: 'Check that every volume of the cluster is kept',
@@ -59,8 +59,8 @@ const allVolumesKeptGuard: Guard<unknown> = defineGuard({
   },
 })
 
-export const startOnKeptVolumes = (movedFrom?: PlatformLocation): Step =>
-  buildDeployStep([], [], {
+export const startOnKeptVolumes = (movedFrom?: PlatformLocation): Task =>
+  buildDeployTask([], [], {
     movedFrom,
     id: 'start-on-kept-volumes',
     title: 'Build the cluster again on its kept volumes',

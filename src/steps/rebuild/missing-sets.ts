@@ -1,7 +1,7 @@
 // The first task of a recovery of nodes whose StatefulSet was deleted, or whose volume has outlived its claim. It leaves
 // the cluster as a scale-down to 0 would. The tasks after it read the disks, and choose the order of the starts.
 import { compact, unique } from '../../collections.ts'
-import { createReceipt, nothingUnless, perform, type Step, type StepResolution } from '../../engine/step.ts'
+import { createReceipt, nothingUnless, perform, type Task, type TaskResolution } from '../../engine/task.ts'
 import { findUndeclaredSets, listNodesToCreate } from '../../judgement/diagnosis/missing-sets.ts'
 import { noToolManagesClusterGuard } from '../../judgement/guards/platform.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
@@ -15,7 +15,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 
-export const MISSING_SETS_STEP_ID = 'create-missing-sets'
+export const MISSING_SETS_TASK_ID = 'create-missing-sets'
 
 const PLAN_TIMEOUT_MS = minutes(1)
 
@@ -28,7 +28,7 @@ interface MissingSetsTarget extends Required<Omit<MissingSetsPlan, 'problem'>> {
 const resolveMissingSets = async (
   world: ReadWorld,
   gone: readonly string[],
-): Promise<StepResolution<MissingSetsTarget>> => {
+): Promise<TaskResolution<MissingSetsTarget>> => {
   const plan = world.platform.rebuild?.planMissingSets
   if (plan === undefined) return { nothing: 'this platform has no StatefulSets' }
   const now = await world.survey()
@@ -73,10 +73,10 @@ const projectSetsCreated = (now: Survey, { sets, bindings }: MissingSetsTarget):
 }
 
 /** `gone` names the kept volumes that the operator has given up. */
-export const createMissingSets = (gone: readonly string[] = []): Step => {
+export const createMissingSets = (gone: readonly string[] = []): Task => {
   const receipt = createReceipt<readonly string[]>()
   return perform<MissingSetsTarget, readonly string[]>({
-    id: MISSING_SETS_STEP_ID,
+    id: MISSING_SETS_TASK_ID,
     title: 'Create what is missing, and bind the kept volumes',
     why: 'Each StatefulSet is created without pods, so that no node starts before kdr has read its disk.',
     effect: 'change',

@@ -4,7 +4,7 @@
 import { type BackedUpLogs, type NewestBackupFinder, toBackedUpLogs } from '../../backup/choose/newest-logs.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { compact, joinTruncated } from '../../collections.ts'
-import { act, type Guard, inspect, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Guard, inspect, type Task, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildRefusal, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -133,7 +133,7 @@ export const resolveOldDisks = async (
   now: Survey,
   inputs: OldDiskInputs,
   refusal: { readonly blocked: Message; readonly hint?: Message },
-): Promise<StepResolution<string>> => {
+): Promise<TaskResolution<string>> => {
   if (!hasFacts(now, 'members')) return refusal
   const brokers = listNodesWithData(now).filter(isBroker)
   const isStopped = listUnstoppedNodes(now).length === 0
@@ -196,14 +196,14 @@ export const resolveServingCluster: typeof resolveOldDisks = async (world, now, 
 }
 
 /**
- * Returns a step that warns, before a whole cluster starts, if its disks are older than the newest backup. The step
+ * Returns a task that warns, before a whole cluster starts, if its disks are older than the newest backup. The task
  * does not refuse, because after a power cut the disks may lack just their last records. The list is empty if `find` is
  * undefined, as without a backup store.
  */
-export const warnOfOldDisks = (find: NewestBackupFinder | undefined): readonly Step[] =>
+export const warnOfOldDisks = (find: NewestBackupFinder | undefined): readonly Task[] =>
   find === undefined ? [] : [compareBeforeStart(find)]
 
-const compareBeforeStart = (find: NewestBackupFinder): Step =>
+const compareBeforeStart = (find: NewestBackupFinder): Task =>
   inspect<{ readonly warning: Message }>({
     id: 'compare-with-backup',
     title: 'Compare the disks with the newest backup',
@@ -230,8 +230,8 @@ const compareBeforeStart = (find: NewestBackupFinder): Step =>
     summary: ({ warning }) => warning,
   })
 
-/** Builds the step that mounts the volume claims of stopped nodes read-only, so that kdr can see what is on them. */
-export const inspectLeftClaims = (): Step =>
+/** Builds the task that mounts the volume claims of stopped nodes read-only, so that kdr can see what is on them. */
+export const inspectLeftClaims = (): Task =>
   buildDiskInspection({
     id: 'look-at-left-claims',
     title: 'Look at the volume claims that are left',
@@ -258,7 +258,7 @@ const allStoppedGuard: Guard<SetAsideTarget> = defineGuard({
   },
 })
 
-const resolveSetAside = async (world: ReadWorld, inputs: OldDiskInputs): Promise<StepResolution<SetAsideTarget>> => {
+const resolveSetAside = async (world: ReadWorld, inputs: OldDiskInputs): Promise<TaskResolution<SetAsideTarget>> => {
   const now = await world.survey()
   if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   const { state, because, instead: hint } = classifyCompleteLoss(now, inputs.declared)
@@ -280,9 +280,9 @@ const resolveSetAside = async (world: ReadWorld, inputs: OldDiskInputs): Promise
 }
 
 /**
- * Builds the step that moves the old data aside. It runs only if `areOld` says that the run found the disks outdated.
+ * Builds the task that moves the old data aside. It runs only if `areOld` says that the run found the disks outdated.
  */
-export const setOldDisksAside = (inputs: OldDiskInputs, areOld: () => boolean): Step =>
+export const setOldDisksAside = (inputs: OldDiskInputs, areOld: () => boolean): Task =>
   act<SetAsideTarget>({
     id: 'set-old-disks-aside',
     title: 'Set the data of the old disks aside',

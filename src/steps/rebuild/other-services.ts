@@ -1,6 +1,6 @@
-// The step of a rebuild that starts the platform's other services: those that were running at the time of the backup
+// The task of a rebuild that starts the platform's other services: those that were running at the time of the backup
 // and are not among the Kafka applications, such as a web front end.
-import { act, doneWith, type Step } from '../../engine/step.ts'
+import { act, doneWith, type Task } from '../../engine/task.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { projectPart } from '../../survey/projection.ts'
@@ -10,15 +10,15 @@ interface OtherServicesTarget {
   readonly names: readonly string[]
 }
 
-/** Returns the services to start, without the applications, which have their own step and order. */
+/** Returns the services to start, without the applications, which have their own task and order. */
 const listServicesToStart = ({
   deployment,
   applications,
 }: SurveyWith<'applications' | 'deployment'>): readonly string[] =>
   (deployment.value.servicesToStart ?? []).filter((name) => applications.value.every((each) => each.name !== name))
 
-/** Builds the step that starts the services. Kafka works without them, so a failure is only reported at the end. */
-export const startOtherServices = (): Step => {
+/** Builds the task that starts the services. Kafka works without them, so a failure is only reported at the end. */
+export const startOtherServices = (): Task => {
   /** The platform's error for each service that this process could not start. */
   const errors = new Map<string, string>()
   return act<OtherServicesTarget>({
@@ -33,7 +33,7 @@ export const startOtherServices = (): Step => {
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       const now = await world.survey(['applications', 'deployment'], (each) => [each.applications, each.deployment])
-      // The applications must not wait for these services. The last step asks the operator to check them.
+      // The applications must not wait for these services. The last task asks the operator to check them.
       if (!hasFacts(now, 'applications', 'deployment'))
         return {
           ...explainUnread(now, 'applications', 'deployment'),

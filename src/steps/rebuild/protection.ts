@@ -1,10 +1,10 @@
-// The last step of a rebuild, and of a start on kept volumes: it sees that kdr protect backs the cluster up again, or
+// The last task of a rebuild, and of a start on kept volumes: it sees that kdr protect backs the cluster up again, or
 // leaves a to-do. It cannot fail a recovery.
 
 import { PROTECT_NAME_PATTERN } from '../../backup/format/layout.ts'
-import { BACKUPS_STEP_ID, type BackupsAfterRebuild, readBackupsSince } from '../../backup/protect/after-rebuild.ts'
+import { BACKUPS_TASK_ID, type BackupsAfterRebuild, readBackupsSince } from '../../backup/protect/after-rebuild.ts'
 import { compact } from '../../collections.ts'
-import { decide, inspect, type Step } from '../../engine/step.ts'
+import { decide, inspect, type Task } from '../../engine/task.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
@@ -24,7 +24,7 @@ import {
   type noteFinishedRestore,
   type StoreOpener,
 } from '../restore/note-restore.ts'
-import { MISSING_SETS_STEP_ID } from './missing-sets.ts'
+import { MISSING_SETS_TASK_ID } from './missing-sets.ts'
 
 /** kdr protect makes a backup every 10 s, and saves the state of an idle cluster every minute. */
 const PROTECT_WAIT_MS = seconds(75)
@@ -96,9 +96,9 @@ interface BackupCheck {
   readonly isNeeded?: (world: ReadWorld) => boolean
 }
 
-const checkBackupsContinue = ({ useStore, restored, isNeeded }: BackupCheck): Step =>
+const checkBackupsContinue = ({ useStore, restored, isNeeded }: BackupCheck): Task =>
   decide<BackupsAfterRebuild>({
-    id: BACKUPS_STEP_ID,
+    id: BACKUPS_TASK_ID,
     title: 'Check whether backups run again',
     why: 'Until the next backup, a second loss takes everything that clients write from now on.',
     budget: { expected: seconds(1) },
@@ -143,7 +143,7 @@ const checkBackupsContinue = ({ useStore, restored, isNeeded }: BackupCheck): St
   }).step
 
 /** A lost namespace hides what kdr may not apply in it, so only the finished cluster shows that. */
-const listUnappliedObjects = (): Step =>
+const listUnappliedObjects = (): Task =>
   inspect<{ readonly unapplied: readonly FollowUp[] }>({
     id: 'list-unapplied-objects',
     title: 'List the objects of the deployment that kdr may not apply',
@@ -166,11 +166,11 @@ const listUnappliedObjects = (): Step =>
   })
 
 /** Builds the tasks with which a rebuild ends. */
-export const checkRebuiltProtection = (openStore: StoreOpener, restored?: Restored): readonly Step[] => [
+export const checkRebuiltProtection = (openStore: StoreOpener, restored?: Restored): readonly Task[] => [
   listUnappliedObjects(),
   checkBackupsContinue({ useStore: async (work) => work((await openStore()).store), restored }),
 ]
 
 /** Builds the last task of a recovery of nodes. If their StatefulSets were lost, kdr protect may have gone with them. */
-export const checkProtectionAfterLostSets = (useStore: StoreUser | undefined): Step =>
-  checkBackupsContinue({ useStore, isNeeded: ({ incident }) => incident.listChanges(MISSING_SETS_STEP_ID).length > 0 })
+export const checkProtectionAfterLostSets = (useStore: StoreUser | undefined): Task =>
+  checkBackupsContinue({ useStore, isNeeded: ({ incident }) => incident.listChanges(MISSING_SETS_TASK_ID).length > 0 })

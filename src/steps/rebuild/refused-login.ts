@@ -1,7 +1,7 @@
 // Handles new brokers that refuse kdr's login while a rebuild waits for them. kdr reports the refusal at once, but
 // keeps waiting for two minutes, because a deployment may create its users and ACLs just after the start. If a
-// Kubernetes operator creates the login, kdr waits until the step's deadline.
-import type { StepProgress } from '../../engine/step.ts'
+// Kubernetes operator creates the login, kdr waits until the task's deadline.
+import type { TaskProgress } from '../../engine/task.ts'
 import { findOperator } from '../../judgement/operator.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { hasFacts } from '../../model/facts.ts'
@@ -27,7 +27,7 @@ const adviseOnRefusal = (): Message =>
 /**
  * Adds a refused login to the progress of a wait, and makes it fatal after the timeout. `since` is from `trackRefusal`.
  */
-export const applyRefusal = (progress: StepProgress, now: Survey, since: Instant | null): StepProgress => {
+export const applyRefusal = (progress: TaskProgress, now: Survey, since: Instant | null): TaskProgress => {
   const why = now.refusal === undefined ? null : valueOrSafeChoice(now.refusal, null)
   if (why === null) return progress
 

@@ -3,7 +3,7 @@
 // - If a person has stopped it, kdr leaves it stopped, and the ending says how to start it.
 // - Outside the platform, kdr saves its memory too, and the ending says whether to start or restart it.
 
-import { createReceipt } from '../../engine/step.ts'
+import { createReceipt } from '../../engine/task.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import {
   findDependencyProblem,

@@ -1,15 +1,15 @@
-// The step of a rebuild that checks, after all records are restored, that the applications which kdr stopped have not
+// The task of a rebuild that checks, after all records are restored, that the applications which kdr stopped have not
 // started in the meantime.
-import { decide, type Step } from '../../engine/step.ts'
+import { decide, type Task } from '../../engine/task.ts'
 import { describeRestartedApplications } from '../../judgement/guards/still-stopped.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { seconds } from '../../units.ts'
 
 /**
- * Builds the step that reports applications which started too early. It does not stop the run, because the restored
+ * Builds the task that reports applications which started too early. It does not stop the run, because the restored
  * records have already been verified.
  */
-export const checkStillStopped = (): Step =>
+export const checkStillStopped = (): Task =>
   decide<{ readonly problem: string | null }>({
     id: 'check-still-stopped',
     title: 'Check that the applications have stayed stopped',

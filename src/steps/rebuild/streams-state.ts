@@ -4,7 +4,7 @@
 
 import { listStatefulGroups } from '../../backup/restore/find-applications.ts'
 import { joinTruncated } from '../../collections.ts'
-import { perform, type Step } from '../../engine/step.ts'
+import { perform, type Task } from '../../engine/task.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { seconds } from '../../units.ts'
 import { type ApplicationsDecision, mayStartApplications } from '../applications/applications.ts'
@@ -15,8 +15,8 @@ const CONFIRM_ID = 'confirm-streams-state'
 const REQUIRE_ID = 'require-streams-state'
 const WHY = 'Local state that is newer than the backup counts records twice.'
 
-/** Builds the step that asks for the confirmation, and the step that stops the run without it. */
-export const confirmEmptyStreamsState = (restore: RestoreContext, found: ApplicationsDecision): readonly Step[] => {
+/** Builds the task that asks for the confirmation, and the task that stops the run without it. */
+export const confirmEmptyStreamsState = (restore: RestoreContext, found: ApplicationsDecision): readonly Task[] => {
   const listWaitingGroups = async (world: ReadWorld): Promise<readonly string[]> => {
     const groups = listStatefulGroups(await readChosenMetadata(restore, world))
     return groups.length > 0 && mayStartApplications(await world.survey(['applications']), found) ? groups : []

@@ -1,9 +1,9 @@
-// The steps that restore two things which no deployment file has: SCRAM users, and broker settings that were changed at
+// The tasks that restore two things which no deployment file has: SCRAM users, and broker settings that were changed at
 // run time. The users' passwords come from kdr's configuration: Kafka does not reveal them, so no backup has them.
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { listBackedUpSettings } from '../../backup/read/backup-inventory.ts'
-import type { Step } from '../../engine/step.ts'
+import type { Task } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { toScramUserKey } from '../../model/contents.ts'
@@ -14,7 +14,7 @@ import type { NewScramCredential } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { plural } from '../../units.ts'
 import { getAccessPart, type RestoreContext, readChosenMetadata, surveyAccess } from '../restore/context.ts'
-import { buildCreateMissingStep, type MissingNamesTarget } from '../restore/permissions.ts'
+import { buildCreateMissingTask, type MissingNamesTarget } from '../restore/permissions.ts'
 
 /**
  * Returns the password of a SCRAM user, or unknown if the configuration has none. Passwords are looked up only when
@@ -43,16 +43,16 @@ const describeLoginCreation = ({ names, without }: RestoreUsersTarget): string =
   return without.length === 0 ? creation : `${creation}; NOT CREATED: ${without.join('; ')}`
 }
 
-export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPasswordLookup): Step =>
+export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPasswordLookup): Task =>
   createMissingUsers((world, signal) => readChosenMetadata(restore, world, signal), getPassword)
 
 export const createMissingUsers = (
   read: (world: ReadWorld, signal?: AbortSignal) => Promise<Pick<BackupMetadata, 'scramUsers'>>,
   getPassword: ScramPasswordLookup,
-): Step => {
+): Task => {
   /** The users that Kafka has refused in this process. kdr still creates the others. */
   const refused = new Map<string, string>()
-  return buildCreateMissingStep<RestoreUsersTarget>('users', {
+  return buildCreateMissingTask<RestoreUsersTarget>('users', {
     id: 'restore-users',
     title: 'Create the SCRAM users',
     why:
@@ -116,10 +116,10 @@ export const createMissingUsers = (
   })
 }
 
-export const restoreBrokerSettings = (restore: RestoreContext): Step => {
+export const restoreBrokerSettings = (restore: RestoreContext): Task => {
   /** The settings that Kafka has refused in this process. kdr still sets the others. */
   const refused = new Map<string, string>()
-  return buildCreateMissingStep<MissingNamesTarget>('settings', {
+  return buildCreateMissingTask<MissingNamesTarget>('settings', {
     id: 'restore-broker-settings',
     title: 'Restore settings that were changed on running brokers',
     why: 'No deployment file has these settings.',

@@ -1,4 +1,4 @@
-// The first steps of a Schema Registry recovery:
+// The first tasks of a Schema Registry recovery:
 // 1. `identifyRegistryFailure` decides which instances are affected, and which schemas must exist at the end.
 // 2. `captureRegistryEvidence` saves the logs, and the schemas that the instances have in memory.
 // 3. `checkSchemaLoss` finds out whether schemas are lost, and how to restore them: by appending records to the
@@ -16,9 +16,9 @@ import {
   decide,
   type Receipt,
   type RunbookPart,
-  type StepResolution,
+  type TaskResolution,
   UndecidedError,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listLostUses } from '../../judgement/schema-ids.ts'
 import {
@@ -61,7 +61,7 @@ import { projectRegistry } from '../../survey/projection.ts'
 import { mayUseTopic, readSchemaRecords } from '../../survey/read-schemas.ts'
 import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { hours, plural, seconds } from '../../units.ts'
-import { buildEvidenceStep, type SavedEvidence } from '../outage/evidence.ts'
+import { buildEvidenceTask, type SavedEvidence } from '../outage/evidence.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
 import { compareBackupSchemas, describeBackupComparison } from './compare-backup.ts'
 import { findRestartObstacle, refuseLeaderObstacle, resolveRecoverableRegistry } from './recoverable.ts'
@@ -116,7 +116,7 @@ export const loadSchemaManifest = async (
   return digest === sha256 ? parseSchemaManifest(text, path) : { blocked: `${path} has changed since this run began` }
 }
 
-/** Reads the manifest for the action of a step that has already checked it. Throws if it has changed. */
+/** Reads the manifest for the action of a task that has already checked it. Throws if it has changed. */
 export const reloadSchemaManifest = async (world: ReadWorld, file: SchemaManifestFile): Promise<SchemaManifest> => {
   const manifest = await loadSchemaManifest(world, file)
   if ('blocked' in manifest) throw new Error(manifest.blocked)
@@ -256,7 +256,7 @@ const refuseWorkingRegistry = async (
   now: Survey,
   { because, lostIds }: { readonly because: Message; readonly lostIds: string | null },
   { schemas, compare }: RegistryCriteria,
-): Promise<StepResolution<never>> => {
+): Promise<TaskResolution<never>> => {
   const written = now.writeTest?.registry?.result === 'passed'
   const state = advise`the schema registry ${written ? 'works' : 'answers, but writes were not tested'}: ${because}`
   const refuse = (text: Message) => ({
@@ -283,7 +283,7 @@ const resolveRegistryIncident = async (
   world: ReadWorld,
   now: Survey,
   criteria: RegistryCriteria,
-): Promise<StepResolution<RegistryIncident>> => {
+): Promise<TaskResolution<RegistryIncident>> => {
   const {
     schemas: file,
     ifNeeded,
@@ -385,11 +385,11 @@ export const identifyRegistryFailure = (criteria: RegistryCriteria): RegistryDec
   return { ...decision, manifest: criteria.schemas }
 }
 
-// The next step saves evidence before kdr touches the registry: logs, the survey, and the schemas that each instance
+// The next task saves evidence before kdr touches the registry: logs, the survey, and the schemas that each instance
 // has in memory, which a restart would erase.
 
 export const captureRegistryEvidence = ({ value }: RegistryDecision): Decision<SavedEvidence> =>
-  buildEvidenceStep({
+  buildEvidenceTask({
     id: 'capture-registry',
     why: 'A restart overwrites the logs and the schemas that each instance has in memory. kdr saves both first.',
     budget: { expected: seconds(5) },
@@ -416,7 +416,7 @@ const resolveSchemaLoss = async (
   world: ReadWorld,
   { value }: RegistryDecision,
   compare: StoreComparer | undefined,
-): Promise<StepResolution<SchemaLoss>> => {
+): Promise<TaskResolution<SchemaLoss>> => {
   const { safe: restorable, expected, raw: hasRawRecords, stale: staleInstances } = value()
   const now = await world.survey()
   const view = getRegistryView(now)

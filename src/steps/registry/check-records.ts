@@ -1,7 +1,7 @@
 // Checks a Schema Registry against real records. kdr asks the registry for every schema id in a sample of each topic,
 // and decodes one record of each id. Recoveries, verifications, restores and failovers all use this check.
 import { unique } from '../../collections.ts'
-import { act, type Step } from '../../engine/step.ts'
+import { act, type Task } from '../../engine/task.ts'
 import { errorMessage, onCode, unlessAborted } from '../../errors.ts'
 import { joinTruncatedIds } from '../../judgement/findings.ts'
 import { describeRecordCheck } from '../../judgement/registry-health.ts'
@@ -175,12 +175,12 @@ export const listRecordShortfalls = ({ schemas }: Survey) =>
 
 /**
  * Builds the check for a run that does not recover the registry itself. It works even if no instance answers.
- * `listTopics` returns the topics to sample, or null for all. The step adds its result to the survey as `schemas`.
+ * `listTopics` returns the topics to sample, or null for all. The task adds its result to the survey as `schemas`.
  */
 export const checkRestoredSchemas = (
   load: SavedSchemasLoader,
   listTopics: (schemasTopic: string) => readonly string[] | null,
-): Step =>
+): Task =>
   act<{ readonly topic: string }>({
     id: 'check-schema-ids',
     title: 'Check that the schemas of the records exist',

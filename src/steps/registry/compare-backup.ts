@@ -1,6 +1,6 @@
 // Compares a recovered Schema Registry with the configured backup. It restores nothing, because the missing schemas may
 // have been deleted on purpose.
-import { decide, type Step } from '../../engine/step.ts'
+import { decide, type Task } from '../../engine/task.ts'
 import {
   describeLostSchemas,
   type StoreComparer,
@@ -37,8 +37,8 @@ export const describeBackupComparison = (lost: StoreEvidence['lostSchemas'] | un
     : { state: 'compared', text: describeLostSchemas(lost.value), repair: toSchemaRestoreCommand(lost.value) }
 }
 
-/** Builds the step. It comes after the restarts, and reports what the running registry lacks. */
-export const checkBackupSchemas = (compare: StoreComparer): Step =>
+/** Builds the task. It comes after the restarts, and reports what the running registry lacks. */
+export const checkBackupSchemas = (compare: StoreComparer): Task =>
   decide<BackupComparison>({
     id: 'compare-backup-schemas',
     title: 'Compare the schemas with the backup',

@@ -1,6 +1,6 @@
 // Skips schema ids after a recovery of brokers in which the topic of the Schema Registry has lost its last records, as
 // by an unclean election. An instance that starts on that topic would give out their ids again.
-import { decide, forEach, type RunbookPart } from '../../engine/step.ts'
+import { decide, forEach, type RunbookPart } from '../../engine/task.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
@@ -9,7 +9,7 @@ import { hasRegistryRecords, SchemasTopicState } from '../../model/schemas/recor
 import { mayUseTopic, readSchemaRecords } from '../../survey/read-schemas.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { LossMeter } from '../checks/loss-meter.ts'
-import { SKIP_SCHEMA_IDS_STEP_ID, skipSchemaIds } from './skip-ids.ts'
+import { SKIP_SCHEMA_IDS_TASK_ID, skipSchemaIds } from './skip-ids.ts'
 
 const CUT_TOPIC_TIMEOUT_MS = minutes(10)
 
@@ -18,7 +18,7 @@ const adviseOnDeniedTopic = (topic: string) => ({
   command: null,
 })
 
-/** Returns the steps. They must follow the verification, which measures the loss. */
+/** Returns the tasks. They must follow the verification, which measures the loss. */
 export const skipSchemaIdsAfterLoss = ({ loss }: { readonly loss: LossMeter }): RunbookPart => {
   const listCutLogs = () => loss.listCutLogs?.() ?? []
   const noted = decide<{ readonly ids: SchemaIdsInUse | null; readonly deniedTopic: string | null }>({
@@ -46,7 +46,7 @@ export const skipSchemaIdsAfterLoss = ({ loss }: { readonly loss: LossMeter }): 
       deniedTopic === null ? `${ids?.highestId ?? 'no id needs to be skipped'}` : `kdr may not write to ${deniedTopic}`,
     followUps: ({ deniedTopic }) => (deniedTopic === null ? [] : [adviseOnDeniedTopic(deniedTopic)]),
   })
-  const parts = [noted.step, skipSchemaIds(SKIP_SCHEMA_IDS_STEP_ID, () => noted.value().ids)]
+  const parts = [noted.step, skipSchemaIds(SKIP_SCHEMA_IDS_TASK_ID, () => noted.value().ids)]
 
   return forEach({
     id: 'cut-schemas',

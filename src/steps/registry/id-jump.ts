@@ -1,5 +1,5 @@
 // Keeps the jumps of a registry's id counter apart. Clients may have got the ids behind an earlier jump, although the
-// backup that a later run restores is older. So every step that jumps or restores schemas first reads what earlier runs
+// backup that a later run restores is older. So every task that jumps or restores schemas first reads what earlier runs
 // have recorded, and records its own ids before it writes to the registry.
 import { readSchemaIdNotes, writeSchemaIdNotes } from '../../backup/store/schema-id-notes.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'
@@ -42,7 +42,7 @@ const useNoteStores = async <T extends object>(
   return { results, failures }
 }
 
-/** Returns what one step needs for a jump. `warning` and `followUps` report on its latest attempt. */
+/** Returns what one task needs for a jump. `warning` and `followUps` report on its latest attempt. */
 export const createIdJump = () => {
   let unread: readonly string[] = []
   let refusals: readonly string[] = []
@@ -59,7 +59,7 @@ export const createIdJump = () => {
   return {
     followUps,
     warning: () => followUps().length > 0 && ('followed-up' as const),
-    /** Adds the reason for a warning to the result of the step. */
+    /** Adds the reason for a warning to the result of the task. */
     describe: (result: string): string =>
       compact([
         result,

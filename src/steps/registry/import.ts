@@ -1,6 +1,6 @@
 // Restores schemas through the Schema Registry's REST API, from a "manifest", which is an export of the schemas. kdr
 // does this if the manifest lacks the raw records of the registry's topic, or if kdr may not write to that topic. The
-// registry must be empty. The steps:
+// registry must be empty. The tasks:
 // 1. Switch the registry to mode IMPORT.
 // 2. Register every version with its old id, referenced schemas first. Then apply deletions and settings.
 // 3. Leave mode IMPORT, because clients cannot register schemas in it.
@@ -9,8 +9,8 @@
 // manifest.
 import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
 import { unique } from '../../collections.ts'
-import { nothingUnless } from '../../engine/step/facts.ts'
-import { act, type Decision, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
+import { nothingUnless } from '../../engine/task/facts.ts'
+import { act, type Decision, type RunbookPart, type Task, type WriteTask } from '../../engine/task.ts'
 import { noUnexpectedSchemasGuard, registryDependencyGuard } from '../../judgement/guards/registry.ts'
 import { listLostUses } from '../../judgement/schema-ids.ts'
 import { getRegistryView, listAnsweringUrls, subtractSchemas } from '../../judgement/schema-registry.ts'
@@ -82,11 +82,11 @@ const setRegistryMode = async (
 
 type RegistryModeTarget = { readonly url: string; readonly mode: string }
 
-type RegistryModeStepSpec = Pick<WriteStep<RegistryModeTarget>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & {
+type RegistryModeTaskSpec = Pick<WriteTask<RegistryModeTarget>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & {
   readonly change: string
 }
 
-const buildModeStep = ({ change, ...spec }: RegistryModeStepSpec): Step =>
+const buildModeTask = ({ change, ...spec }: RegistryModeTaskSpec): Task =>
   act<RegistryModeTarget>({
     ...spec,
     effect: 'change',
@@ -113,8 +113,8 @@ const buildModeStep = ({ change, ...spec }: RegistryModeStepSpec): Step =>
 
 const NO_INSTANCE_ANSWERS = { unknown: 'no instance of the registry answers' }
 
-const enterImportMode = (incident: RegistryDecision): Step =>
-  buildModeStep({
+const enterImportMode = (incident: RegistryDecision): Task =>
+  buildModeTask({
     id: 'enter-import',
     title: 'Switch the registry to mode IMPORT',
     why:
@@ -152,11 +152,11 @@ const omitImportModes = (modes: SettingsBySubject): SettingsBySubject =>
   Object.fromEntries(Object.entries(modes).filter(([, mode]) => mode !== 'IMPORT'))
 
 /**
- * Builds the step that leaves mode IMPORT. Unlike the other steps, it does not refuse if the registry has unexpected
+ * Builds the task that leaves mode IMPORT. Unlike the other tasks, it does not refuse if the registry has unexpected
  * schemas, because the mode must be left in any case.
  */
-export const buildLeaveImportStep = (resolve: RegistryModeStepSpec['resolve']): Step =>
-  buildModeStep({
+export const buildLeaveImportTask = (resolve: RegistryModeTaskSpec['resolve']): Task =>
+  buildModeTask({
     id: 'leave-import',
     title: 'Switch the registry back to its former mode',
     why: 'In mode IMPORT clients cannot register schemas. An interrupted import leaves the registry in this mode.',
@@ -165,8 +165,8 @@ export const buildLeaveImportStep = (resolve: RegistryModeStepSpec['resolve']): 
     resolve,
   })
 
-export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<SchemaLoss>, 'valueOrNull'>): Step =>
-  buildLeaveImportStep(async (world) => {
+export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<SchemaLoss>, 'valueOrNull'>): Task =>
+  buildLeaveImportTask(async (world) => {
     const now = await world.survey()
     if (!hasFacts(now, 'registry')) return explainUnread(now, 'registry')
     const modes = listInstanceModes(now)
@@ -304,7 +304,7 @@ const describeUnimportedRecords = (leftOut: readonly string[]): readonly string[
     ? []
     : [`NOT IMPORTED: the saved records of type ${leftOut.join(', ')}, such as associations. Create them again by hand`]
 
-const importSchemas = (incident: RegistryDecision): Step => {
+const importSchemas = (incident: RegistryDecision): Task => {
   /** The types of saved records that the import does not restore. */
   let leftOut: readonly string[] = []
   const jump = createIdJump()

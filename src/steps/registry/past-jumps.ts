@@ -1,7 +1,7 @@
 // Reads from the journals of earlier runs how far they have raised a registry's id counter.
 //
 // A run journals `schema-ids.reserved` before it does that. For kdr 0.9.0 and older, the ids come from the intents and
-// receipts of the steps. An intent without a result counts as a jump, because it may have happened.
+// receipts of the tasks. An intent without a result counts as a jump, because it may have happened.
 import { isPlainObject } from '../../collections.ts'
 import { type JournalLine, readJournal } from '../../engine/journal.ts'
 import { toSharedIdentity } from '../../model/node.ts'
@@ -9,14 +9,14 @@ import { isRoutineRun } from '../../model/run-id.ts'
 import { type GivenSchemaIds, RESERVED_IDS, toGivenIds, uniteSchemaIds } from '../../model/schemas/given-ids.ts'
 import type { JournalSource, RunStore } from '../../ports/run-store.ts'
 
-// These are the step ids of released journals, so the lists never change.
-const SKIP_STEPS = ['', 'first-', 'written-', 'last-', 'abandon-'].map((prefix) => `${prefix}skip-schema-ids`)
-const REPLAY_STEPS = ['replay-schemas', 'restore-schemas', 'copy-schemas', 'overwrite-schema-ids']
-const IMPORT_STEP = 'import-schemas'
+// These are the task ids of released journals, so the lists never change.
+const SKIP_TASKS = ['', 'first-', 'written-', 'last-', 'abandon-'].map((prefix) => `${prefix}skip-schema-ids`)
+const REPLAY_TASKS = ['replay-schemas', 'restore-schemas', 'copy-schemas', 'overwrite-schema-ids']
+const IMPORT_TASK = 'import-schemas'
 
 /**
- * Marks the target of a step that journals `schema-ids.reserved` before it raises the id counter. If the journal lacks
- * that event, the step has not raised the counter. Steps of kdr 0.9.0 and older have no such mark.
+ * Marks the target of a task that journals `schema-ids.reserved` before it raises the id counter. If the journal lacks
+ * that event, the task has not raised the counter. Tasks of kdr 0.9.0 and older have no such mark.
  */
 export const RESERVES_IDS = { reservesIds: true } as const
 
@@ -27,11 +27,11 @@ const toIds = (id: unknown, offset = 0): readonly GivenSchemaIds[] =>
 
 const readIdsOfLine = (line: JournalLine): readonly GivenSchemaIds[] => {
   if (line.type === 'schema-ids.reserved') return [line]
-  if (line.type === 'step.intent' && SKIP_STEPS.includes(line.step))
+  if (line.type === 'step.intent' && SKIP_TASKS.includes(line.step))
     return toIds(getPlainField(line.target, 'highestId'), RESERVED_IDS)
   // A receipt has the first id after the placeholder.
-  if (line.type === 'step.acted' && SKIP_STEPS.includes(line.step)) return toIds(line.receipt, -1)
-  if (line.type === 'step.acted' && REPLAY_STEPS.includes(line.step))
+  if (line.type === 'step.acted' && SKIP_TASKS.includes(line.step)) return toIds(line.receipt, -1)
+  if (line.type === 'step.acted' && REPLAY_TASKS.includes(line.step))
     return toIds(getPlainField(line.receipt, 'nextId'), -1)
   // The restore may have deleted the only topic that had this id.
   if (line.type === 'step.settled' && line.step === 'note-schema-ids')
@@ -52,7 +52,7 @@ const readRestoredIds = (lines: readonly JournalLine[]): GivenSchemaIds => {
 
 const readJumpsOfRun = (lines: readonly JournalLine[]) => {
   const intents = lines.flatMap((line) =>
-    line.type === 'step.intent' && [...REPLAY_STEPS, IMPORT_STEP].includes(line.step) ? [line] : [],
+    line.type === 'step.intent' && [...REPLAY_TASKS, IMPORT_TASK].includes(line.step) ? [line] : [],
   )
   const hasReserved = lines.some(({ type }) => type === 'schema-ids.reserved')
   const hasReceipt = ({ key, seq }: (typeof intents)[number]) => {

@@ -1,9 +1,9 @@
-// The step that tests whether a Schema Registry works. The registry must:
+// The task that tests whether a Schema Registry works. The registry must:
 // - have the schemas of real records from the cluster;
 // - accept a new schema in a temporary subject of kdr's;
 // - report a compatible schema as compatible, and an incompatible one as incompatible. The HTTP status is 200 for both,
 //   so kdr checks the answer itself.
-import { act, type Step } from '../../engine/step.ts'
+import { act, type Task } from '../../engine/task.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { describeRegistryProbe } from '../../judgement/registry-health.ts'
@@ -93,13 +93,13 @@ const probeWrites = async (
 }
 
 /**
- * Builds the step. `file` is an export of the schemas to compare with, if there is one. The step adds its result to the
+ * Builds the task. `file` is an export of the schemas to compare with, if there is one. The task adds its result to the
  * survey as `schemas`. `retryFor` is how long it repeats a failed write; by default, as long as an election takes.
  */
 export const probeSchemaRegistry = (
   file: SchemaManifestFile | null,
   { skipReason, retryFor }: { readonly skipReason?: () => string | null; readonly retryFor?: Millis } = {},
-): Step =>
+): Task =>
   act<RegistryProbeTarget>({
     id: 'probe-registry',
     title: 'Test that the registry reads, checks and writes schemas',

@@ -1,7 +1,7 @@
 // Decides whether kdr can recover this cluster's Schema Registry at all. This is the first check of a Schema Registry
 // recovery. The check of the instances' settings is repeated once they all run.
 
-import { inspect, type Step, type StepResolution } from '../../engine/step.ts'
+import { inspect, type Task, type TaskResolution } from '../../engine/task.ts'
 import {
   findLeaderObstacle,
   findRegistryMixUp,
@@ -17,7 +17,7 @@ import { PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
 
 /** Returns the registry, or a refusal if Kafka must be recovered first, or the registry is missing or unsupported. */
-export const resolveRecoverableRegistry = (now: Survey, diagnosis: Diagnosis): StepResolution<RegistryView> => {
+export const resolveRecoverableRegistry = (now: Survey, diagnosis: Diagnosis): TaskResolution<RegistryView> => {
   if (isKafkaFailing(diagnosis))
     return {
       blocked: advise`recover Kafka first (${nameVerdict(diagnosis.verdict, now)}): ${diagnosis.because}`,
@@ -56,8 +56,8 @@ export const refuseLeaderObstacle = (now: Survey) => {
   return obstacle?.isProven ? { blocked: obstacle.because, hint: obstacle.advice } : null
 }
 
-/** Builds the step that ends the run before a wait for a leader that cannot come. */
-export const checkLeaderSettings = (): Step =>
+/** Builds the task that ends the run before a wait for a leader that cannot come. */
+export const checkLeaderSettings = (): Task =>
   inspect<null>({
     id: 'check-leader-settings',
     title: 'Check that an instance can lead',

@@ -1,13 +1,13 @@
 // Restores schemas into a Schema Registry by appending to its topic the records from a backup or an export that it
 // lacks. Running instances read them at once. Recoveries, restores and failovers all use `replaySchemas`, which has
-// three steps:
+// three tasks:
 // 1. Append the missing records, and raise the id counter above every id in use.
 // 2. Look for "clashes": ids that mean one schema in the saved records, and another in the registry. In Karapace, both
 //    meanings may be in the registry's own topic.
 // 3. Give those ids their old meaning back, if the operator accepts that records written with the new meaning will no
 //    longer decode.
 import { compact, omitUndefined } from '../../collections.ts'
-import { type Decision, decide, type Guard, perform } from '../../engine/step.ts'
+import { type Decision, decide, type Guard, perform } from '../../engine/task.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import {
   type AmbiguousId,
@@ -53,7 +53,7 @@ interface SavedSchemas {
 export type SavedSchemasLoader = (world: ReadWorld, signal: AbortSignal) => Promise<SavedSchemas | null>
 
 interface SchemaReplaySpec {
-  /** The id and the title of the step that appends. */
+  /** The id and the title of the task that appends. */
   readonly id: string
   readonly title: string
   readonly optional?: true
@@ -193,7 +193,7 @@ interface SchemaClashes {
    */
   readonly withheld: readonly SchemaKey[]
   /**
-   * The number of other saved versions that the topic still lacks, as when the operator has declined the first step.
+   * The number of other saved versions that the topic still lacks, as when the operator has declined the first task.
    */
   readonly lacking: number
   /** The partitions of the registry's topic and of the topics with a clashing id. */
@@ -203,7 +203,7 @@ interface SchemaClashes {
 const describeClashes = ({ clashing, reused }: SchemaClashes) => [...clashing, ...reused].map(describeAmbiguousId)
 
 /**
- * Builds the step that lists the clashes. It runs after the append, which has raised the id counter, so that no new
+ * Builds the task that lists the clashes. It runs after the append, which has raised the id counter, so that no new
  * clashes can arise.
  */
 const findClashes = (compare: SchemaComparer): Decision<SchemaClashes> =>
@@ -289,7 +289,7 @@ const overwriteClashes = (
     ...reportAppended(jump),
   })
 
-/** Returns the three steps of the header, and the result of the second one as `clashes`. */
+/** Returns the three tasks of the header, and the result of the second one as `clashes`. */
 export const replaySchemas = (spec: SchemaReplaySpec) => {
   const compare = createComparer(spec)
   const clashes = findClashes(compare)

@@ -1,9 +1,9 @@
-// The last step for the Schema Registry in a rebuild or a restore. It reports what the run leaves to the operator:
+// The last task for the Schema Registry in a rebuild or a restore. It reports what the run leaves to the operator:
 // schemas that the registry's topic lacks, instances that must restart, and instances that do not run. It never stops
 // the run, and advises a restart only after it has seen that the restart erases no schema.
 
 import { compact, joinTruncated, unique } from '../../collections.ts'
-import { type Decision, inspect, type Receipt, type Step } from '../../engine/step.ts'
+import { type Decision, inspect, type Receipt, type Task } from '../../engine/task.ts'
 import {
   adviseExportAndRestore,
   getRegistryView,
@@ -133,7 +133,7 @@ const listRegistryFindingTexts = ({ shortfalls, followUps }: RegistryReport): re
   ...followUps.map(({ text }) => text),
 ]
 
-export const reportRegistryState = (inputs: RegistryReportInputs): Step =>
+export const reportRegistryState = (inputs: RegistryReportInputs): Task =>
   inspect<RegistryReport>({
     id: 'report-registry',
     title: 'Check what the Schema Registry still needs',

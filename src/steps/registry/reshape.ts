@@ -2,7 +2,7 @@
 // altered in place. Kafka cannot remove partitions, so a topic with several is saved, deleted and created again.
 
 import { joinTruncatedBy } from '../../collections.ts'
-import { act, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
+import { act, type Task, type TaskProgress, type TaskResolution } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import {
   adviseExportAndRestore,
@@ -69,7 +69,7 @@ const withShapedTopic = (now: Survey, { topic }: TopicTarget): Survey => {
 }
 
 /** Returns `done` once `isWrong` no longer holds. */
-const checkShape = (now: Survey, isWrong: boolean, detail: string): StepProgress => {
+const checkShape = (now: Survey, isWrong: boolean, detail: string): TaskProgress => {
   const problem = findDependencyProblem(now)
   if (problem?.lacksData) return { state: 'unknown', detail: problem.because }
   return isWrong ? { state: 'not-started', detail: problem?.because ?? '' } : { state: 'done', detail }
@@ -166,7 +166,7 @@ interface ReplaceTarget extends TopicTarget {
 const resolveReplacement = async (
   world: ReadWorld,
   { manifest: file }: RegistryDecision,
-): Promise<StepResolution<ReplaceTarget>> => {
+): Promise<TaskResolution<ReplaceTarget>> => {
   const now = await world.survey()
   if (!hasFacts(now, 'partitions', 'brokers', 'registry'))
     return explainUnread(now, 'partitions', 'brokers', 'registry')
@@ -199,7 +199,7 @@ const resolveReplacement = async (
   }
 }
 
-export const replaceSchemasTopic = (incident: RegistryDecision): Step =>
+export const replaceSchemasTopic = (incident: RegistryDecision): Task =>
   act<ReplaceTarget>({
     id: 'replace-schemas-topic',
     title: 'Create the topic of the registry with one partition',
@@ -230,7 +230,7 @@ export const replaceSchemasTopic = (incident: RegistryDecision): Step =>
 
 const hasWrongPolicy = (now: Survey): boolean => findDependencyProblem(now)?.shape === 'policy'
 
-export const compactSchemasTopic = (): Step =>
+export const compactSchemasTopic = (): Task =>
   act<TopicTarget>({
     id: 'compact-schemas-topic',
     title: 'Set the cleanup policy of the topic of the registry',

@@ -7,7 +7,7 @@
 // `held` has the schemas in its memory.
 
 import { pick, unique } from '../../collections.ts'
-import { nothingUnless } from '../../engine/step/facts.ts'
+import { nothingUnless } from '../../engine/task/facts.ts'
 import {
   type ActWorld,
   act,
@@ -17,10 +17,10 @@ import {
   inspect,
   type PossibleLosses,
   SAMPLE_NAME,
-  type Step,
-  type StepProgress,
+  type Task,
+  type TaskProgress,
   waitFor,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import { findExitCause } from '../../judgement/brokers/exit-cause.ts'
 import { disruptionBudgetGuard, noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
@@ -64,7 +64,7 @@ const formatKafkaRepairCommand = (
 const REGISTRY_DEPENDENCIES =
   'one compacted partition with a leader and a full ISR, and a coordinator for the group of the registry'
 
-export const checkRegistryDependencies = ({ manifest }: RegistryDecision): Step =>
+export const checkRegistryDependencies = ({ manifest }: RegistryDecision): Task =>
   inspect<{ readonly topic: string }>({
     id: 'check-dependencies',
     title: 'Check what the registry depends on',
@@ -106,7 +106,7 @@ export const checkRegistryDependencies = ({ manifest }: RegistryDecision): Step 
 const hidesUrls = (view: RegistryView | null): boolean =>
   view !== null && !view.identities.known && view.instances.some(({ reads }) => isKnownTrue(reads))
 
-export const checkAdvertisedUrls = (): Step =>
+export const checkAdvertisedUrls = (): Task =>
   waitFor<{ readonly urls: readonly string[] }>({
     id: 'check-urls',
     title: 'Check that every instance advertises its own URL',
@@ -188,7 +188,7 @@ const addExitCause = (now: Survey, detail: string, name?: string): string => {
  * Returns the progress of a restart, which is done when a new process answers. If the pod was replaced under another
  * name, every instance must answer.
  */
-const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: RegistryRestartTarget): StepProgress => {
+const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: RegistryRestartTarget): TaskProgress => {
   const view = getRegistryView(now)
   const node = findNodeByName(now, name)
   if (node === undefined && now.members.known && revives && view !== null) {
@@ -327,13 +327,13 @@ const listPossibleLosses = (target: RegistryRestartTarget): PossibleLosses | und
  * Builds the restart of one instance. It has nothing to do unless `listNeeds` names that instance. For a failure that
  * no survey shows, `testAgain` runs after the answer. It returns why the restart is no longer needed, or null.
  */
-export const buildRestartStep = (
+export const buildRestartTask = (
   id: string,
   name: string,
   incident: RegistryDecision,
   listNeeds = (now: Survey) => listNeededRestarts(now, incident),
   testAgain?: (world: ActWorld, signal: AbortSignal) => Promise<string | null>,
-): Step => {
+): Task => {
   const spared = createReceipt<string | null>()
   return act<RegistryRestartTarget>({
     id,
@@ -420,23 +420,23 @@ export const buildRestartStep = (
   })
 }
 
-/** Returns a restart step for each instance that needs one. `id` becomes part of the steps' ids. */
+/** Returns a restart task for each instance that needs one. `id` becomes part of the tasks' ids. */
 export const rollRegistryInstances = (id: string, incident: RegistryDecision): ForEachPart =>
   forEach({
     id: `${id}-rolling`,
     title: 'Each instance that does not work, one at a time',
-    sample: () => [buildRestartStep(id, SAMPLE_NAME, incident)],
+    sample: () => [buildRestartTask(id, SAMPLE_NAME, incident)],
     readsSurvey: true,
     items: (now) =>
       listRestartCandidates(now, incident).map((name) => ({
         key: name,
         title: name,
-        parts: [buildRestartStep(id, name, incident)],
+        parts: [buildRestartTask(id, name, incident)],
       })),
   })
 
 /** Returns `done` when every instance answers and one of them leads. */
-export const checkRegistryServing = (now: Survey): StepProgress => {
+export const checkRegistryServing = (now: Survey): TaskProgress => {
   const view = getRegistryView(now)
   if (view === null) return { state: 'unknown', detail: 'the registry could not be read' }
   const silent = listSilentUrls(view)
@@ -446,7 +446,7 @@ export const checkRegistryServing = (now: Survey): StepProgress => {
   return { state: 'under-way', detail: problem }
 }
 
-export const waitForRegistry = (id: string): Step =>
+export const waitForRegistry = (id: string): Task =>
   waitFor<{ readonly count: number }>({
     id,
     title: 'Wait until every instance answers and one leads',

@@ -4,7 +4,7 @@
 
 import { parseSchemaManifest, serializeSchemaManifest } from '../../backup/format/schema-manifest.ts'
 import { compact, isPlainObject, joinTruncated } from '../../collections.ts'
-import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import {
   findProvenDependencyProblem,
@@ -32,7 +32,7 @@ import { ALL_SCHEMAS_TIMEOUT_MS } from '../../survey/schema-registry.ts'
 import { hours, plural, seconds } from '../../units.ts'
 import type { SavedSchemasLoader } from './replay.ts'
 
-const SAVE_MEMORY_STEP_ID = 'save-registry-memory'
+const SAVE_MEMORY_TASK_ID = 'save-registry-memory'
 
 export interface RegistryMemory {
   /** The instances that have outlived their topic, each by its node or else its URL. They must read the new one. */
@@ -53,7 +53,7 @@ export const describeNewerSchemas = (names: readonly string[]): string =>
 /** Returns what the last run of this incident has found. It may since have stopped the registry, or filled its topic. */
 const findEarlierMemory = ({ incident }: ReadWorld): RegistryMemory | undefined =>
   incident
-    .listBaselines([SAVE_MEMORY_STEP_ID])
+    .listBaselines([SAVE_MEMORY_TASK_ID])
     .map(({ baseline }) => baseline)
     .findLast((each): each is RegistryMemory => isPlainObject(each) && 'survivors' in each && 'exportPath' in each)
 
@@ -78,7 +78,7 @@ const resolveMemory = async (
   world: ReadWorld,
   loadBackup: SavedSchemasLoader,
   stopsRegistry: boolean,
-): Promise<StepResolution<RegistryMemory>> => {
+): Promise<TaskResolution<RegistryMemory>> => {
   const inherited = { ...(findEarlierMemory(world) ?? NO_MEMORY), unread: [] }
   const before = await world.survey(['members', 'registry'], ({ registry }) => [registry])
   if (stopsRegistry && !hasFacts(before, 'registry')) return explainUnread(before, 'registry')
@@ -89,7 +89,7 @@ const resolveMemory = async (
 
   const now = await world.survey(['members', 'brokers', 'partitions', 'registry', 'schemas'])
   const view = getRegistryView(now) ?? first
-  // A dry run has one survey for all steps, which has not asked for the schemas.
+  // A dry run has one survey for all tasks, which has not asked for the schemas.
   if (isUnknownBecause(view.stored, 'not-asked') || !mayHaveLostTopic(now, view)) return { target: inherited }
   const running = view.instances.filter(mayInstanceRun)
   const unread = running.filter(({ held }) => !held.known)
@@ -130,15 +130,15 @@ const describeMemory = (memory: RegistryMemory): string =>
   ]).join('; ') || 'no running Schema Registry has a schema that the backup lacks'
 
 /**
- * Builds the step. `loadBackup` returns null if the run has nothing to do with the schemas, and `stopsRegistry` says
- * whether a later step stops the registry.
+ * Builds the task. `loadBackup` returns null if the run has nothing to do with the schemas, and `stopsRegistry` says
+ * whether a later task stops the registry.
  */
 export const saveRegistryMemory = (
   loadBackup: SavedSchemasLoader,
   stopsRegistry = () => false,
 ): Decision<RegistryMemory> =>
   decide<RegistryMemory>({
-    id: SAVE_MEMORY_STEP_ID,
+    id: SAVE_MEMORY_TASK_ID,
     title: 'Save the schemas in the memory of the Schema Registry',
     brief: true,
     why: 'A registry that has outlived its topic may have the last copy of the newest schemas. A restart erases them.',

@@ -1,6 +1,6 @@
-// The step that keeps a Schema Registry from giving out an id twice after its topic has gone back in time. A registry
+// The task that keeps a Schema Registry from giving out an id twice after its topic has gone back in time. A registry
 // counts on from the highest id in its topic, while surviving clients, copies and exports still use later ids.
-import { perform, type Step } from '../../engine/step.ts'
+import { perform, type Task } from '../../engine/task.ts'
 import { kdr } from '../../model/advice.ts'
 import { RESERVED_IDS_SUBJECT } from '../../model/schema-registry.ts'
 import { type EarlierSchemaIds, NO_EARLIER_IDS } from '../../model/schemas/given-ids.ts'
@@ -11,20 +11,20 @@ import { minutes, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
 import { createIdJump } from './id-jump.ts'
 
-export const SKIP_SCHEMA_IDS_STEP_ID = 'skip-schema-ids'
+export const SKIP_SCHEMA_IDS_TASK_ID = 'skip-schema-ids'
 
 /**
- * Builds the step. `getIdsInUse` returns null if the run has not taken the registry's topic back. It must read a
+ * Builds the task. `getIdsInUse` returns null if the run has not taken the registry's topic back. It must read a
  * journalled decision, by which a resume recognises the placeholder that the run has already written.
  */
-export const skipSchemaIds = (id: string, getIdsInUse: () => SchemaIdsInUse | null): Step => {
+export const skipSchemaIds = (id: string, getIdsInUse: () => SchemaIdsInUse | null): Task => {
   const jump = createIdJump()
   return perform<SchemaIdsInUse, number>({
     id,
     title: 'Skip the ids of lost schemas',
     brief: true,
     why: 'Clients cache schemas by id. If a new schema got the id of a lost one, records would decode wrongly.',
-    // The step writes only a subject of kdr's own, and completes a change that the operator has approved.
+    // The task writes only a subject of kdr's own, and completes a change that the operator has approved.
     effect: 'probe',
     guards: [],
     budget: { expected: seconds(2), deadline: minutes(10) },

@@ -9,8 +9,8 @@ import {
   type Receipt,
   type RunbookPart,
   SAMPLE_NAME,
-  type Step,
-} from '../../engine/step.ts'
+  type Task,
+} from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import {
   diagnoseRegistry,
@@ -28,10 +28,10 @@ import { seconds } from '../../units.ts'
 import { type TestedInstance, testRegistryWrites, testWrites } from '../checks/write-test.ts'
 import type { RegistryDecision } from './assess.ts'
 import { resolveRecoverableRegistry } from './recoverable.ts'
-import { buildRestartStep } from './restart.ts'
+import { buildRestartTask } from './restart.ts'
 
 /** Builds the test that comes before the first decision. It has nothing to do if a survey shows a failure. */
-export const testWritesFirst = (receipt: Receipt<WriteTest>): Step =>
+export const testWritesFirst = (receipt: Receipt<WriteTest>): Task =>
   testWrites({
     id: FIRST_WRITE_TEST_ID,
     of: 'registry',
@@ -48,7 +48,7 @@ export const testWritesFirst = (receipt: Receipt<WriteTest>): Step =>
     },
   })
 
-const testAndRestart = (name: string, incident: RegistryDecision, receipt: Receipt<WriteTest>): readonly Step[] => {
+const testAndRestart = (name: string, incident: RegistryDecision, receipt: Receipt<WriteTest>): readonly Task[] => {
   /** The start of the node that was tested. The result says nothing about a later one. */
   let testedUid: string | null = null
   let tested: readonly RegistryInstance[] = []
@@ -85,11 +85,11 @@ const testAndRestart = (name: string, incident: RegistryDecision, receipt: Recei
     const { result, detail } = await testRegistryWrites(world, tested, signal, 0)
     return result === 'failed' ? null : detail
   }
-  return [test, buildRestartStep('restart-unwritable', name, incident, listNeeds, testAgain)]
+  return [test, buildRestartTask('restart-unwritable', name, incident, listNeeds, testAgain)]
 }
 
 /** Repeats the test after all restarts. Before the last one, a restarted instance may follow a leader that is broken. */
-const repeatWriteTest = (hasFailed: () => boolean): Step =>
+const repeatWriteTest = (hasFailed: () => boolean): Task =>
   perform<{ readonly instances: readonly TestedInstance[] }>({
     id: 'repeat-write-test',
     title: 'Repeat the write that had failed',

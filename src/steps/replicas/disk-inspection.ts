@@ -5,8 +5,8 @@
 // A disk that cannot be read stays unknown, and the guards of later tasks decide whether that matters. The engine
 // repeats the inspection of such a disk before it tries one of those tasks again.
 import { compact, unique } from '../../collections.ts'
-import { doneWith } from '../../engine/step/facts.ts'
-import { act, type Step, type StepResolution } from '../../engine/step.ts'
+import { doneWith } from '../../engine/task/facts.ts'
+import { act, type Task, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import { joinTruncated, listNames } from '../../judgement/findings.ts'
 import { groupByReason } from '../../judgement/shared-reasons.ts'
@@ -118,7 +118,7 @@ const describeFailures = (failures: readonly InspectionFailure[]): readonly stri
     })),
   ).map(({ items, why }) => `${joinTruncated(listNames(items))}: ${why}`)
 
-interface InspectionSpec extends Pick<Step, 'id' | 'title' | 'why'> {
+interface InspectionSpec extends Pick<Task, 'id' | 'title' | 'why'> {
   /** If this is false, the task has nothing to do, and takes no survey. */
   readonly applies?: () => boolean
   readonly survey?: (world: ReadWorld) => Promise<Survey>
@@ -135,7 +135,7 @@ interface InspectionTarget {
   readonly members: readonly string[]
 }
 
-export const buildDiskInspection = (spec: InspectionSpec): Step => {
+export const buildDiskInspection = (spec: InspectionSpec): Task => {
   const { id, title, why, metadataLog, requires, survey, expect = projectDisksInspected } = spec
   let nodes: readonly ClusterNode[] = []
   /** The failures of the latest attempt, or null if none has ended in this process. */
@@ -149,7 +149,7 @@ export const buildDiskInspection = (spec: InspectionSpec): Step => {
       ? failures?.[0]
       : undefined
 
-  const resolve = async (world: ReadWorld): Promise<StepResolution<InspectionTarget>> => {
+  const resolve = async (world: ReadWorld): Promise<TaskResolution<InspectionTarget>> => {
     if (!isRepeat && spec.applies?.() === false) return { nothing: 'kdr needs no pod of its own' }
     const now = await (isRepeat || survey === undefined ? world.survey() : survey(world))
     if (!hasFacts(now, 'members')) return { hint: adviseDoctor(), ...explainUnread(now, 'members') }

@@ -65,7 +65,7 @@ export const createDiskListings = () => {
   const listedIncarnations = new Map<number, string>()
   /** The brokers that were silent at their last listing. A dry run only predicts that they have stopped since. */
   const silentBrokers = new Set<number>()
-  /** In a dry run: the replica copies that earlier steps would have made. They are applied to the listings. */
+  /** In a dry run: the replica copies that earlier tasks would have made. They are applied to the listings. */
   let projectedCopies: Survey['projectedCopies']
   /** In a dry run: the losses that the operator would have accepted at earlier starts. */
   let projectedLosses: NonNullable<Survey['projectedLosses']> = []

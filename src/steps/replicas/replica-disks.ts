@@ -1,17 +1,17 @@
 // Keeps track of the replicas on the brokers' disks during a run. Kafka elects a broker without checking its disk, and
 // the other replicas then delete the records that it lacks. So kdr reads the disks itself. A "listing" of a disk says
 // which partitions it has, with their leader epochs and end offsets. The tracker, `ReplicaDisks`, is used like this:
-// 1. `record` builds a step that lists the disks of the partitions which have no running replica in sync, and compares
+// 1. `record` builds a task that lists the disks of the partitions which have no running replica in sync, and compares
 //    their replicas. It journals a "baseline": the ISRs, epochs and end offsets against which a loss is later measured.
 // 2. `refresh` lists further disks before a broker starts, and asks the leaders where that broker's epochs end.
-// 3. `facts` gives all this to the guards of each start, and to the steps that elect leaders or copy replicas.
+// 3. `facts` gives all this to the guards of each start, and to the tasks that elect leaders or copy replicas.
 //
 // Listings are cached, but not journalled. A resumed run lists again, because the operator may have repaired a disk.
 //
 // A "copy" is one broker's log of a partition.
 import { compact, pushToGroup, unique } from '../../collections.ts'
-import type { FailedReads } from '../../engine/step/fields.ts'
-import { type Decision, decide } from '../../engine/step.ts'
+import type { FailedReads } from '../../engine/task/fields.ts'
+import { type Decision, decide } from '../../engine/task.ts'
 import {
   isIsrHidden,
   isOutOfService,
@@ -105,15 +105,15 @@ interface RecordedBaseline extends RecordLossBaseline {
   readonly hasFindings: boolean
 }
 
-const STEP_TITLES = {
+const TASK_TITLES = {
   'record-replicas': 'Record the replicas in sync, and read the disks where none runs',
   'compare-replicas': 'Compare the replicas on the disks before a broker starts',
   'compare-stopped-replicas': 'Record the replicas on the disks of the stopped brokers',
 } as const
 
 export interface ReplicaDisks {
-  /** Builds a step that lists the disks that matter now, and journals a baseline. */
-  readonly record: (id: keyof typeof STEP_TITLES) => Decision<RecordedBaseline>
+  /** Builds a task that lists the disks that matter now, and journals a baseline. */
+  readonly record: (id: keyof typeof TASK_TITLES) => Decision<RecordedBaseline>
   /** Updates the listings and the leaders' epoch ends that kdr needs to decide whether these brokers may start. */
   readonly refresh: (world: ReadWorld, now: Survey, brokers: readonly number[]) => Promise<void>
   /** Adds the saved states to the facts, once. Call it before an election is judged. */
@@ -142,12 +142,12 @@ export interface ReplicaDisks {
 /** Returns the baselines that earlier runs of the same incident have journalled. */
 export const listEarlierBaselines = ({ incident }: ReadWorld): readonly EarlierBaseline[] =>
   incident
-    .listBaselines(Object.keys(STEP_TITLES))
+    .listBaselines(Object.keys(TASK_TITLES))
     .map(({ baseline, hasChanged }) => ({ baseline: migrateBaseline(baseline), hasChanged }))
 
 /**
  * Journals which records the disks lack, before a broker's start can overwrite the evidence. `isDecision` is true if
- * the newest baseline is also journalled as the result of the current step.
+ * the newest baseline is also journalled as the result of the current task.
  */
 const journalDiskLoss = (world: ReadWorld, baselines: readonly RecordLossBaseline[], isDecision: boolean): void => {
   const { incident } = world
@@ -353,7 +353,7 @@ const takeBaseline = async (
   tracker: TrackerState,
   world: ReadWorld,
   now: SurveyWith<'brokers'>,
-  id: keyof typeof STEP_TITLES,
+  id: keyof typeof TASK_TITLES,
 ): Promise<RecordedBaseline> => {
   const { failed, facts, recorded, laterBaselines, leaderStarts, olderDisks, listDisks } = tracker
   const restarting = failed().map(({ broker }) => broker)
@@ -563,7 +563,7 @@ export const createReplicaDisks = (
     record: (id) => {
       const decision = decide<RecordedBaseline>({
         id,
-        title: STEP_TITLES[id],
+        title: TASK_TITLES[id],
         why:
           'Kafka elects a broker without checking its disk. ' +
           'The other replicas then delete the records that it lacks.',

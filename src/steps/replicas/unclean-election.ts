@@ -1,7 +1,7 @@
 // Switches unclean election off before brokers start. While it is on, a stale replica that starts first may be elected,
 // and records that only other replicas have are deleted (KIP-106).
 import { unique } from '../../collections.ts'
-import { act, type Decision, decide, doneWith, inspect, type Step } from '../../engine/step.ts'
+import { act, type Decision, decide, doneWith, inspect, type Task } from '../../engine/task.ts'
 import { findMissedFact, findUnknownStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -41,7 +41,7 @@ export interface UncleanElectionTopics {
 }
 
 /**
- * Builds the step that runs before each broker's start, and journals the topics that have unclean election on. These
+ * Builds the task that runs before each broker's start, and journals the topics that have unclean election on. These
  * may already have elected a stale replica.
  */
 export const recordUncleanElectionTopics = (): Decision<UncleanElectionTopics> =>
@@ -65,7 +65,7 @@ export const recordUncleanElectionTopics = (): Decision<UncleanElectionTopics> =
     summary: ({ on }) => (on.length === 0 ? 'off for every topic that kdr can read' : `on for ${joinTruncated(on)}`),
   })
 
-export const disableUncleanElection = (): Step =>
+export const disableUncleanElection = (): Task =>
   act<{ readonly topics: readonly string[] }>({
     id: 'disable-unclean',
     title: 'Switch unclean election off',
@@ -127,7 +127,7 @@ export const disableUncleanElection = (): Step =>
       })
       if (left.length === 0) return { state: 'done', detail: `off for ${joinTruncated(topics)}` }
 
-      // Report `not-started`, so that kdr offers the step again for the rest after a crash.
+      // Report `not-started`, so that kdr offers the task again for the rest after a crash.
       return {
         state: 'not-started',
         detail: `unclean election is still on, or could not be read, for ${joinTruncated(left)}`,
@@ -137,8 +137,8 @@ export const disableUncleanElection = (): Step =>
 
 // The override that kdr has set stays on the topics. It is easily forgotten, so kdr lists it near the end of the run.
 
-/** Builds the step that lists those overrides. `switched` returns the topics that had unclean election on before. */
-export const reportRemainingOverrides = (switched: () => readonly string[]): Step =>
+/** Builds the task that lists those overrides. `switched` returns the topics that had unclean election on before. */
+export const reportRemainingOverrides = (switched: () => readonly string[]): Task =>
   inspect<{ readonly topics: readonly string[] }>({
     id: 'name-overrides',
     title: 'List the settings that stay changed',

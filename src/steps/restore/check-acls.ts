@@ -2,7 +2,7 @@
 // no further client read a copy, and must not lock out kdr itself.
 
 import { compact, joinTruncated, joinTruncatedBy, unique } from '../../collections.ts'
-import { type Decision, type Guard, perform, type Step } from '../../engine/step.ts'
+import { type Decision, type Guard, perform, type Task } from '../../engine/task.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { buildRefusal } from '../../judgement/findings.ts'
 import { FORCE_AS_CHANGE } from '../../judgement/guards/clients.ts'
@@ -96,8 +96,8 @@ const refuseLockOut = ({ beforeLoad, closed }: AclPlan, deniable: readonly strin
   })
 }
 
-/** Builds the step that tries the ACLs' principals on the probe of the fence, because brokers reveal no super user. */
-export const tryAclsOnKdr = (restore: RestoreContext, plan: Decision<AclPlan>): Step =>
+/** Builds the task that tries the ACLs' principals on the probe of the fence, because brokers reveal no super user. */
+export const tryAclsOnKdr = (restore: RestoreContext, plan: Decision<AclPlan>): Task =>
   perform<{ readonly principals: readonly string[] }, { readonly problem: string | null }>({
     id: 'try-lock-out',
     title: 'Check that the new ACLs do not lock out kdr',

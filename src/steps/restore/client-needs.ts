@@ -7,7 +7,7 @@ import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { listStatefulGroups } from '../../backup/restore/find-applications.ts'
 import { compact, unique } from '../../collections.ts'
-import { inspect, type Step } from '../../engine/step.ts'
+import { inspect, type Task } from '../../engine/task.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import { isKnownTrue } from '../../model/known.ts'
@@ -165,12 +165,12 @@ const MOMENTS = {
   'at-end': { id: 'list-idle-groups', title: 'List the groups that have no members yet' },
 } as const
 
-/** Builds the step that shows the list of client needs at the given moment of the run. */
+/** Builds the task that shows the list of client needs at the given moment of the run. */
 export const showClientNeeds = (
   moment: keyof typeof MOMENTS,
   progress: ProgressTracker,
   { fence }: LiveClients,
-): Step => {
+): Task => {
   const isBeforeLoad = moment === 'before-load'
   const readFacts = async (world: ReadWorld): Promise<ClientFacts> => {
     const metadata = await readChosenMetadata(progress.result, world)

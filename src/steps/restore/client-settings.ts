@@ -7,7 +7,7 @@
 
 import { type BackupMetadata, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
-import { perform, type Step } from '../../engine/step.ts'
+import { perform, type Task } from '../../engine/task.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
@@ -17,7 +17,7 @@ import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { indexTopicPlans, protectStep, type RestoreContext, readChosenMetadata, restoresMetadata } from './context.ts'
+import { indexTopicPlans, protectTask, type RestoreContext, readChosenMetadata, restoresMetadata } from './context.ts'
 
 const CLIENT_SETTINGS_TIMEOUT_MS = minutes(1)
 /** How to poll for a changed setting. Brokers learn of a change a moment after the controller has accepted it. */
@@ -96,8 +96,8 @@ const setClientSettings = async (
   return results
 }
 
-/** Builds the step that applies the settings which the cluster lacks. It never changes an existing value. */
-export const restoreClientSettings = (restore: RestoreContext): Step =>
+/** Builds the task that applies the settings which the cluster lacks. It never changes an existing value. */
+export const restoreClientSettings = (restore: RestoreContext): Task =>
   perform<
     { readonly settings: readonly ClientSettings[] },
     { readonly made: number; readonly problems: readonly string[] }
@@ -106,7 +106,7 @@ export const restoreClientSettings = (restore: RestoreContext): Step =>
     title: 'Restore the settings of groups and client metrics',
     why: 'Since Kafka 4, the cluster decides where a share group begins to read, and when a consumer times out.',
     effect: 'change',
-    ...protectStep(restore),
+    ...protectTask(restore),
     budget: { expected: seconds(10), deadline: minutes(15) },
     resolve: async (world) => {
       const wanted = selectClientSettings(restore, await readChosenMetadata(restore, world))

@@ -6,7 +6,7 @@ import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import type { PartitionRestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { joinTruncated, unique } from '../../collections.ts'
-import { type Decision, decide } from '../../engine/step.ts'
+import { type Decision, decide } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { isSameRecordContent } from '../../model/batches/records.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
@@ -26,9 +26,9 @@ import {
   openStoredPartitions,
   type RestoreContext,
   type StoredPartitions,
-  toStepId,
   toTargetPartition,
-  VERIFY_STEP_ID,
+  toTaskId,
+  VERIFY_TASK_ID,
 } from './context.ts'
 import { narrowPlan } from './plan-views.ts'
 import { waitForOffsets } from './readable-offsets.ts'
@@ -169,7 +169,7 @@ export const createClientWriteFinder = (stage: RestoreContext) => {
 /**
  * Adds a check for client writes to a stage of the restore. It returns:
  * - `restore`: the stage, whose plan loses each topic that a client is found to have used;
- * - `written`: the step that journals those topics after the load.
+ * - `written`: the task that journals those topics after the load.
  *
  * Topics for which `isBlocked` returns true leave the plan whatever they contain.
  */
@@ -182,7 +182,7 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
 
   /** Takes the topics that a client has used out of the plan. */
   const check: ClientWriteWatch['check'] = async (now, world, signal) => {
-    // Once the step `written` has journalled the topics, the list is final.
+    // Once the task `written` has journalled the topics, the list is final.
     if (written.valueOrNull() !== null) return
 
     const blockedOrMismatched = restore.plan
@@ -195,14 +195,14 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
   }
 
   const written: Decision<{ readonly topics: readonly string[] }> = decide({
-    id: toStepId(stage, 'find-written-topics'),
+    id: toTaskId(stage, 'find-written-topics'),
     title: 'Find the topics that clients have used too early',
     why: 'New records must come after the restored ones. kdr finishes the other topics first.',
     budget: { expected: seconds(2), deadline: hours(12) },
     resolve: async (world) => {
-      // If the verification is already done, an older release without this step began the run. Clients have been free
+      // If the verification is already done, an older release without this task began the run. Clients have been free
       // to write since, so their records are no problem.
-      if (world.hasSettled(VERIFY_STEP_ID)) return { target: { topics: [] } }
+      if (world.hasSettled(VERIFY_TASK_ID)) return { target: { topics: [] } }
 
       const signal = world.clock.deadline(hours(12))
       const listRemainingPartitions = async (now: Survey) => {

@@ -7,7 +7,7 @@ import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { compact, unique } from '../../collections.ts'
-import { type Decision, decide, type Guard } from '../../engine/step.ts'
+import { type Decision, decide, type Guard } from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import {
   type ClientScope,
@@ -161,7 +161,7 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
     summary: ({ summary }) => summary,
   })
 
-/** Returns the guard against running clients. Every step up to the load needs it, as any may be the first change. */
+/** Returns the guard against running clients. Every task up to the load needs it, as any may be the first change. */
 export const refuseRunningClients = (restore: RestoreContext, baseline: Decision<ClientBaseline>): Guard<unknown> =>
   runningClientsGuard((now) => ({
     ...buildScope(listUnfinishedTopics(restore, now), baseline.value().readers),

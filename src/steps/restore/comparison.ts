@@ -3,7 +3,7 @@
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { compact, unique } from '../../collections.ts'
-import { type Decision, inspect, type Step } from '../../engine/step.ts'
+import { type Decision, inspect, type Task } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { parseAclKey } from '../../model/contents.ts'
@@ -23,7 +23,7 @@ import { readInventorySchemas } from '../../survey/inventory.ts'
 import { isProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { GroupRestorePlan } from './consumer-groups.ts'
-import { openChosenChain, type RestoreContext, VERIFY_STEP_ID } from './context.ts'
+import { openChosenChain, type RestoreContext, VERIFY_TASK_ID } from './context.ts'
 import { forecastRestoredAccess } from './declared-users.ts'
 import {
   explainUnsupported,
@@ -48,8 +48,8 @@ interface ComparisonResult {
 }
 
 export interface RestoreComparison {
-  readonly step: Step
-  /** Returns the result of the step. Before the step, this compares everything but the schemas. */
+  readonly step: Task
+  /** Returns the result of the task. Before the task, this compares everything but the schemas. */
   readonly getLatest: (world: ReadWorld, now?: Survey) => Promise<ComparisonResult>
 }
 
@@ -197,7 +197,7 @@ export const createRestoreComparison = (
       reporterTopics: restore.plan.value().reporterTopics,
       groups: groups.value(),
       announced: [...restore.plan.value().notRestored, ...listOmittedSettings(restore, now, metadata)],
-      isVerified: world.hasSettled(VERIFY_STEP_ID),
+      isVerified: world.hasSettled(VERIFY_TASK_ID),
       opened: new Set(world.listOpened().flatMap(({ topics }) => topics)),
       findOpener: createOpenerFinder(world, now),
       withheldAcls: new Set(restore.acls?.value().withheld),

@@ -4,7 +4,7 @@
 // topic closed to clients until the operator confirms that the workers are stopped.
 
 import { joinTruncated, unique } from '../../collections.ts'
-import { perform, type Step } from '../../engine/step.ts'
+import { perform, type Task } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { seconds } from '../../units.ts'
 import { findTargetExtent, getPlannedEndOffset } from './context.ts'
@@ -13,11 +13,11 @@ import { waitForOffsets } from './readable-offsets.ts'
 import type { ProgressTracker } from './stages.ts'
 
 /**
- * Builds the step in which the operator confirms that the Connect workers are stopped. The step's result, which the
+ * Builds the task in which the operator confirms that the Connect workers are stopped. The task's result, which the
  * journal keeps, lists the offsets topics that a worker has written to after they were loaded. kdr restores those
  * topics once more, without the new records (see replace-written.ts).
  */
-export const confirmConnectStopped = ({ order, result, next, connectStopped }: ProgressTracker): Step =>
+export const confirmConnectStopped = ({ order, result, next, connectStopped }: ProgressTracker): Task =>
   perform<{ readonly topics: readonly string[] }, readonly string[]>({
     id: 'confirm-connect-stopped',
     title: 'Confirm that the Kafka Connect workers are stopped',

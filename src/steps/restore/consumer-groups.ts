@@ -10,9 +10,9 @@ import { findGroupsWithoutOffsets } from '../../backup/read/check-manifest.ts'
 import { formatSetLeftOffsets, type LeftGroup, type LeftOffsets } from '../../backup/recover/run-offsets.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
-import { COMMIT_GROUPS_STEP_ID, MAP_GROUPS_STEP_ID } from '../../backup/restore/step-ids.ts'
+import { COMMIT_GROUPS_TASK_ID, MAP_GROUPS_TASK_ID } from '../../backup/restore/task-ids.ts'
 import { compact, unique } from '../../collections.ts'
-import { act, type Decision, decide, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Decision, decide, type Receipt, type Task, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise, joinAdviceTruncated, kdr, type Message } from '../../model/advice.ts'
@@ -48,7 +48,7 @@ import {
   type RestoreContext,
   restoresData,
   surveyAccess,
-  toStepId,
+  toTaskId,
 } from './context.ts'
 import { describeLateCommits, getLateCommits, type LateCommit, listLateCommitFollowUps } from './late-commits.ts'
 
@@ -192,7 +192,7 @@ const resolveGroupPlan = async (
   clients: ClientBaseline,
   world: ReadWorld,
   signal: AbortSignal,
-): Promise<StepResolution<GroupRestorePlan>> => {
+): Promise<TaskResolution<GroupRestorePlan>> => {
   if (!restoresData(restore)) return { target: NO_GROUPS }
   // Ask the brokers directly. A survey of the aspect `clients` would take longer, because it also watches for
   // producers.
@@ -281,7 +281,7 @@ const resolveGroupPlan = async (
     const offsets = await translateOffsets(group)
     if (offsets.length === 0) continue
 
-    // `watch` is set if clients may run during the restore. A running group then waits for a later step.
+    // `watch` is set if clients may run during the restore. A running group then waits for a later task.
     if (
       restore.watch !== undefined &&
       isKnownTrue(hasConsumers(now, group.group)) &&
@@ -306,7 +306,7 @@ const resolveGroupPlan = async (
   }
 
   const unset = listUncommittedGroups(now, { groups: restored }) ?? []
-  // A waiting group does not count as behind, because a later step still sets its offsets.
+  // A waiting group does not count as behind, because a later task still sets its offsets.
   const stillBehind = unique(behind).filter((name) => !waiting.some(({ group }) => group === name))
   const commitsBeforeLoad = new Set(clients.offsets)
   const staleCommits = listHigherCommits(now, restored)
@@ -363,8 +363,8 @@ const listUnsetFollowUps = ({ run, left }: GroupRestorePlan): readonly FollowUp<
 }
 
 /**
- * Builds the step that plans the offsets of every group. `listFencedGroups` returns the groups whose consumers the
- * restore's fence has locked out; the step first waits for their members to leave.
+ * Builds the task that plans the offsets of every group. `listFencedGroups` returns the groups whose consumers the
+ * restore's fence has locked out; the task first waits for their members to leave.
  */
 export const translateGroupOffsets = (
   restore: RestoreContext,
@@ -372,7 +372,7 @@ export const translateGroupOffsets = (
   listFencedGroups: () => readonly string[] = () => [],
 ): Decision<GroupRestorePlan> =>
   decide<GroupRestorePlan>({
-    id: toStepId(restore, MAP_GROUPS_STEP_ID),
+    id: toTaskId(restore, MAP_GROUPS_TASK_ID),
     title: 'Find the offset where each consumer group continues',
     why: 'Each group continues at its next unread record, even if that record has a new offset.',
     budget: { expected: seconds(10), deadline: hours(12) },
@@ -464,7 +464,7 @@ interface CommitOptions extends Pick<RestoreContext, 'idPrefix'> {
   readonly startedGroups?: Receipt<readonly string[]>
 }
 
-export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, options: CommitOptions = {}): Step => {
+export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, options: CommitOptions = {}): Task => {
   const { startedGroups: receipt } = options
   const noteStartedGroup =
     receipt &&
@@ -478,7 +478,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
   const refused = new Map<string, string>()
 
   return act<{ readonly groups: readonly string[]; readonly late: readonly LateCommit[] }>({
-    id: toStepId(options, COMMIT_GROUPS_STEP_ID),
+    id: toTaskId(options, COMMIT_GROUPS_TASK_ID),
     ...(receipt && { receipt, keepsTarget: true }),
     closes: 'itself',
     title: 'Commit the offsets of the consumer groups',
@@ -602,7 +602,7 @@ const findGroupsBeyondLogEnd = (now: Survey): GroupOffsetsToRestore | null => {
   return found.length === 0 && hasUnreadEnd ? null : found
 }
 
-export const repairGroupOffsets = (): Step =>
+export const repairGroupOffsets = (): Task =>
   act<{ readonly groups: GroupOffsetsToRestore }>({
     id: 'repair-offsets',
     title: 'Reset consumer groups that are beyond the log end offset',

@@ -1,4 +1,4 @@
-// The types and helpers that all steps of a restore share: its options and the results of its first steps
+// The types and helpers that all tasks of a restore share: its options and the results of its first tasks
 // (`RestoreContext`), access to the backup's archives, and functions that read how far each partition is loaded.
 //
 // "Stored" means in the backup, and "target" means in the cluster that is restored. The "plan" lists the topics and
@@ -24,9 +24,9 @@ import {
 } from '../../backup/restore/plan.ts'
 import { listRestoreTargetNames } from '../../backup/restore/select-topics.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
-import type { StageIdPrefix } from '../../backup/restore/step-ids.ts'
+import type { StageIdPrefix } from '../../backup/restore/task-ids.ts'
 import { compact, pick, sumBy, unique } from '../../collections.ts'
-import type { Decision, Guard, GuardRefusal, Precaution, StepProgress } from '../../engine/step.ts'
+import type { Decision, Guard, GuardRefusal, Precaution, TaskProgress } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -99,7 +99,7 @@ export interface AclPlan {
   } | null
 }
 
-/** Everything that a step of a restore needs to know. Each stage has its own context, with its part of the plan. */
+/** Everything that a task of a restore needs to know. Each stage has its own context, with its part of the plan. */
 export interface RestoreContext {
   readonly options: RestoreOptions
   /** Opens the backup's chain. `chosen` has the archives that this run has already chosen, if it has. */
@@ -115,26 +115,26 @@ export interface RestoreContext {
    */
   readonly watch?: ClientWriteWatch
   /**
-   * The prefix of this stage's step ids; the main stage has none. The ids must not change, because journals and the
+   * The prefix of this stage's task ids; the main stage has none. The ids must not change, because journals and the
    * users' configuration refer to them.
    */
   readonly idPrefix?: StageIdPrefix
-  /** The safety measures for every step that creates, deletes or loads something. */
+  /** The safety measures for every task that creates, deletes or loads something. */
   readonly protection?: WriteProtection | undefined
 }
 
 /**
- * The guards of a restore's write steps, and the `precaution`: work that must be done once, before the first change.
+ * The guards of a restore's write tasks, and the `precaution`: work that must be done once, before the first change.
  */
 export interface WriteProtection {
   readonly guards: readonly Guard<unknown>[]
   readonly precaution?: Precaution | undefined
 }
 
-export const toStepId = ({ idPrefix }: Pick<RestoreContext, 'idPrefix'>, id: string): string => `${idPrefix ?? ''}${id}`
+export const toTaskId = ({ idPrefix }: Pick<RestoreContext, 'idPrefix'>, id: string): string => `${idPrefix ?? ''}${id}`
 
-/** Returns the guards and the precaution for a write step: those of the restore, plus the step's own guards. */
-export const protectStep = <T>({ protection }: Pick<RestoreContext, 'protection'>, ...own: readonly Guard<T>[]) => ({
+/** Returns the guards and the precaution for a write task: those of the restore, plus the task's own guards. */
+export const protectTask = <T>({ protection }: Pick<RestoreContext, 'protection'>, ...own: readonly Guard<T>[]) => ({
   guards: [...(protection?.guards ?? []), ...own],
   precaution: protection?.precaution,
 })
@@ -230,7 +230,7 @@ export const openChosenChain = async (
 }
 
 /**
- * Throws unless the backup can be read. Steps call this before they delete a topic, because a resumed run has not read
+ * Throws unless the backup can be read. Tasks call this before they delete a topic, because a resumed run has not read
  * the backup yet, and may have other keys, another store, or lack a compression library.
  */
 export const requireReadableChain = async (restore: RestoreContext, world: ReadWorld): Promise<void> => {
@@ -273,7 +273,7 @@ export const surveyWithDefaults = (world: ReadWorld): Promise<Survey> =>
 
 const topicPlanCache = new WeakMap<RestorePlan, ReadonlyMap<string, TopicRestorePlan>>()
 
-/** Returns the planned topics by their target names. The map is cached, because steps look up thousands of topics. */
+/** Returns the planned topics by their target names. The map is cached, because tasks look up thousands of topics. */
 export const indexTopicPlans = (plan: RestorePlan): ReadonlyMap<string, TopicRestorePlan> => {
   const byName = topicPlanCache.get(plan) ?? new Map(plan.topics.map((topic) => [topic.target, topic]))
   topicPlanCache.set(plan, byName)
@@ -282,7 +282,7 @@ export const indexTopicPlans = (plan: RestorePlan): ReadonlyMap<string, TopicRes
 
 export type StoredPartitions = ReadonlyPartitionMap<StoredPartition>
 
-/** The last result for each chain: most steps need the same partitions. */
+/** The last result for each chain: most tasks need the same partitions. */
 const storedPartitionCache = new WeakMap<
   RestoreChain['archives'],
   { readonly topics: readonly string[]; readonly stored: StoredPartitions }
@@ -522,11 +522,11 @@ export const countExpiredRecords = (partitions: readonly PartitionRestorePlan[])
   sumBy(partitions, ({ gone }) => gone)
 
 /**
- * Returns the progress of a step whose partitions cannot be read. If clients may run during the restore, one of them
+ * Returns the progress of a task whose partitions cannot be read. If clients may run during the restore, one of them
  * may have created the topic with fewer partitions. The state is then `not-started` instead of `unknown`, so that a
- * resume begins the step again and notices that.
+ * resume begins the task again and notices that.
  */
-export const toUnreadableProgress = ({ watch }: RestoreContext, detail: string): StepProgress => ({
+export const toUnreadableProgress = ({ watch }: RestoreContext, detail: string): TaskProgress => ({
   state: watch === undefined ? 'unknown' : 'not-started',
   detail,
 })
@@ -539,7 +539,7 @@ export const checkLoadProgress = (
   restore: RestoreContext,
   now: Survey,
   mayHaveGrown = restore.watch !== undefined,
-): StepProgress => {
+): TaskProgress => {
   if (!now.contents.known) return { state: 'unknown', detail: `${TOPICS_UNREADABLE}: ${now.contents.why}` }
   const { partitions } = restore.plan.value()
   const unreadable = describeUnreadableOffsets(now, partitions)
@@ -563,4 +563,4 @@ export const checkLoadProgress = (
   return { state: 'done', detail: `${plural(total, 'record')} in place${expired}`, measure }
 }
 
-export const VERIFY_STEP_ID = 'verify-restore'
+export const VERIFY_TASK_ID = 'verify-restore'

@@ -1,4 +1,4 @@
-// The steps of a restore for topics that a Kubernetes topic operator manages, such as Strimzi's. Such a topic is
+// The tasks of a restore for topics that a Kubernetes topic operator manages, such as Strimzi's. Such a topic is
 // "declared" in a resource, and the operator would reset it to the declared settings while kdr loads its records. So:
 // 1. `unmanageTopics` tells the operator to leave these topics alone. They keep every record from then on.
 // 2. `manageTopics` returns them to the operator after the load. If a topic's declared settings would delete restored
@@ -10,7 +10,7 @@ import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { getUnknownConfigs, type TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { findDeclaredLoss } from '../../backup/restore/topic-configs.ts'
 import { compact, sumBy } from '../../collections.ts'
-import { act, type Step, type StepProgress, type StepResolution, type WriteStepSpec } from '../../engine/step.ts'
+import { act, type Task, type TaskProgress, type TaskResolution, type WriteTaskSpec } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { advise, adviseOnUnknown, kdr, shellLine } from '../../model/advice.ts'
@@ -37,10 +37,10 @@ import {
   isFullyLoaded,
   needsReplacement,
   openStoredPartitions,
-  protectStep,
+  protectTask,
   type RestoreContext,
   startsBeforeBaseOffset,
-  toStepId,
+  toTaskId,
 } from './context.ts'
 
 interface ManageTarget {
@@ -60,10 +60,10 @@ const toTarget = (declared: DeclaredTopics, managed: boolean, topics: readonly s
   command: formatManageCommand(declared, managed ? 'manage' : 'unmanage', topics),
 })
 
-/** Wraps a step's `resolve`, so that it runs only if an operator manages topics, and retries while that is unknown. */
+/** Wraps a task's `resolve`, so that it runs only if an operator manages topics, and retries while that is unknown. */
 const resolveDeclared =
-  <T>(resolve: (now: Survey, declared: DeclaredTopics, world: ReadWorld) => Promise<StepResolution<T>>) =>
-  async (world: ReadWorld): Promise<StepResolution<T>> => {
+  <T>(resolve: (now: Survey, declared: DeclaredTopics, world: ReadWorld) => Promise<TaskResolution<T>>) =>
+  async (world: ReadWorld): Promise<TaskResolution<T>> => {
     const nothing = 'no operator manages the topics'
     if (world.platform.declarations === undefined) return { nothing }
     const now = await world.survey(ASPECTS)
@@ -73,7 +73,7 @@ const resolveDeclared =
     return declared === null ? { nothing } : resolve(now, declared, world)
   }
 
-/** Returns the fields that the three steps of this file share. */
+/** Returns the fields that the three tasks of this file share. */
 const buildManageParts = (managed: boolean) =>
   ({
     recheckOnResume: true,
@@ -93,10 +93,10 @@ const buildManageParts = (managed: boolean) =>
       const after = { ...declared, topics: new Map([...declared.topics, ...changed]) }
       return { ...now, declarations: known(after, 'projected') }
     },
-  }) satisfies Partial<WriteStepSpec<ManageTarget>>
+  }) satisfies Partial<WriteTaskSpec<ManageTarget>>
 
 /** Returns the progress of making the topics managed or, if `managed` is false, unmanaged. */
-const checkManaged = (now: Survey, { topics, operator }: ManageTarget, managed: boolean): StepProgress => {
+const checkManaged = (now: Survey, { topics, operator }: ManageTarget, managed: boolean): TaskProgress => {
   if (now.declarations?.known === false) return { state: 'unknown', detail: `${UNREADABLE}: ${now.declarations.why}` }
   const unchanged = topics.filter((topic) => findDeclaredTopic(now, topic)?.isManaged === !managed)
   const state = managed ? 'managed' : 'unmanaged'
@@ -122,15 +122,15 @@ const hasTopicsToWrite = ({ plan }: RestoreContext, now: Survey): boolean =>
   plan.value().partitions.some((each) => !isFullyLoaded(now, each) || startsBeforeBaseOffset(now, each))
 
 /**
- * Builds the step that tells the operator to stop managing the planned topics. Pass `closes` if a resumed run must not
- * repeat this step, because it starts a new attempt with steps of its own.
+ * Builds the task that tells the operator to stop managing the planned topics. Pass `closes` if a resumed run must not
+ * repeat this task, because it starts a new attempt with tasks of its own.
  */
-export const unmanageTopics = (restore: RestoreContext, options: Pick<Step, 'closes'> = {}): Step =>
+export const unmanageTopics = (restore: RestoreContext, options: Pick<Task, 'closes'> = {}): Task =>
   act<ManageTarget>({
     ...buildManageParts(false),
-    ...protectStep(restore),
+    ...protectTask(restore),
     ...options,
-    id: toStepId(restore, 'unmanage-topics'),
+    id: toTaskId(restore, 'unmanage-topics'),
     title: 'Take declared topics from their operator',
     why: 'An operator would recreate them, and reset their retention while kdr loads old records.',
     effect: 'change',
@@ -240,8 +240,8 @@ const planKeptReturns =
         return planned
       })
 
-/** Builds the step that returns the topics whose declared settings delete no record. */
-const manageHarmlessTopics = (id: string, planReturns: ReturnPlanner): Step =>
+/** Builds the task that returns the topics whose declared settings delete no record. */
+const manageHarmlessTopics = (id: string, planReturns: ReturnPlanner): Task =>
   act<ManageTarget>({
     ...buildManageParts(true),
     id,
@@ -263,10 +263,10 @@ const manageHarmlessTopics = (id: string, planReturns: ReturnPlanner): Step =>
   })
 
 /**
- * Builds the step that returns the topics whose declared settings would delete restored records. The user must accept
+ * Builds the task that returns the topics whose declared settings would delete restored records. The user must accept
  * that loss. `--accept-loss all` is enough for that only with `isExpiryWanted`, which --restore-retention sets.
  */
-const manageExpiringTopics = (id: string, planReturns: ReturnPlanner, isExpiryWanted = false): Step =>
+const manageExpiringTopics = (id: string, planReturns: ReturnPlanner, isExpiryWanted = false): Task =>
   act<ManageTarget & { readonly losses: readonly DeclaredLoss[] }>({
     ...buildManageParts(true),
     id,
@@ -304,7 +304,7 @@ const manageExpiringTopics = (id: string, planReturns: ReturnPlanner, isExpiryWa
     done: (now, target) => checkManaged(now, target, true),
   })
 
-export const manageTopics = (restore: RestoreContext, { isRebuilt = false } = {}): readonly Step[] => [
+export const manageTopics = (restore: RestoreContext, { isRebuilt = false } = {}): readonly Task[] => [
   manageHarmlessTopics('manage-topics', planRestoredReturns(restore, isRebuilt)),
   manageExpiringTopics(
     'manage-expiring-topics',
@@ -314,10 +314,10 @@ export const manageTopics = (restore: RestoreContext, { isRebuilt = false } = {}
 ]
 
 /**
- * Returns the steps that give topics back to their operator as they are: after a cluster was rebuilt on its surviving
+ * Returns the tasks that give topics back to their operator as they are: after a cluster was rebuilt on its surviving
  * volumes, or when a restore is abandoned.
  */
-export const manageKeptTopics = (idPrefix = '', select: TopicSelector = () => () => true): readonly Step[] => [
+export const manageKeptTopics = (idPrefix = '', select: TopicSelector = () => () => true): readonly Task[] => [
   manageHarmlessTopics(`${idPrefix}manage-kept-topics`, planKeptReturns(select)),
   manageExpiringTopics(`${idPrefix}manage-kept-expiring-topics`, planKeptReturns(select)),
 ]

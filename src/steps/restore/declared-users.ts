@@ -3,7 +3,7 @@
 // verifies the others after the next "turn" (periodic reconciliation) of the user operator and the topic operator.
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { compact, unique } from '../../collections.ts'
-import { type Step, waitFor } from '../../engine/step.ts'
+import { type Task, waitFor } from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { advise, shellLine } from '../../model/advice.ts'
 import { type AccessForecast, type ClientAccess, toAclKey, toQuotaKeys } from '../../model/contents.ts'
@@ -120,7 +120,7 @@ interface OperatorTurns {
 export const computeUserWait = (forecast: AccessForecast | null): Millis =>
   forecast === null || forecast.tolerated.acls.length + forecast.tolerated.quotas.length === 0 ? 0 : forecast.turn
 
-export const waitForOperators = (restore: RestoreContext): Step =>
+export const waitForOperators = (restore: RestoreContext): Task =>
   waitFor<OperatorTurns>({
     id: 'wait-for-operators',
     title: 'Wait for the next turn of the operators',

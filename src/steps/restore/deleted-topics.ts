@@ -4,7 +4,7 @@ import { findDeletedTopics } from '../../backup/history/deleted-topics.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { LIVE_TOPIC_ADVICE } from '../../backup/restore/plan.ts'
 import { createTopicMatcher } from '../../backup/restore/select-topics.ts'
-import type { Step } from '../../engine/step.ts'
+import type { Task } from '../../engine/task.ts'
 import { onKdrError } from '../../errors.ts'
 import {
   describeDeletedTopics,
@@ -23,7 +23,7 @@ const listDeletedTopics = async ({ clock, backup }: ReadWorld, openStore: Recove
   return complete.known ? findDeletedTopics(store, { present, since: now - RECENT_DELETION_MS, now }, signal) : []
 }
 
-export const offerDeletedTopics = (step: Step, options: RestoreOptions, openStore?: RecoveryStoreOpener): Step => ({
+export const offerDeletedTopics = (step: Task, options: RestoreOptions, openStore?: RecoveryStoreOpener): Task => ({
   ...step,
   resolve: async (world: ReadWorld) => {
     const resolution = await step.resolve(world)

@@ -1,5 +1,5 @@
 // Connects a restore with the earlier ones of its cluster: it gathers what backup/restore/earlier-loads.ts judges, and
-// reports the result. It also has the step that journals the topic ids by which later runs recognise this one's topics.
+// reports the result. It also has the task that journals the topic ids by which later runs recognise this one's topics.
 
 import { MAX_FILLED_OFFSETS } from '../../backup/restore/costs.ts'
 import { type FoundTopic, type JudgedTopic, judgeEarlierLoads } from '../../backup/restore/earlier-loads.ts'
@@ -8,9 +8,9 @@ import { type PastRestore, readPastRestores } from '../../backup/restore/past-re
 import type { EarlierLoads, PartitionRestoreFacts } from '../../backup/restore/plan.ts'
 import { type RecordChoices, toRecordChoices } from '../../backup/restore/restore-run.ts'
 import type { TopicToRestore } from '../../backup/restore/select-topics.ts'
-import { NOTE_TOPIC_IDS_STEP_ID } from '../../backup/restore/step-ids.ts'
+import { NOTE_TOPIC_IDS_TASK_ID } from '../../backup/restore/task-ids.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'
-import { decide, type Step } from '../../engine/step.ts'
+import { decide, type Task } from '../../engine/task.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { type ClusterContents, hasLoadMarker } from '../../model/contents.ts'
 import { explainUnread, findTopicId, listVisibleTopics } from '../../model/facts.ts'
@@ -139,9 +139,9 @@ export const listTopicIds = (now: Survey, topics: readonly string[]): TopicIds['
     return id ? [{ topic, id }] : []
   })
 
-export const noteTopicIds = (restore: RestoreContext): Step =>
+export const noteTopicIds = (restore: RestoreContext): Task =>
   decide<TopicIds>({
-    id: NOTE_TOPIC_IDS_STEP_ID,
+    id: NOTE_TOPIC_IDS_TASK_ID,
     title: 'Note the ids of the topics',
     why: 'A later run must tell these topics from others with the same names.',
     budget: { expected: seconds(1) },

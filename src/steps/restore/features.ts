@@ -1,8 +1,8 @@
-// The step of a restore that compares the cluster's feature levels (KIP-584) with those in the backup. It also warns of
+// The task of a restore that compares the cluster's feature levels (KIP-584) with those in the backup. It also warns of
 // a Kafka bug that restored group offsets can trigger. kdr does not raise a level itself, but only prints the command:
 // Kafka cannot lower some levels again, and a higher level may rule out a downgrade of Kafka.
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
-import { decide, type Step } from '../../engine/step.ts'
+import { decide, type Task } from '../../engine/task.ts'
 import { errorMessage } from '../../errors.ts'
 import { unknown } from '../../model/known.ts'
 import type { FollowUp } from '../../model/verdict.ts'
@@ -67,7 +67,7 @@ const listRestoredStreamsGroups = (restore: RestoreContext, { groups }: BackupMe
     .map(({ group }) => group)
 }
 
-export const compareFeatureLevels = (restore: RestoreContext): Step =>
+export const compareFeatureLevels = (restore: RestoreContext): Task =>
   decide<{ readonly followUps: readonly FeatureAdvice[] }>({
     id: 'compare-features',
     title: 'Compare the feature levels with those of the backup',

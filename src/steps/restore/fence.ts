@@ -1,14 +1,14 @@
-// The steps of the restore's fence. To "raise" the fence is to create the ACLs, and to "lift" it is to delete them.
-// `createClientFence` builds the steps:
+// The tasks of the restore's fence. To "raise" the fence is to create the ACLs, and to "lift" it is to delete them.
+// `createClientFence` builds the tasks:
 // 1. `plan-fence` checks whether the cluster can have a fence.
 // 2. `fence-clients` raises it, once in a run (see raise-fence.ts).
 // 3. `record-fence` records the end offsets, so that kdr can later tell whether a client got through.
-// 4. Later steps lift the fence from the topics and groups that are ready.
+// 4. Later tasks lift the fence from the topics and groups that are ready.
 //
 // If a run stops, the fence stays, because clients would write into half-loaded topics. A later run lifts it.
 
 import { compact, joinTruncated, unique } from '../../collections.ts'
-import { act, createReceipt, type Decision, decide, perform, type Receipt, type Step } from '../../engine/step.ts'
+import { act, createReceipt, type Decision, decide, perform, type Receipt, type Task } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import {
   couldDeniableClientWrite,
@@ -33,7 +33,7 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { formatInstant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
-import { getAccessPart, protectStep, type RestoreContext, restoresData, restoresMetadata } from './context.ts'
+import { getAccessPart, protectTask, type RestoreContext, restoresData, restoresMetadata } from './context.ts'
 import { explainNoAcls, forecastAccess, mayAllowEveryone, selectAclsToRestore } from './permissions.ts'
 import {
   buildProbeDenial,
@@ -225,14 +225,14 @@ const planFence = (source: FenceSource): Decision<FencePlan> =>
 
 const toRequest = (plan: FencePlan) => ({ ...plan, restored: plan.restored.map(parseAclKey) })
 
-const fenceClients = (source: FenceSource, plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>): Step =>
+const fenceClients = (source: FenceSource, plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>): Task =>
   perform<FenceNames, FenceReceipt>({
     id: 'fence-clients',
     receipt,
     title: 'Keep clients out until their topics and groups open',
     why: 'A producer would write before the restored records. A consumer would start without its offsets.',
     effect: 'change',
-    ...protectStep(source),
+    ...protectTask(source),
     budget: BUDGET,
     resolve: async () => {
       const { obstacle, topics, groups } = plan.value()
@@ -315,7 +315,7 @@ const recordFence = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>):
     why: 'A topic that still grows has a client that no DENY stops.',
     budget: BUDGET,
     resolve: async (world) => {
-      // The step that raises the fence has no result if it was skipped.
+      // The task that raises the fence has no result if it was skipped.
       const { obstacle, ownPrincipals } = receipt.value ?? { obstacle: plan.value().obstacle, ownPrincipals: [] }
       const raisedAt = obstacle === null ? (receipt.value?.raisedAt ?? formatInstant(world.clock.now())) : null
       if (obstacle !== null) {
@@ -348,8 +348,8 @@ const recordFence = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>):
       obstacle === null ? `${plural(written.length, 'topic')} with records` : 'there is no fence',
   })
 
-interface LiftSpec extends Pick<Step, 'id' | 'title'> {
-  /** With `includesLeftovers`, the step also lifts what `listLeftoverNames` finds. */
+interface LiftSpec extends Pick<Task, 'id' | 'title'> {
+  /** With `includesLeftovers`, the task also lifts what `listLeftoverNames` finds. */
   readonly names: (world: ReadWorld) => FenceNames & { readonly includesLeftovers?: true }
   /** The fence that this run has raised, or null if the run raises none. */
   readonly raised: Decision<RaisedFence> | null
@@ -379,7 +379,7 @@ const prepareRepartitionedTopics = async (
   if (repartitioned.length > 0) await refuseQueuedRecords(world, repartitioned, mayAllowEveryone(now) === true, signal)
 }
 
-/** The result of a step that changes the fence, and cannot read the ACLs. `isRaised`: this run has raised one. */
+/** The result of a task that changes the fence, and cannot read the ACLs. `isRaised`: this run has raised one. */
 const explainUnreadFence = (now: Survey, isRaised: boolean, why: string) =>
   isRaised || areAclsUnanswered(now)
     ? { unknown: `ACLs could not be read: ${why}` }
@@ -408,7 +408,7 @@ const listLeftoverNames = async (
   return { topics, groups: topics.length === others.topics.length ? others.groups : [] }
 }
 
-const liftClientFence = ({ id, title, names, raised, existing = [] }: LiftSpec): Step =>
+const liftClientFence = ({ id, title, names, raised, existing = [] }: LiftSpec): Task =>
   act<FenceNames>({
     id,
     title,
@@ -418,7 +418,7 @@ const liftClientFence = ({ id, title, names, raised, existing = [] }: LiftSpec):
     guards: [],
     budget: BUDGET,
     // Repeat this check at every resume. If the operator skipped raising the fence earlier, a resume may raise it after
-    // this step has finished.
+    // this task has finished.
     recheckOnResume: 'even-if-closed',
     resolve: async (world) => {
       const nothing = { nothing: 'there is no fence' }
@@ -457,12 +457,12 @@ const liftClientFence = ({ id, title, names, raised, existing = [] }: LiftSpec):
     },
   })
 
-/** Builds a step that lifts the fence of an abandoned recovery, for a restore that raises no fence of its own. */
-export const liftLeftoverFence = (id: string, names: LiftSpec['names'], existing: RaisedFence['existing'] = []): Step =>
+/** Builds a task that lifts the fence of an abandoned recovery, for a restore that raises no fence of its own. */
+export const liftLeftoverFence = (id: string, names: LiftSpec['names'], existing: RaisedFence['existing'] = []): Task =>
   liftClientFence({ id, title: 'Lift the fence of an earlier run', names, raised: null, existing })
 
-/** Builds the step that lets Kafka Connect read its restored offsets topics, while the fence still denies writes. */
-const allowReading = (raised: Decision<RaisedFence>, listTopics: (world: ReadWorld) => readonly string[]): Step => {
+/** Builds the task that lets Kafka Connect read its restored offsets topics, while the fence still denies writes. */
+const allowReading = (raised: Decision<RaisedFence>, listTopics: (world: ReadWorld) => readonly string[]): Task => {
   /** Returns those of the topics for which the fence still denies reads. */
   const listClosed = (acls: readonly AclBinding[], topics: readonly string[]) =>
     unique(planReadableFence(acls, topics).removed.map(({ resourceName }) => resourceName))
@@ -501,7 +501,7 @@ const allowReading = (raised: Decision<RaisedFence>, listTopics: (world: ReadWor
   })
 }
 
-/** Caches the ACL index of each survey, because steps ask about thousands of topics. */
+/** Caches the ACL index of each survey, because tasks ask about thousands of topics. */
 const lookupCache = new WeakMap<ReadonlySet<string>, AclLookup>()
 
 /**
@@ -528,22 +528,22 @@ const describeFence = (
 export const describeFenceAcls = (fence: FenceReceipt, now: Survey, topic: string): FenceState =>
   describeFence({ ...fence, written: [{ topic, end: sumTopicEnds(now, topic), isExplained: true }] }, now, topic)
 
-/** Returns the steps that raise the fence, and the functions with which later steps inspect and lift it. */
+/** Returns the tasks that raise the fence, and the functions with which later tasks inspect and lift it. */
 export const createClientFence = (source: FenceSource) => {
   const plan = planFence(source)
   const receipt = createReceipt<FenceReceipt>()
   const raised = recordFence(plan, receipt)
   return {
-    /** These steps must come before the restore creates ACLs or topics. */
+    /** These tasks must come before the restore creates ACLs or topics. */
     steps: [plan.step, fenceClients(source, plan, receipt), raised.step],
-    lift: (id: string, names: LiftSpec['names']): Step =>
+    lift: (id: string, names: LiftSpec['names']): Task =>
       liftClientFence({
         id,
         title: 'Let clients use the restored topics',
         names: (world) => (plan.value().hasAuthorizer ? names(world) : NO_NAMES),
         raised,
       }),
-    allowReading: (listTopics: (world: ReadWorld) => readonly string[]): Step => allowReading(raised, listTopics),
+    allowReading: (listTopics: (world: ReadWorld) => readonly string[]): Task => allowReading(raised, listTopics),
     readTimes: (): FenceTimes | null => raised.value().times,
     /**
      * Returns whether the fence still protects a topic. The survey needs the aspects `contents` and `rights`. A topic

@@ -25,7 +25,7 @@ import {
   MIN_LOAD_MESSAGE_BYTES,
 } from '../../backup/restore/topic-configs.ts'
 import { compact, unique } from '../../collections.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { describeLacks, findLack, isManagedService, RESTORE_CAPABILITIES } from '../../model/capabilities.ts'
@@ -370,7 +370,7 @@ const adviseOnUnfitTopic = (backup: string): Message =>
 const refuseBeforeTopics = (
   { options, now }: FitRequest,
   trial: ReturnType<TargetTrial['result']>,
-): StepResolution<never> | null => {
+): TaskResolution<never> | null => {
   const isLoaded = restoresData({ options })
   // Only a restore of records needs to produce, and it needs to commit offsets only if it restores groups.
   const needed = RESTORE_CAPABILITIES.filter((one) =>
@@ -414,7 +414,7 @@ export const fitToTarget = async (
   request: FitRequest,
   trialResult: ReturnType<TargetTrial['result']>,
   signal: AbortSignal,
-): Promise<StepResolution<TargetFit | null>> => {
+): Promise<TaskResolution<TargetFit | null>> => {
   const { now, plan } = request
   if (now.capabilities === undefined) return { target: null }
   if (!now.capabilities.known)

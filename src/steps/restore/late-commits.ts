@@ -13,7 +13,7 @@ export interface LateCommit extends TopicPartition {
   readonly offset: bigint | null
 }
 
-/** Returns the late commits in the target of a step. The target of an older kdr lacks the field. */
+/** Returns the late commits in the target of a task. The target of an older kdr lacks the field. */
 export const getLateCommits = (target: { readonly late?: readonly LateCommit[] }): readonly LateCommit[] =>
   'late' in target ? target.late : []
 

@@ -1,7 +1,7 @@
 // Finds the live topic: the topic that the cluster has now under the name of one that kdr restores or recovers.
 import type { TopicBackup } from '../../backup/format/manifest.ts'
 import { sumBy } from '../../collections.ts'
-import type { StepResolution } from '../../engine/step.ts'
+import type { TaskResolution } from '../../engine/task.ts'
 import { kdr } from '../../model/advice.ts'
 import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { listKnownValues } from '../../model/known.ts'
@@ -18,7 +18,7 @@ export interface LiveTopic {
  * Finds a topic in a survey, which must include the aspects `partitions` and `contents`. The result's `target` is null
  * if the topic does not exist.
  */
-export const findLiveTopic = ({ contents, partitions }: Survey, name: string): StepResolution<LiveTopic | null> => {
+export const findLiveTopic = ({ contents, partitions }: Survey, name: string): TaskResolution<LiveTopic | null> => {
   if (!contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${contents.why}`, hint: kdr('diagnose') }
   const topic = contents.value.topics.get(name)
   if (topic === undefined) return { target: null }

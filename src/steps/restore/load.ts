@@ -1,4 +1,4 @@
-// The steps of a restore that write to the partitions: first `preserveOffsets`, then `loadRecords`. The records are
+// The tasks of a restore that write to the partitions: first `preserveOffsets`, then `loadRecords`. The records are
 // loaded by this process, or shared among several processes.
 //
 // To preserve offsets, kdr fills each partition with filler records up to the offset that its first record had in the
@@ -13,9 +13,9 @@ import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { createBacklogFinder } from '../../backup/restore/share-backlog.ts'
 import { LoadSpaceWatch } from '../../backup/restore/space-watch.ts'
-import { LOAD_STEP_ID, PRESERVE_OFFSETS_STEP_ID } from '../../backup/restore/step-ids.ts'
+import { LOAD_TASK_ID, PRESERVE_OFFSETS_TASK_ID } from '../../backup/restore/task-ids.ts'
 import { joinTruncatedBy, sumBy, unique } from '../../collections.ts'
-import { act, type Step, type StepResolution, type WriteStep } from '../../engine/step.ts'
+import { act, type Task, type TaskResolution, type WriteTask } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
@@ -37,7 +37,7 @@ import {
   maxBigInt,
   noForeignRecordsGuard,
   openStoredPartitions,
-  protectStep,
+  protectTask,
   type RestoreContext,
   type RestoreLoadScope,
   readChosenMetadata,
@@ -45,15 +45,15 @@ import {
   startsBeforeBaseOffset,
   sumPlannedRecords,
   sumUnloadedRecords,
-  toStepId,
   toTargetPartition,
+  toTaskId,
   toUnreadableProgress,
   withPlannedExtents,
 } from './context.ts'
 import { hasDeletedTopics, watchRecordSpace } from './load-space.ts'
 import {
   buildLoadOptions,
-  LOAD_STEP_TIMEOUT_MS,
+  LOAD_TASK_TIMEOUT_MS,
   type LoadSource,
   loadPlannedPartitions,
   samplePartitionPlans,
@@ -156,38 +156,38 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
   await world.change.restore.deleteRecords(deletions, signal)
 }
 
-/** Wraps a step's `resolve`, so that it runs only once the offsets of the needed partitions can be read. */
+/** Wraps a task's `resolve`, so that it runs only once the offsets of the needed partitions can be read. */
 const resolveWithOffsets =
   (
     restore: RestoreContext,
-    resolve: (now: Survey, world: ReadWorld, signal: AbortSignal) => Promise<StepResolution<RestoreLoadScope>>,
+    resolve: (now: Survey, world: ReadWorld, signal: AbortSignal) => Promise<TaskResolution<RestoreLoadScope>>,
     isNeeded = (_: PartitionRestorePlan) => true,
   ) =>
-  async (world: ReadWorld): Promise<StepResolution<RestoreLoadScope>> => {
+  async (world: ReadWorld): Promise<TaskResolution<RestoreLoadScope>> => {
     if (!restoresData(restore)) return { nothing: 'no data is restored' }
-    const signal = world.clock.deadline(LOAD_STEP_TIMEOUT_MS)
+    const signal = world.clock.deadline(LOAD_TASK_TIMEOUT_MS)
     const listRemainingPartitions = async (now: Survey) => {
       await restore.watch?.check(now, world, signal)
       return restore.plan.value().partitions
     }
-    // Wait for all partitions, although this step needs only some. Each one that appears extends the wait, and the
+    // Wait for all partitions, although this task needs only some. Each one that appears extends the wait, and the
     // safety check before the write reads them all.
     const { now } = await waitForOffsets(world, listRemainingPartitions, signal)
     const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions.filter(isNeeded))
     return unreadable === null ? resolve(now, world, signal) : { unknown: unreadable }
   }
 
-type BaseOffsetSpec = Pick<WriteStep<unknown>, 'id' | 'title' | 'why' | 'recheckOnResume' | 'keepsTarget'>
+type BaseOffsetSpec = Pick<WriteTask<unknown>, 'id' | 'title' | 'why' | 'recheckOnResume' | 'keepsTarget'>
 
-/** Builds a step that makes every partition begin at its base offset. */
-const buildBaseOffsetStep = (restore: RestoreContext, spec: BaseOffsetSpec): Step =>
+/** Builds a task that makes every partition begin at its base offset. */
+const buildBaseOffsetTask = (restore: RestoreContext, spec: BaseOffsetSpec): Task =>
   act<RestoreLoadScope>({
     ...spec,
     brief: true,
     effect: 'change',
     aspects: ['contents'],
-    ...protectStep(restore, noForeignRecordsGuard(restore)),
-    budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: DEFAULT_STALL_TIMEOUT_MS },
+    ...protectTask(restore, noForeignRecordsGuard(restore)),
+    budget: { expected: minutes(1), deadline: LOAD_TASK_TIMEOUT_MS, settleTimeout: DEFAULT_STALL_TIMEOUT_MS },
     resolve: resolveWithOffsets(
       restore,
       async (now) => {
@@ -219,24 +219,24 @@ const buildBaseOffsetStep = (restore: RestoreContext, spec: BaseOffsetSpec): Ste
   })
 
 /**
- * Builds the step that advances each partition to the offset of its first record.
+ * Builds the task that advances each partition to the offset of its first record.
  *
- * A broker that dies can forget that the filler was deleted, so a resume checks this step again. If clients may run
- * during the restore, the later step `deleteReturnedFiller` makes that check instead, because a resume must first learn
+ * A broker that dies can forget that the filler was deleted, so a resume checks this task again. If clients may run
+ * during the restore, the later task `deleteReturnedFiller` makes that check instead, because a resume must first learn
  * which topics have been replaced since.
  */
-export const preserveOffsets = (restore: RestoreContext): Step =>
-  buildBaseOffsetStep(restore, {
-    id: toStepId(restore, PRESERVE_OFFSETS_STEP_ID),
+export const preserveOffsets = (restore: RestoreContext): Task =>
+  buildBaseOffsetTask(restore, {
+    id: toTaskId(restore, PRESERVE_OFFSETS_TASK_ID),
     title: 'Advance the partitions to the offsets of their first records',
     why: 'Otherwise a position that Flink or Connect has stored outside Kafka would skip records.',
     ...(restore.watch === undefined ? { recheckOnResume: 'even-if-closed' } : { keepsTarget: true }),
   })
 
-/** Builds the step that deletes the filler again if a broker crash has brought it back. */
-export const deleteReturnedFiller = (restore: RestoreContext): Step =>
-  buildBaseOffsetStep(restore, {
-    id: toStepId(restore, 'delete-returned-filler'),
+/** Builds the task that deletes the filler again if a broker crash has brought it back. */
+export const deleteReturnedFiller = (restore: RestoreContext): Task =>
+  buildBaseOffsetTask(restore, {
+    id: toTaskId(restore, 'delete-returned-filler'),
     title: 'Delete the offset padding again after a broker crash',
     why: 'A broker that dies can forget that kdr has deleted the empty records which preserve the offsets.',
     recheckOnResume: 'even-if-closed',
@@ -310,10 +310,10 @@ const createClientWriteCheck = (restore: RestoreContext) => {
   }
 }
 
-export const loadRecords = (restore: RestoreContext): Step => {
+export const loadRecords = (restore: RestoreContext): Task => {
   const checkClientWrites = createClientWriteCheck(restore)
   return act<RestoreLoadScope>({
-    id: toStepId(restore, LOAD_STEP_ID),
+    id: toTaskId(restore, LOAD_TASK_ID),
     keepsTarget: restore.watch !== undefined,
     closes: 'earlier-steps',
     title: 'Load the records',
@@ -323,8 +323,8 @@ export const loadRecords = (restore: RestoreContext): Step => {
       'It compares records that are already there, and does not load them again.',
     effect: 'change',
     aspects: ['contents'],
-    ...protectStep(restore, noForeignRecordsGuard(restore)),
-    budget: { expected: minutes(10), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: DEFAULT_STALL_TIMEOUT_MS },
+    ...protectTask(restore, noForeignRecordsGuard(restore)),
+    budget: { expected: minutes(10), deadline: LOAD_TASK_TIMEOUT_MS, settleTimeout: DEFAULT_STALL_TIMEOUT_MS },
     resolve: resolveWithOffsets(restore, async (now, world, signal) => {
       const refusal = await checkClientWrites(now, world, signal)
       if (refusal !== null) return refusal

@@ -38,7 +38,7 @@ import {
   toTargetPartition,
 } from './context.ts'
 
-export const LOAD_STEP_TIMEOUT_MS = days(7)
+export const LOAD_TASK_TIMEOUT_MS = days(7)
 
 const WAIT_REPORT_INTERVAL_MS = seconds(15)
 

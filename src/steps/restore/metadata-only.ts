@@ -1,11 +1,11 @@
-// The steps that only `kdr backup restore NAME metadata` has. Its topics may be in use, and may have records that no
+// The tasks that only `kdr backup restore NAME metadata` has. Its topics may be in use, and may have records that no
 // backup has. So the question shows each old and new value, and settings that delete records get their own question.
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { DELETING_KEYS, explainDeletion, type SettingChange } from '../../backup/restore/setting-changes.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { joinTruncated } from '../../collections.ts'
-import { act, type PossibleLosses, type Step, type StepResolution, verify } from '../../engine/step.ts'
+import { act, type PossibleLosses, type Task, type TaskResolution, verify } from '../../engine/task.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { getBrokerDefaults, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { type Evidence, toEvidence } from '../../model/evidence.ts'
@@ -23,7 +23,7 @@ import {
   type RestoreContext,
   readChosenMetadata,
   surveyWithDefaults,
-  VERIFY_STEP_ID,
+  VERIFY_TASK_ID,
 } from './context.ts'
 import { explainNoAcls, listRemovedKeys, selectAclsToRestore } from './permissions.ts'
 import { applyTopicConfigChanges, checkConfigsChanged, computeFinalConfigs } from './topic-configs.ts'
@@ -42,7 +42,7 @@ interface SettingsTarget extends RestoreTopicsTarget {
 }
 
 /** Finds either the changes that may delete records, or all others. */
-const findChanges = (restore: RestoreContext, now: Survey, deletesRecords: boolean): StepResolution<SettingsTarget> => {
+const findChanges = (restore: RestoreContext, now: Survey, deletesRecords: boolean): TaskResolution<SettingsTarget> => {
   if (!hasFacts(now, 'contents')) return explainUnread(now, 'contents')
   if (now.declarations?.known === false)
     return { unknown: `the declared topics could not be read: ${now.declarations.why}` }
@@ -81,7 +81,7 @@ const describeLosses = ({ topics, changes }: SettingsTarget): PossibleLosses => 
   challenge: 'expire',
 })
 
-const changeSettings = (restore: RestoreContext, deletesRecords: boolean, names: Pick<Step, 'id' | 'title' | 'why'>) =>
+const changeSettings = (restore: RestoreContext, deletesRecords: boolean, names: Pick<Task, 'id' | 'title' | 'why'>) =>
   act<SettingsTarget>({
     ...names,
     ...(deletesRecords ? { effect: 'lose-data', losses: describeLosses } : { effect: 'change' }),
@@ -129,7 +129,7 @@ const changeSettings = (restore: RestoreContext, deletesRecords: boolean, names:
     },
   })
 
-export const restoreLiveSettings = (restore: RestoreContext): readonly Step[] => [
+export const restoreLiveSettings = (restore: RestoreContext): readonly Task[] => [
   changeSettings(restore, false, {
     id: 'restore-configs',
     title: 'Restore the settings that delete no records',
@@ -156,10 +156,10 @@ export const findAccessEvidence = (now: Survey, { acls, quotas }: BackupMetadata
   )
 }
 
-/** Builds the step that verifies a restore without topics: the cluster must have the ACLs and quotas of the backup. */
-export const verifyAclsAndQuotas = (restore: RestoreContext): Step =>
+/** Builds the task that verifies a restore without topics: the cluster must have the ACLs and quotas of the backup. */
+export const verifyAclsAndQuotas = (restore: RestoreContext): Task =>
   verify<Record<'acls' | 'quotas', readonly string[]>>({
-    id: VERIFY_STEP_ID,
+    id: VERIFY_TASK_ID,
     title: 'Verify the restore',
     brief: true,
     why: 'The cluster must have every ACL and quota of the backup.',

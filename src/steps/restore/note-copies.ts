@@ -1,8 +1,8 @@
-// The step that ends a restore with --topic-prefix. It notes in the backup store that the new topics are copies.
+// The task that ends a restore with --topic-prefix. It notes in the backup store that the new topics are copies.
 // Backups include them like any topic, so without the note, deleting a trial would make the next restore incomplete.
 import { describeLoadedLogs } from '../../backup/resets/loaded-topics.ts'
 import { writeResetNote } from '../../backup/store/reset-notes.ts'
-import { createReceipt, nothingUnless, perform, type Step } from '../../engine/step.ts'
+import { createReceipt, nothingUnless, perform, type Task } from '../../engine/task.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { explainUnread, findTopicId, hasFacts } from '../../model/facts.ts'
 import { minutes, parseInstant, seconds } from '../../units.ts'
@@ -21,8 +21,8 @@ interface Copies {
 
 const NO_IDS = 'these topics have no ids, so kdr could not tell them from later topics of the same name'
 
-/** Builds the step, or none for another restore. A drill of a backup gives it no store. */
-export const noteCopiedTopics = (restore: RestoreContext, openStore: StoreOpener | undefined): readonly Step[] => {
+/** Builds the task, or none for another restore. A drill of a backup gives it no store. */
+export const noteCopiedTopics = (restore: RestoreContext, openStore: StoreOpener | undefined): readonly Task[] => {
   if (openStore === undefined || restore.options.topicPrefix === null || !restoresData(restore)) return []
 
   const receipt = createReceipt<{ readonly failure: string | null }>()

@@ -1,4 +1,4 @@
-// The step that records a finished restore in the backup store. Its note ends the pause of kdr protect, and tells
+// The task that records a finished restore in the backup store. Its note ends the pause of kdr protect, and tells
 // other machines that the cluster has its data again. The records are restored by then, so a store that refuses the
 // note only leaves a to-do.
 
@@ -12,7 +12,7 @@ import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { type RestoreTopicOptions, selectTopicsToRestore } from '../../backup/restore/select-topics.ts'
 import { writeResetNote } from '../../backup/store/reset-notes.ts'
 import { compact, joinTruncated } from '../../collections.ts'
-import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
+import { createReceipt, perform, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { explainUnread, findTopicId, hasFacts, type SurveyWith } from '../../model/facts.ts'
@@ -74,7 +74,7 @@ const resolveFinishedRestore = async (
   restore: RestoreContext,
   openStore: StoreOpener,
   world: ReadWorld,
-): Promise<StepResolution<FinishedRestore>> => {
+): Promise<TaskResolution<FinishedRestore>> => {
   const [{ options }, plan] = [restore, restore.plan.value()]
   const manifest = (await openChosenChain(restore, world, world.clock.deadline(minutes(10)))).archives.at(-1)?.manifest
   if (!restoresData(restore) || options.topicPrefix !== null || manifest === undefined || isSavedCopy(manifest))
@@ -180,7 +180,7 @@ const listRestoreNoteFollowUps = (restore: RestoreContext, { obstacle, newer, un
   ])
 }
 
-/** Builds the step. A drill of a backup gives it no store. `getResult` is undefined if it had nothing to record. */
+/** Builds the task. A drill of a backup gives it no store. `getResult` is undefined if it had nothing to record. */
 export const noteFinishedRestore = (
   restore: RestoreContext,
   comparison: RestoreComparison,

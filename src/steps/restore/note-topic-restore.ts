@@ -1,11 +1,11 @@
-// The steps that note a restore of only some topics, data or metadata in the store. The first names the sources right
+// The tasks that note a restore of only some topics, data or metadata in the store. The first names the sources right
 // after the load, in case the run never ends. The second ends the run, which may have brought back the last part of a
 // loss. It tells other machines if so, and the operator if only the records are back.
 
 import { listStoredPartitions } from '../../backup/read/stored-partitions.ts'
 import { describeFormerTopics, type TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { unique } from '../../collections.ts'
-import { createReceipt, perform, type Step } from '../../engine/step.ts'
+import { createReceipt, perform, type Task } from '../../engine/task.ts'
 import { type ClusterReset, formatAccessRestore } from '../../judgement/store-evidence.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { type FollowUp, shortfall } from '../../model/verdict.ts'
@@ -38,7 +38,7 @@ const listTopicNoteFollowUps = (
   return [{ text, command: formatAccessRestore(backup) }]
 }
 
-const NOTE_LOAD_STEP_ID = 'note-load'
+const NOTE_LOAD_TASK_ID = 'note-load'
 
 /** A whole restore has a note of its own, and so has one with a prefix. */
 const needsLoadNote = ({ options: { topics, topicPrefix, what } }: RestoreContext): boolean =>
@@ -56,26 +56,26 @@ const describeTopicLoad = async (
   return { backup: restore.chosen.value().name, partitions, formers: describeFormerTopics(partitions, sources, toTime) }
 }
 
-/** Builds the step that follows the load. A topic looks finished to a later recovery once it has its settings. */
+/** Builds the task that follows the load. A topic looks finished to a later recovery once it has its settings. */
 export const noteLoadedRecords = (
   restore: RestoreContext,
   note: TopicRestoreNoter | undefined,
   toTime = restore.options.toTime,
-): readonly Step[] => {
+): readonly Task[] => {
   if (note === undefined || !needsLoadNote(restore) || !restoresData(restore)) return []
   const step = perform<{ readonly store: string }, boolean>({
-    id: NOTE_LOAD_STEP_ID,
+    id: NOTE_LOAD_TASK_ID,
     title: 'Note where the loaded records come from',
     why: 'Until a backup has the new topic, the prune must keep its sources, and a second recovery needs them.',
     effect: 'probe',
     guards: [],
     brief: true,
     budget: { expected: seconds(1), deadline: minutes(10) },
-    // The last step of the run tries again, and reports a failure.
+    // The last task of the run tries again, and reports a failure.
     isRoutine: () => true,
     // By the time of a resume, another topic may have this name.
     resolve: async ({ incident }) =>
-      incident.listChanges(NOTE_LOAD_STEP_ID).some(({ isOwn, isDone }) => isOwn && isDone)
+      incident.listChanges(NOTE_LOAD_TASK_ID).some(({ isOwn, isDone }) => isOwn && isDone)
         ? { nothing: 'this run has already noted its load' }
         : { target: { store: restore.options.store } },
     preview: () => 'note the sources of the loaded records in the backup store',
@@ -87,7 +87,7 @@ export const noteLoadedRecords = (
 }
 
 /**
- * Builds the last step. It must come before that of note-restore.ts, whose note ends a reset by the records alone. A
+ * Builds the last task. It must come before that of note-restore.ts, whose note ends a reset by the records alone. A
  * recovery passes its `toTime`, because it has cut the records before the restore gets them.
  */
 export const noteTopicRestore = (
@@ -95,7 +95,7 @@ export const noteTopicRestore = (
   comparison: RestoreComparison,
   note: TopicRestoreNoter | undefined,
   toTime = restore.options.toTime,
-): readonly Step[] => {
+): readonly Task[] => {
   const { store, isTopicRecovery } = restore.options
   if (note === undefined || !needsLoadNote(restore)) return []
 

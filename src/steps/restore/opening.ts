@@ -1,7 +1,7 @@
-// The steps that open restored topics and groups to their clients, and the steps for those that must stay closed
+// The tasks that open restored topics and groups to their clients, and the tasks for those that must stay closed
 // because a client came too early. `findNextWork` in topic-states.ts decides what is ready.
 //
-// The steps read these lists from `next`:
+// The tasks read these lists from `next`:
 // - `usable` has the topics and groups that clients may use by now.
 // - `unrestored` has the topics that a client wrote to too early, and that kdr has not replaced yet.
 // - `unconfirmed` has Kafka Connect's offsets topics, until the operator confirms that the workers are stopped.
@@ -9,7 +9,7 @@
 
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { compact, joinTruncated } from '../../collections.ts'
-import { inspect, perform, type Step, waitFor } from '../../engine/step.ts'
+import { inspect, perform, type Task, waitFor } from '../../engine/task.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
 import { type ClientScope, describeRunningClients, listRunningReaders } from '../../judgement/guards/clients.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
@@ -21,7 +21,7 @@ import { describeOpenedNames, type OpenedNames, shortfall } from '../../model/ve
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { hasConsumers, waitForEmptyGroups, writeGroupOffsets } from './consumer-groups.ts'
-import { getAccessPart, type RestoreContext, readChosenMetadata, toStepId } from './context.ts'
+import { getAccessPart, type RestoreContext, readChosenMetadata, toTaskId } from './context.ts'
 import type { LiveClients } from './order.ts'
 import type { ProgressTracker } from './stages.ts'
 import type { NextWork } from './topic-states.ts'
@@ -30,33 +30,33 @@ type IdPrefix = Pick<RestoreContext, 'idPrefix'>
 
 const BUDGET = { expected: seconds(1), deadline: minutes(10) }
 
-/** Builds the step that lifts the fence from every topic and group that clients may use by now. */
-export const liftFence = (stage: IdPrefix, { next }: ProgressTracker, { fence }: LiveClients): Step =>
-  fence.lift(toStepId(stage, 'lift-fence'), (world) => next(world).usable)
+/** Builds the task that lifts the fence from every topic and group that clients may use by now. */
+export const liftFence = (stage: IdPrefix, { next }: ProgressTracker, { fence }: LiveClients): Task =>
+  fence.lift(toTaskId(stage, 'lift-fence'), (world) => next(world).usable)
 
 /**
- * Builds the last step that lifts the fence. If every topic is restored, it lifts the fence from all topics and groups
+ * Builds the last task that lifts the fence. If every topic is restored, it lifts the fence from all topics and groups
  * of the backup, and from those that only the backup of an earlier run had.
  */
-export const liftLastFence = ({ next, order }: ProgressTracker, { fence }: LiveClients): Step =>
+export const liftLastFence = ({ next, order }: ProgressTracker, { fence }: LiveClients): Task =>
   fence.lift('last-lift-fence', (world) => {
     const { unrestored, unconfirmed, usable } = next(world)
     return unrestored.size + unconfirmed.length === 0 ? { ...order.value().all, includesLeftovers: true } : usable
   })
 
 /**
- * Builds the step that lets a restarted Kafka Connect worker read its restored offsets topic, but not write to it yet.
+ * Builds the task that lets a restarted Kafka Connect worker read its restored offsets topic, but not write to it yet.
  */
-export const letConnectRead = ({ next }: ProgressTracker, { fence }: LiveClients): Step =>
+export const letConnectRead = ({ next }: ProgressTracker, { fence }: LiveClients): Task =>
   fence.allowReading((world) => {
     const { unconfirmed, unrestored } = next(world)
     return unconfirmed.filter((topic) => !unrestored.has(topic))
   })
 
-/** Builds the step that announces which topics and groups their clients may use from now on. */
-export const openTopics = (stage: IdPrefix, next: (world: ReadWorld) => Pick<NextWork, 'toOpen'>): Step =>
+/** Builds the task that announces which topics and groups their clients may use from now on. */
+export const openTopics = (stage: IdPrefix, next: (world: ReadWorld) => Pick<NextWork, 'toOpen'>): Task =>
   inspect<OpenedNames>({
-    id: toStepId(stage, 'open-topics'),
+    id: toTaskId(stage, 'open-topics'),
     title: 'Open the topics and their groups',
     brief: true,
     why: 'Their clients may run from now on. A group opens when all its topics are loaded.',
@@ -77,8 +77,8 @@ export const explainClosedSchemas = async ({ result, next }: ProgressTracker, wo
   return next(world).usable.topics.includes(topic) ? null : `${topic} is not open`
 }
 
-/** Builds the step that commits the offsets of the groups that started too early, once their consumers have stopped. */
-export const resetEarlyGroups = ({ next, groups: plan, listEarlyGroups, resetGroups }: ProgressTracker): Step => {
+/** Builds the task that commits the offsets of the groups that started too early, once their consumers have stopped. */
+export const resetEarlyGroups = ({ next, groups: plan, listEarlyGroups, resetGroups }: ProgressTracker): Task => {
   let hasWaited = false
   return perform<{ readonly groups: readonly string[] }, NonNullable<typeof resetGroups.value>>({
     id: 'reset-early-groups',
@@ -130,13 +130,13 @@ export const resetEarlyGroups = ({ next, groups: plan, listEarlyGroups, resetGro
 }
 
 /**
- * Builds a step that ends the run if `findReason` returns a reason. The operator must then stop the named clients and
+ * Builds a task that ends the run if `findReason` returns a reason. The operator must then stop the named clients and
  * resume the run.
  */
 export const stopUntilResumed = (
-  texts: Pick<Step, 'id' | 'title' | 'why'>,
+  texts: Pick<Task, 'id' | 'title' | 'why'>,
   findReason: (world: ReadWorld) => Promise<{ readonly reason: string; readonly action: string } | null>,
-): Step =>
+): Task =>
   waitFor<{ readonly reason: string; readonly action: string }>({
     ...texts,
     budget: BUDGET,
@@ -177,8 +177,8 @@ const adviseOnRunningRegistry = (topic: string) =>
 
 export const REQUIRE_TOPICS_OPEN_ID = 'require-topics-open'
 
-/** Builds the step that stops the run while a topic is not restored, and tells the operator which clients to stop. */
-export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClients): Step =>
+/** Builds the task that stops the run while a topic is not restored, and tells the operator which clients to stop. */
+export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClients): Task =>
   stopUntilResumed(
     {
       id: REQUIRE_TOPICS_OPEN_ID,
@@ -225,8 +225,8 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
     },
   )
 
-/** Builds the step that stops the run while a group lacks its offsets because its consumers are running. */
-export const requireGroupsOpen = ({ next }: ProgressTracker): Step =>
+/** Builds the task that stops the run while a group lacks its offsets because its consumers are running. */
+export const requireGroupsOpen = ({ next }: ProgressTracker): Task =>
   stopUntilResumed(
     {
       id: 'require-groups-open',

@@ -1,4 +1,4 @@
-// The step that decides in which order a restore loads its topics. The decision also records what later steps must know
+// The task that decides in which order a restore loads its topics. The decision also records what later tasks must know
 // about clients: which topics the restore's fence protects, and which belong to Kafka Streams or Kafka Connect.
 
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
@@ -8,10 +8,10 @@ import { findTopicCopies } from '../../backup/recover/client-writes.ts'
 import { adviseOnCopy, listAbandonedCopies, type NamedCopy } from '../../backup/recover/saved-copies.ts'
 import { findConnectOffsetTopics, listStreamsGroups } from '../../backup/restore/find-applications.ts'
 import { createTopicMatcher } from '../../backup/restore/select-topics.ts'
-import { LOAD_STEP_ID } from '../../backup/restore/step-ids.ts'
+import { LOAD_TASK_ID } from '../../backup/restore/task-ids.ts'
 import { listDelayedGroups, orderTopics, type TopicOrder } from '../../backup/restore/topic-order.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'
-import { type Decision, decide } from '../../engine/step.ts'
+import { type Decision, decide } from '../../engine/task.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { OpenedNames } from '../../model/verdict.ts'
@@ -36,7 +36,7 @@ export interface RestoreOrder extends TopicOrder {
   /** The saved copies of an abandoned rebuild. This run names them, and appends none of their records. */
   readonly abandonedCopies: readonly NamedCopy[]
   /**
-   * All topics and groups of the backup, for the last step that lifts the fence: an earlier run may have fenced more
+   * All topics and groups of the backup, for the last task that lifts the fence: an earlier run may have fenced more
    * than this one. Both lists are empty in a restore during which no client may run.
    */
   readonly all: OpenedNames
@@ -131,7 +131,7 @@ export const fenceUnrestoredTopics = (
     names: async (world) => {
       // If the records are already loaded, no fence is needed. An older release without the fence may have begun the
       // run.
-      const isLoaded = coverage.value().whole || world.hasSettled(LOAD_STEP_ID)
+      const isLoaded = coverage.value().whole || world.hasSettled(LOAD_TASK_ID)
       const topics = new Set(isLoaded ? [] : coverage.value().topics.map(({ topic }) => topic))
       const readers = listGroupsWithOffsets(await readChosenMetadata(restore, world)).filter(({ offsets }) =>
         offsets.some(({ topic }) => topics.has(topic)),
@@ -242,7 +242,7 @@ const describeRestoreOrder = (order: RestoreOrder): string => {
   ]).join('; ')
 }
 
-/** Builds the step that decides the order. `live` is null for a restore during which no client may run. */
+/** Builds the task that decides the order. `live` is null for a restore during which no client may run. */
 export const decideRestoreOrder = (restore: RestoreContext, live: LiveClients | null): Decision<RestoreOrder> =>
   decide<RestoreOrder>({
     id: 'order-topics',

@@ -1,7 +1,7 @@
 // Decides whether a node that is down keeps a restore from going on (see engine/outage.ts). With enough replicas, a
 // load continues without one broker. It then ends only at a task that needs them all.
 
-import type { OutageWatch } from '../../engine/step/runbook.ts'
+import type { OutageWatch } from '../../engine/task/runbook.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { isInfrastructureTopic } from '../../model/contents.ts'
 import { hasFacts, listAllPartitions } from '../../model/facts.ts'

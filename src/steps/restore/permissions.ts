@@ -1,4 +1,4 @@
-// The steps that restore ACLs (those that deny first) and quotas, and the step that checks whether kdr itself has the
+// The tasks that restore ACLs (those that deny first) and quotas, and the task that checks whether kdr itself has the
 // permissions that a restore needs. SCRAM passwords are not restored: Kafka does not reveal them, so no backup has
 // them.
 
@@ -21,11 +21,11 @@ import {
   act,
   type Decision,
   inspect,
-  type Step,
-  type StepProgress,
-  type StepResolution,
-  type WriteStepSpec,
-} from '../../engine/step.ts'
+  type Task,
+  type TaskProgress,
+  type TaskResolution,
+  type WriteTaskSpec,
+} from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { indexAcls } from '../../model/acls.ts'
 import { advise, shellLine } from '../../model/advice.ts'
@@ -59,7 +59,7 @@ import {
   getAccessPart,
   listRemovedConfigs,
   needsReplacement,
-  protectStep,
+  protectTask,
   type RestoreContext,
   readChosenMetadata,
   restoresData,
@@ -76,24 +76,24 @@ export interface MissingNamesTarget {
 }
 
 type CreateMissingSpec<T> = Pick<
-  WriteStepSpec<T>,
+  WriteTaskSpec<T>,
   'id' | 'title' | 'why' | 'resolve' | 'preview' | 'warnings' | 'act'
 > & {
   readonly protection?: WriteProtection | undefined
-  readonly done: (existing: Known<ReadonlySet<string>>, target: T) => StepProgress
+  readonly done: (existing: Known<ReadonlySet<string>>, target: T) => TaskProgress
 }
 
-/** Builds a step that creates the ACLs, quotas, users or broker settings of the backup that the cluster lacks. */
-export const buildCreateMissingStep = <T extends MissingNamesTarget>(
+/** Builds a task that creates the ACLs, quotas, users or broker settings of the backup that the cluster lacks. */
+export const buildCreateMissingTask = <T extends MissingNamesTarget>(
   part: Exclude<keyof AccessAndGroups, 'groups'>,
   spec: CreateMissingSpec<T> & NoOptionalFields<T>,
-): Step =>
+): Task =>
   act<T>({
     ...spec,
     brief: true,
     effect: 'change',
     aspects: ['rights'],
-    ...protectStep(spec),
+    ...protectTask(spec),
     budget: { expected: minutes(1), deadline: minutes(15) },
     expect: (now, { names }) =>
       projectAccessAndGroups(now, (all) => {
@@ -176,7 +176,7 @@ const warnOfClosedTopics = ({ acls, options }: RestoreContext): readonly string[
   return [`kdr closes ${joinTruncated(named)}, which could be open to all: clients stay locked out until ${until}`]
 }
 
-export const restoreAcls = (restore: RestoreContext): Step =>
+export const restoreAcls = (restore: RestoreContext): Task =>
   createMissingAcls(
     async (world, signal) => {
       const selected =
@@ -196,7 +196,7 @@ export const restoreAcls = (restore: RestoreContext): Step =>
     restore.acls && 'these ACLs decide who may use the topics',
   )
 
-export const restoreAclsAfterLoad = (acls: Decision<AclPlan>): Step =>
+export const restoreAclsAfterLoad = (acls: Decision<AclPlan>): Task =>
   createMissingAcls(
     async () => (acls.value().afterLoad.length === 0 ? 'no ACL is left' : acls.value().afterLoad.map(parseAclKey)),
     {
@@ -229,9 +229,9 @@ export const createMissingAcls = (
   read: DesiredStateReader<AclBinding>,
   spec: Partial<Pick<CreateMissingSpec<MissingNamesTarget>, 'id' | 'title' | 'why' | 'protection' | 'warnings'>> = {},
   outcome = 'principals have their old permissions again',
-): Step => {
+): Task => {
   let removedByOperator = new Set<string>()
-  return buildCreateMissingStep<MissingNamesTarget>('acls', {
+  return buildCreateMissingTask<MissingNamesTarget>('acls', {
     id: 'restore-acls',
     title: 'Create the ACLs',
     why: 'kdr creates the ACLs that deny first. Otherwise clients could do for a moment what was forbidden before.',
@@ -278,7 +278,7 @@ const checkAllExist = (
   names: readonly string[],
   noun: string,
   removed: ReadonlySet<string>,
-): StepProgress => {
+): TaskProgress => {
   if (!existing.known) return { state: 'unknown', detail: `${noun}s could not be read: ${existing.why}` }
   const kept = names.filter((name) => !removed.has(name))
   const missing = kept.filter((name) => !existing.value.has(name)).length
@@ -291,15 +291,15 @@ const checkAllExist = (
   }
 }
 
-export const QUOTAS_STEP_ID = 'restore-quotas'
+export const QUOTAS_TASK_ID = 'restore-quotas'
 
 export const createMissingQuotas = (
   read: DesiredStateReader<ClientQuota>,
   spec: Partial<Pick<CreateMissingSpec<MissingNamesTarget>, 'id' | 'title' | 'protection' | 'warnings'>> = {},
-): Step => {
+): Task => {
   let removedByOperator = new Set<string>()
-  return buildCreateMissingStep<MissingNamesTarget>('quotas', {
-    id: QUOTAS_STEP_ID,
+  return buildCreateMissingTask<MissingNamesTarget>('quotas', {
+    id: QUOTAS_TASK_ID,
     title: 'Set the quotas',
     ...spec,
     why: 'Quotas protect the cluster when all clients come back at once.',
@@ -451,7 +451,7 @@ const explainMissingPermissions = (
   principal: string | null,
   { platform }: ReadWorld,
   { target }: Survey,
-): StepResolution<never> => {
+): TaskResolution<never> => {
   const grants = groupIntoAclGrants(missing)
   const { text, commands } = adviseOnGrants(grants, principal, platform, target.platform)
   const subject = principal === null ? 'kdr' : `kdr (${principal})`
@@ -462,12 +462,12 @@ const explainMissingPermissions = (
   }
 }
 
-const explainHiddenTopic = (topic: string): StepResolution<never> => ({
+const explainHiddenTopic = (topic: string): TaskResolution<never> => ({
   blocked: `topic ${topic} exists, but kdr could not see it: kdr may not describe it, or it was created just now`,
   hint: 'give kdr a login that has DESCRIBE on the topic, then run the same command again',
 })
 
-const explainIrreplaceableTopic = (topic: string, why: string): StepResolution<never> => ({
+const explainIrreplaceableTopic = (topic: string, why: string): TaskResolution<never> => ({
   blocked: `kdr does not delete ${topic}, because the cluster refuses to create such a topic under any other name: ${why}`,
   hint: `let an administrator allow it. If the rule does not apply once ${topic} is gone, back it up and delete it yourself`,
 })
@@ -480,7 +480,7 @@ const resolvePermissions = async (
   restore: RestoreContext,
   world: ReadWorld,
   now: Survey,
-): Promise<StepResolution<PermissionCheckResult>> => {
+): Promise<TaskResolution<PermissionCheckResult>> => {
   const signal = world.clock.deadline(minutes(10))
   // In a dry run the cluster may not be built yet, so its brokers cannot be asked.
   if (isProjected(now)) return { nothing: 'kdr checks the permissions once the brokers answer' }
@@ -545,7 +545,7 @@ const listPermissionAspects = ({ plan }: RestoreContext): readonly SurveyAspect[
     ? ['partitions', 'contents', 'rights']
     : ['contents', 'rights']
 
-export const checkRestorePermissions = (restore: RestoreContext): Step =>
+export const checkRestorePermissions = (restore: RestoreContext): Task =>
   inspect<PermissionCheckResult>({
     id: 'check-permissions',
     title: 'Check the permissions of kdr',

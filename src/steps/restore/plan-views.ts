@@ -1,17 +1,17 @@
 // Functions that narrow, override and join the plan of a restore, which lists its topics and partitions. A restore can
-// run in several stages. Each stage gets a view of the plan that has only its own topics, and the steps work on that
+// run in several stages. Each stage gets a view of the plan that has only its own topics, and the tasks work on that
 // view as they would on the whole plan.
 
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { sumBy, unique } from '../../collections.ts'
-import { type Decision, UndecidedError } from '../../engine/step.ts'
+import { type Decision, UndecidedError } from '../../engine/task.ts'
 import { advise, spellCommands } from '../../model/advice.ts'
 import type { GroupOffsetsToRestore, GroupRestorePlan } from './consumer-groups.ts'
 import { indexTopicPlans, type RestoreContext } from './context.ts'
 
 /**
  * Returns a `Decision` whose value is computed from other results. The value is cached until one of those changes,
- * because steps ask for their plan once for each topic.
+ * because tasks ask for their plan once for each topic.
  */
 export const deriveDecision = <const Sources extends readonly unknown[], T>(
   { step }: Pick<Decision<unknown>, 'step'>,

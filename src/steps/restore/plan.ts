@@ -1,4 +1,4 @@
-// The first two steps of a restore, which find every obstacle before anything is created:
+// The first two tasks of a restore, which find every obstacle before anything is created:
 // 1. `chooseBackupChain` opens the full backup and its incremental backups, and checks them.
 // 2. `checkRestoreTarget` compares the backup with the cluster, and plans exactly what the restore will do.
 
@@ -24,7 +24,7 @@ import {
 import { sumDeletedRanges } from '../../backup/restore/retained.ts'
 import { restoresNoTopic, selectTopicsToRestore, type TopicToRestore } from '../../backup/restore/select-topics.ts'
 import { compact } from '../../collections.ts'
-import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, type Task, type TaskResolution } from '../../engine/task.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listTopicOperatorWarnings } from '../../judgement/kubernetes.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
@@ -66,7 +66,7 @@ import type { TargetTrial } from './trial.ts'
 const formatShowCommand = ({ name, store }: RestoreOptions): Message =>
   kdr('backup', 'show', name, ...(store === '' ? [] : ['--store', store]))
 
-const describeBackupCheck = (options: RestoreOptions): Pick<Step, 'title' | 'why'> => {
+const describeBackupCheck = (options: RestoreOptions): Pick<Task, 'title' | 'why'> => {
   if (options.isTopicRecovery)
     return {
       title: 'Note which records the run restores',
@@ -112,7 +112,7 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
       const missingLibrary = await refuseMissingLibrary(world, chain, options, signal)
       if (missingLibrary !== null) return missingLibrary
 
-      // Read the backup's records in advance to find damage, unless a --topic pattern matches no topic. The next step
+      // Read the backup's records in advance to find damage, unless a --topic pattern matches no topic. The next task
       // refuses that, and reading would only delay the error.
       if (
         chain.precheck &&
@@ -215,7 +215,7 @@ type RebuiltContents = (now: Survey) => Survey['contents']
 type RestoreTarget = RebuiltContents | TargetTrial
 
 /**
- * Predicts the brokers' default settings. `restored` has the broker settings of the backup, which a later step applies.
+ * Predicts the brokers' default settings. `restored` has the broker settings of the backup, which a later task applies.
  */
 const predictBrokerDefaults = ({ defaults }: ClusterContents, restored: BackupMetadata['brokerSettings']) => {
   const forAll = restored?.find(({ broker }) => broker === null)?.configs ?? {}
@@ -232,7 +232,7 @@ const refuseTopicSelection = (
   chain: Awaited<ReturnType<RestoreContext['open']>>,
   metadata: BackupMetadata,
   { topics: chosen, deferred, unmatchedGlobs }: ReturnType<typeof selectTopicsToRestore>,
-): StepResolution<never> | null => {
+): TaskResolution<never> | null => {
   if (unmatchedGlobs.length > 0)
     return {
       blocked: compact([
@@ -268,7 +268,7 @@ interface SchemasTopicFacts {
 const planSchemasTopic = (
   now: Survey,
   { options, metadata, contents, chosen, partitions, isRebuild, emptySchemaTopics }: SchemasTopicFacts,
-): { readonly mergedTopic: string | null } | StepResolution<never> => {
+): { readonly mergedTopic: string | null } | TaskResolution<never> => {
   const schemasTopic = getBackupSchemasTopic(metadata)
   const overrides = contents.topics.get(schemasTopic)?.overrides
   const hasSchemasTopic =
@@ -337,7 +337,7 @@ export const resolveRestorePlan = async (
   open: RestoreContext['open'],
   target: RestoreTarget,
   { isForecast = false } = {},
-): Promise<StepResolution<RestorePlan>> => {
+): Promise<TaskResolution<RestorePlan>> => {
   // `getRebuiltContents` is null for a restore into an existing cluster.
   const getRebuiltContents = typeof target === 'function' ? target : null
   const signal = world.clock.deadline(hours(12))

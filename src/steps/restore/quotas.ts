@@ -1,10 +1,10 @@
-// The steps that restore quotas. Those that may apply to kdr itself are set after the load, which they would throttle.
+// The tasks that restore quotas. Those that may apply to kdr itself are set after the load, which they would throttle.
 // The others are set before it.
 
 import { hasFilledCluster } from '../../backup/restore/restore-run.ts'
 import { joinTruncated } from '../../collections.ts'
 import { readJournal } from '../../engine/journal.ts'
-import { act, type Decision, decide, type Step } from '../../engine/step.ts'
+import { act, type Decision, decide, type Task } from '../../engine/task.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { type ClientQuota, toQuotaKeys } from '../../model/contents.ts'
 import { mapKnown } from '../../model/known.ts'
@@ -26,12 +26,12 @@ import {
   readChosenMetadata,
   restoresData,
   restoresMetadata,
-  VERIFY_STEP_ID,
+  VERIFY_TASK_ID,
 } from './context.ts'
 import { listPastRestores } from './earlier-restores.ts'
-import { createMissingQuotas, type MissingNamesTarget, QUOTAS_STEP_ID, selectQuotasToRestore } from './permissions.ts'
+import { createMissingQuotas, type MissingNamesTarget, QUOTAS_TASK_ID, selectQuotasToRestore } from './permissions.ts'
 
-const OWN_QUOTAS_STEP_ID = 'restore-own-quotas'
+const OWN_QUOTAS_TASK_ID = 'restore-own-quotas'
 
 interface PostponedQuotas {
   /** Each has one limit. */
@@ -57,7 +57,7 @@ const listOwnKeys = (world: ReadWorld, now: Survey): ReadonlySet<string> => {
   const lines = unfinished.flatMap(({ run }) => (world.history ? readJournal(world.history.runs.find(run)).lines : []))
   return new Set(
     lines.flatMap((line) =>
-      line.type === 'step.intent' && line.step === QUOTAS_STEP_ID ? (line.target as MissingNamesTarget).names : [],
+      line.type === 'step.intent' && line.step === QUOTAS_TASK_ID ? (line.target as MissingNamesTarget).names : [],
     ),
   )
 }
@@ -72,7 +72,7 @@ const planQuotas = (restore: RestoreContext): Decision<PostponedQuotas> =>
     budget: { expected: seconds(1), deadline: minutes(10) },
     resolve: async (world) => {
       const none = { nothing: 'no quota of the backup would slow down a load' }
-      const all = restoresData(restore) && !world.hasSettled(VERIFY_STEP_ID) ? await readQuotas(restore, world) : []
+      const all = restoresData(restore) && !world.hasSettled(VERIFY_TASK_ID) ? await readQuotas(restore, world) : []
       if (all.length === 0) return none
       const now = await world.survey(['rights'])
       if (findLack(now, 'quotas') !== null) return none
@@ -92,8 +92,8 @@ const planQuotas = (restore: RestoreContext): Decision<PostponedQuotas> =>
       joinTruncated(quotas.map(describeQuota), 3),
   })
 
-/** Builds the step that removes the postponed quotas again, if an older kdr has set them before its load. */
-const liftOwnQuotas = (postponed: Decision<PostponedQuotas>): Step =>
+/** Builds the task that removes the postponed quotas again, if an older kdr has set them before its load. */
+const liftOwnQuotas = (postponed: Decision<PostponedQuotas>): Task =>
   act<Pick<PostponedQuotas, 'quotas'>>({
     id: 'lift-own-quotas',
     title: 'Remove the quotas that slow down the restore',
@@ -106,7 +106,7 @@ const liftOwnQuotas = (postponed: Decision<PostponedQuotas>): Step =>
     resolve: async (world) => {
       const none = { nothing: 'kdr has set no such quota' }
       const setEarly = postponed.valueOrNull()?.setEarly ?? []
-      if (setEarly.length === 0 || [OWN_QUOTAS_STEP_ID, VERIFY_STEP_ID].some(world.hasSettled)) return none
+      if (setEarly.length === 0 || [OWN_QUOTAS_TASK_ID, VERIFY_TASK_ID].some(world.hasSettled)) return none
       const live = getAccessPart(await world.survey(['rights']), 'quotas')
       if (!live.known) return { unknown: `quotas could not be read: ${live.why}` }
       const quotas = setEarly.filter((quota) => isQuotaAmong(quota, live.value))
@@ -139,10 +139,10 @@ const liftOwnQuotas = (postponed: Decision<PostponedQuotas>): Step =>
     },
   })
 
-/** Builds the step that sets the quotas which a restore has postponed. */
-export const setPostponedQuotas = (list: () => readonly ClientQuota[]): Step =>
+/** Builds the task that sets the quotas which a restore has postponed. */
+export const setPostponedQuotas = (list: () => readonly ClientQuota[]): Task =>
   createMissingQuotas(async () => (list().length === 0 ? 'no quota is postponed' : list()), {
-    id: OWN_QUOTAS_STEP_ID,
+    id: OWN_QUOTAS_TASK_ID,
     title: 'Set the quotas that would have slowed down the restore',
   })
 

@@ -1,5 +1,5 @@
 // Replaces "live topics", which are topics as the cluster has them now, without losing one of their records. Both
-// `kdr recover topic` (replace-live-topics.ts) and a rebuild (restore/replace-written.ts) are built from these steps:
+// `kdr recover topic` (replace-live-topics.ts) and a rebuild (restore/replace-written.ts) are built from these tasks:
 // 1. `saveTopicsInOneCopy` backs up the live topics. That backup is called the "saved copy".
 // 2. `replaceSavedTopics` deletes and recreates each topic, but only if the saved copy still has all its records.
 //
@@ -9,7 +9,7 @@ import type { BackupEventListener, CreateBackupOptions } from '../../backup/crea
 import { maxOffset } from '../../backup/format/offsets.ts'
 import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/chain-ids.ts'
 import { compact, inChunks, joinTruncated, sumBy } from '../../collections.ts'
-import { act, type Guard, perform, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Guard, perform, type Receipt, type Task, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import type { GroupContents } from '../../model/contents.ts'
@@ -24,7 +24,7 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { asProjected, projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import type { RecoveryStoreOpener, TopicObstacle } from '../data-context.ts'
-import { protectStep, type RestoreContext, requireReadableChain } from './context.ts'
+import { protectTask, type RestoreContext, requireReadableChain } from './context.ts'
 import { describeLateCommits, getLateCommits, type LateCommit, listLateCommitFollowUps } from './late-commits.ts'
 import { countOffsets, findLiveTopic, isInLoadMode, type LiveTopic } from './live-topic.ts'
 import { getTopicPlans, toNewTopics, withTopicOverrides } from './topics.ts'
@@ -40,7 +40,7 @@ export const countUnsaved = ({ extents }: Pick<LiveTopic, 'extents'>, ends: read
 /** How long to wait for the lock of the store, which a scheduled backup may hold for a long time. */
 const SAVE_TOPIC_LOCK_TIMEOUT_MS = minutes(30)
 
-/** Makes a full backup of the selected topics from within a step. */
+/** Makes a full backup of the selected topics from within a task. */
 export const saveCopy = async (
   world: WriteWorld,
   openStore: RecoveryStoreOpener,
@@ -92,21 +92,21 @@ export interface SaveResult {
   readonly obstacles: readonly TopicObstacle[]
 }
 
-interface SaveSpec extends Pick<Step, 'id' | 'title'> {
+interface SaveSpec extends Pick<Task, 'id' | 'title'> {
   readonly receipt: Receipt<SaveResult>
   readonly openStore: RecoveryStoreOpener
   readonly guards: readonly Guard<TopicList>[]
   readonly closes?: 'itself'
   /** Finds the topics that need a copy. */
-  readonly resolve: (world: ReadWorld) => Promise<StepResolution<TopicList>>
-  /** Returns the beginning of the copy's chain id, by which a later step finds the copy. */
+  readonly resolve: (world: ReadWorld) => Promise<TaskResolution<TopicList>>
+  /** Returns the beginning of the copy's chain id, by which a later task finds the copy. */
   readonly findChainPrefix?: (world: WriteWorld, signal: AbortSignal) => Promise<string>
   /** Whether the run has other work if these topics cannot be saved, as in a read-only store. */
   readonly hasOtherWork: (topics: readonly string[]) => boolean
 }
 
-/** Builds the step that backs up live topics, all in one copy. */
-export const saveTopicsInOneCopy = ({ openStore, findChainPrefix, hasOtherWork, ...spec }: SaveSpec): Step =>
+/** Builds the task that backs up live topics, all in one copy. */
+export const saveTopicsInOneCopy = ({ openStore, findChainPrefix, hasOtherWork, ...spec }: SaveSpec): Task =>
   perform<TopicList, SaveResult>({
     ...spec,
     brief: true,
@@ -355,7 +355,7 @@ const listDeleted = ({ topics, missing }: Replacement): TopicList => ({
   topics: topics.length === missing.length ? topics : topics.filter((topic) => !missing.includes(topic)),
 })
 
-interface ReplaceSpec extends Pick<Step, 'id' | 'title'> {
+interface ReplaceSpec extends Pick<Task, 'id' | 'title'> {
   readonly receipt: Receipt<ReplaceResult>
   readonly restore: RestoreContext
   readonly guards?: readonly Guard<Replacement>[]
@@ -365,16 +365,16 @@ interface ReplaceSpec extends Pick<Step, 'id' | 'title'> {
   readonly listSaved: () => readonly ReplacedTopic[]
   /** Whether kdr knows that no producer can write to a topic. */
   readonly isKeptOut: (now: Survey, topic: string) => boolean
-  /** Completes the target, or says why the step has none. */
-  readonly refine?: (world: ReadWorld, target: Replacement) => Promise<StepResolution<Replacement>>
+  /** Completes the target, or says why the task has none. */
+  readonly refine?: (world: ReadWorld, target: Replacement) => Promise<TaskResolution<Replacement>>
   /** Says for the question what the topics get. `suffix` ends its first sentence. */
   readonly describe: (target: Replacement) => { readonly changes: readonly string[]; readonly suffix?: string }
   /** Whether the run has other work if these topics cannot be replaced. */
   readonly hasOtherWork: (topics: readonly string[]) => boolean
 }
 
-/** Builds the step that deletes topics, and creates them again with the settings for their load. */
-export const replaceSavedTopics = (spec: ReplaceSpec): Step => {
+/** Builds the task that deletes topics, and creates them again with the settings for their load. */
+export const replaceSavedTopics = (spec: ReplaceSpec): Task => {
   const { restore, guards = [], listSaved, isKeptOut, refine, describe, hasOtherWork, ...fields } = spec
   const { receipt } = spec
   const selectSaved = (topics: readonly string[]) => listSaved().filter(({ topic }) => topics.includes(topic))
@@ -384,7 +384,7 @@ export const replaceSavedTopics = (spec: ReplaceSpec): Step => {
     why: 'Records keep their order only in an empty topic. kdr deletes a topic only if the saved copy has all its records.',
     effect: 'delete',
     aspects: LIVE_TOPIC_ASPECTS,
-    ...protectStep(restore, ...guards),
+    ...protectTask(restore, ...guards),
     budget: { expected: seconds(10), deadline: minutes(15) },
     challenge: (target) => phraseTopicDeletion(listDeleted(target).topics),
     resolve: async (world) => {

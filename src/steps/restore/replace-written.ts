@@ -1,10 +1,10 @@
 // Restores topics that clients have created or written to before kdr had loaded their old records. Each "attempt" at
-// that uses the steps of data/replace-topic.ts, as `kdr recover topic` does:
+// that uses the tasks of data/replace-topic.ts, as `kdr recover topic` does:
 // 1. Choose the topics that get no new records at the moment (`chooseSilentTopics`).
 // 2. Save the clients' records in the backup store (`saveWrittenTopics`).
 // 3. Combine the backup with the saved records, and check them all (`combineRecords`).
 // 4. Delete and recreate the topics (`replaceWrittenTopics`), and journal for which ones that worked.
-// 5. Load the old records and then the new ones, with the usual steps of a restore.
+// 5. Load the old records and then the new ones, with the usual tasks of a restore.
 //
 // If a topic gets another record in the meantime, kdr leaves it out of this attempt, and the record is kept.
 // topic-states.ts says how a resumed run continues.
@@ -17,7 +17,7 @@ import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/resto
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
-import { createReceipt, type Decision, decide, type Step } from '../../engine/step.ts'
+import { createReceipt, type Decision, decide, type Task } from '../../engine/task.ts'
 import { advise, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
@@ -81,7 +81,7 @@ const findReplaceObstacle = (before: Survey, now: Survey, topic: string, backup:
 type ProducerCheck = (now: Survey, topic: string) => boolean
 
 /**
- * Builds the step that chooses the topics which get no new records. If the restore's fence protects some of them, it
+ * Builds the task that chooses the topics which get no new records. If the restore's fence protects some of them, it
  * chooses only those: they can be replaced without the operator's confirmation that their producers are stopped. The
  * others get a later attempt.
  */
@@ -112,8 +112,8 @@ const chooseSilentTopics = (isKeptOut: ProducerCheck, topics: readonly string[],
         : `no new record in ${joinTruncated(silent.topics, 10)}`,
   })
 
-/** Builds the step that backs up the topics which are `silent`, meaning that they get no new records. */
-export const saveWrittenTopics = ({ backup, live, silent, saveResult }: Attempt): Step =>
+/** Builds the task that backs up the topics which are `silent`, meaning that they get no new records. */
+export const saveWrittenTopics = ({ backup, live, silent, saveResult }: Attempt): Task =>
   saveTopicsInOneCopy({
     id: 'written-save-topics',
     title: 'Save the records that clients have written',
@@ -278,7 +278,7 @@ const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, co
       ].join('; '),
   })
 
-export const replaceWrittenTopics = ({ isKeptOut, isConnect, combined, replacement, replaceResult }: Attempt): Step =>
+export const replaceWrittenTopics = ({ isKeptOut, isConnect, combined, replacement, replaceResult }: Attempt): Task =>
   replaceSavedTopics({
     id: 'written-replace-topics',
     title: 'Delete the topics and create them again',
@@ -304,7 +304,7 @@ export const replaceWrittenTopics = ({ isKeptOut, isConnect, combined, replaceme
   })
 
 /**
- * Builds the step that journals which topics this attempt has recreated, and may therefore load. A new topic id alone
+ * Builds the task that journals which topics this attempt has recreated, and may therefore load. A new topic id alone
  * does not prove that, because a later attempt or a client may also recreate a topic.
  */
 const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles: () => readonly TopicObstacle[]) =>
@@ -333,7 +333,7 @@ const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles:
 export type Attempt = ReturnType<typeof createAttempt>
 
 /**
- * Creates the steps and the state of one attempt to replace these topics. `backup` is the restore that has left them
+ * Creates the tasks and the state of one attempt to replace these topics. `backup` is the restore that has left them
  * out.
  */
 export const createAttempt = (

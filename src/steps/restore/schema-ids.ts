@@ -5,8 +5,8 @@
 import { getBackupSchemasTopic, listExportedRecords, readStoredRecords } from '../../backup/read/saved-schemas.ts'
 import { listStoredPartitions } from '../../backup/read/stored-partitions.ts'
 import { countPlaceholders, type TopicRestorePlan } from '../../backup/restore/plan.ts'
-import { NOTE_SCHEMA_IDS_STEP_ID } from '../../backup/restore/step-ids.ts'
-import { decide, type Step } from '../../engine/step.ts'
+import { NOTE_SCHEMA_IDS_TASK_ID } from '../../backup/restore/task-ids.ts'
+import { decide, type Task } from '../../engine/task.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { findTopicId } from '../../model/facts.ts'
@@ -17,7 +17,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { readSchemaRecords } from '../../survey/read-schemas.ts'
 import { hours, seconds } from '../../units.ts'
-import { SKIP_SCHEMA_IDS_STEP_ID, skipSchemaIds } from '../registry/skip-ids.ts'
+import { SKIP_SCHEMA_IDS_TASK_ID, skipSchemaIds } from '../registry/skip-ids.ts'
 import {
   findTopicOverrides,
   indexTopicPlans,
@@ -26,7 +26,7 @@ import {
   type RestoreContext,
   readChosenMetadata,
   restoresData,
-  toStepId,
+  toTaskId,
 } from './context.ts'
 
 const SCHEMA_IDS_TIMEOUT_MS = hours(1)
@@ -77,15 +77,15 @@ const findIdsInUse = async (restore: RestoreContext, world: ReadWorld): Promise<
 }
 
 export interface SchemaIdSkip {
-  /** The step that notes the highest id. It must come before the restore deletes a topic. */
-  readonly note: Step
-  /** Builds the step that skips ids, if this stage has the registry's topic. */
-  readonly skip: (stage: RestoreContext) => Step
+  /** The task that notes the highest id. It must come before the restore deletes a topic. */
+  readonly note: Task
+  /** Builds the task that skips ids, if this stage has the registry's topic. */
+  readonly skip: (stage: RestoreContext) => Task
 }
 
 export const planSchemaIdSkip = (restore: RestoreContext): SchemaIdSkip => {
   const noted = decide<{ readonly ids: SchemaIdsInUse | null }>({
-    id: NOTE_SCHEMA_IDS_STEP_ID,
+    id: NOTE_SCHEMA_IDS_TASK_ID,
     title: 'Note the highest schema id',
     why: 'The restore takes the id counter of a Schema Registry back. New schemas must get higher ids than before.',
     budget: { expected: seconds(1), deadline: SCHEMA_IDS_TIMEOUT_MS },
@@ -96,7 +96,7 @@ export const planSchemaIdSkip = (restore: RestoreContext): SchemaIdSkip => {
   return {
     note: noted.step,
     skip: (stage) =>
-      skipSchemaIds(toStepId(stage, SKIP_SCHEMA_IDS_STEP_ID), () => {
+      skipSchemaIds(toTaskId(stage, SKIP_SCHEMA_IDS_TASK_ID), () => {
         const { ids } = noted.value()
         return ids !== null && indexTopicPlans(stage.plan.value()).has(ids.topic) ? ids : null
       }),

@@ -5,7 +5,7 @@ import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { getBackupSchemasTopic, listExportedRecords, readStoredRecords } from '../../backup/read/saved-schemas.ts'
 import { listStoredPartitions } from '../../backup/read/stored-partitions.ts'
 import { createTopicMatcher } from '../../backup/restore/select-topics.ts'
-import type { Decision, Step } from '../../engine/step.ts'
+import type { Decision, Task } from '../../engine/task.ts'
 import { getRegistryView, listAnsweringUrls } from '../../judgement/schema-registry.ts'
 import { kdr } from '../../model/advice.ts'
 import { joinSchemaRecords } from '../../model/schemas/merge.ts'
@@ -53,7 +53,7 @@ export const loadBackupSchemas =
   }
 
 /**
- * Returns the steps that add the missing schemas of the backup, and those that kdr has saved from `memory`. They
+ * Returns the tasks that add the missing schemas of the backup, and those that kdr has saved from `memory`. They
  * must come after the verification of the loaded topics, because they may append to the registry's topic, whose end
  * offset would then differ from the plan.
  */
@@ -61,7 +61,7 @@ export const restoreSchemas = (
   restore: RestoreContext,
   memory: Decision<RegistryMemory>,
   loadBackup = loadBackupSchemas(restore),
-): readonly Step[] => {
+): readonly Task[] => {
   const load: SavedSchemasLoader = async (world, signal) => {
     const backup = await loadBackup(world, signal)
     if (backup === null) return null
@@ -85,10 +85,10 @@ export const restoreSchemas = (
 }
 
 /**
- * Builds the step that checks whether the schemas of the restored records exist. It is skipped if `isProbed` returns
- * true, which means that another step tests the running registry, including this.
+ * Builds the task that checks whether the schemas of the restored records exist. It is skipped if `isProbed` returns
+ * true, which means that another task tests the running registry, including this.
  */
-export const checkSchemasOfRestore = (restore: RestoreContext, isProbed = () => false): Step =>
+export const checkSchemasOfRestore = (restore: RestoreContext, isProbed = () => false): Task =>
   checkRestoredSchemas(
     async (world, signal) => {
       const metadata = await readChosenMetadata(restore, world, signal)

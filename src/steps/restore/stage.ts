@@ -1,13 +1,13 @@
-// A stage is a set of topics that go through the steps of a restore together: loading records, restoring settings,
-// committing group offsets, and the verification. This file creates the state of one stage, with the two steps whose
-// results later steps read. The lists in src/scenarios put a stage's steps in order.
+// A stage is a set of topics that go through the tasks of a restore together: loading records, restoring settings,
+// committing group offsets, and the verification. This file creates the state of one stage, with the two tasks whose
+// results later tasks read. The lists in src/scenarios put a stage's tasks in order.
 
 import { compact } from '../../collections.ts'
-import { createReceipt, type Decision, decide, type Receipt } from '../../engine/step.ts'
+import { createReceipt, type Decision, decide, type Receipt } from '../../engine/task.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { ClientBaseline } from './clients.ts'
 import { type GroupOffsetsToRestore, type GroupRestorePlan, translateGroupOffsets } from './consumer-groups.ts'
-import { indexTopicPlans, type RestoreContext, toStepId, VERIFY_STEP_ID } from './context.ts'
+import { indexTopicPlans, type RestoreContext, toTaskId, VERIFY_TASK_ID } from './context.ts'
 import type { RestoreOrder } from './order.ts'
 import { listPlannedTopics } from './plan-views.ts'
 import type { TopicTransition } from './topic-states.ts'
@@ -46,7 +46,7 @@ export interface StageSources {
   readonly clients: Pick<Decision<ClientBaseline>, 'value'>
 }
 
-/** Builds the step that plans the groups' offsets in the topics of this stage. */
+/** Builds the task that plans the groups' offsets in the topics of this stage. */
 const planGroups = (restore: RestoreContext, { order, clients }: StageSources): Decision<GroupRestorePlan> => {
   const isInStage = (topic: string) => indexTopicPlans(restore.plan.value()).has(topic)
   const narrowBaseline = (): ClientBaseline => {
@@ -63,10 +63,10 @@ const planGroups = (restore: RestoreContext, { order, clients }: StageSources): 
   return translateGroupOffsets(restore, { value: narrowBaseline }, listFencedGroups)
 }
 
-/** Builds the step that verifies the stage's topics, and journals the groups that still wait for their offsets. */
+/** Builds the task that verifies the stage's topics, and journals the groups that still wait for their offsets. */
 const verifyTopics = (stage: Omit<Stage, 'verified'>): Decision<VerifiedTopics> =>
   decide<VerifiedTopics>({
-    id: toStepId(stage, 'verify-topics'),
+    id: toTaskId(stage, 'verify-topics'),
     title: 'Verify the topics before they open',
     why: 'Once clients use a topic, kdr can no longer compare it with the backup.',
     closes: 'earlier-steps',
@@ -75,7 +75,7 @@ const verifyTopics = (stage: Omit<Stage, 'verified'>): Decision<VerifiedTopics> 
     resolve: async (world) => {
       const { groups, running } = stage.groups.value()
       const waiting = [...running, ...groups.filter(({ group }) => stage.startedGroups?.value?.includes(group))]
-      return { target: { topics: listPlannedTopics(stage), waiting, wasVerified: world.hasSettled(VERIFY_STEP_ID) } }
+      return { target: { topics: listPlannedTopics(stage), waiting, wasVerified: world.hasSettled(VERIFY_TASK_ID) } }
     },
     isRoutine: () => true,
     preview: ({ topics }) => `check partitions, settings and log end offsets of ${plural(topics.length, 'topic')}`,

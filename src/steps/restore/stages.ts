@@ -1,15 +1,15 @@
 // Splits a restore into stages, and tracks its progress across them. The order is:
 // 1. Up to two early stages: the topics that `--first` names, and then the other topics that their groups read. Each of
 //    these stages is opened before the next begins.
-// 2. The main stage, with all other topics. Only this stage can be shared with other kdr processes, and its step ids
+// 2. The main stage, with all other topics. Only this stage can be shared with other kdr processes, and its task ids
 //    have no prefix.
 //
 // If clients may run, each stage is followed by "attempts" to restore the topics that clients wrote to too early
-// (replace-written.ts). A resumed run reads the results of the steps from its journal in the same order.
+// (replace-written.ts). A resumed run reads the results of the tasks from its journal in the same order.
 // topic-states.ts derives from them what is left to do.
 
 import { compact } from '../../collections.ts'
-import { createReceipt, type Decision, forEach, type RunbookPart, SAMPLE_NAME } from '../../engine/step.ts'
+import { createReceipt, type Decision, forEach, type RunbookPart, SAMPLE_NAME } from '../../engine/task.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { watchClientWrites } from './client-writes.ts'
 import type { GroupOffsetsToRestore, GroupRestorePlan } from './consumer-groups.ts'
@@ -67,17 +67,17 @@ const trackProgress = (
   /** Returns the groups whose consumers started before kdr had set their offsets. */
   const listEarlyGroups = (): GroupOffsetsToRestore =>
     joinGroupOffsets(listStages().flatMap(({ verified }) => verified.valueOrNull()?.waiting ?? []))
-  /** The result of the step that sets the offsets of those groups later. */
+  /** The result of the task that sets the offsets of those groups later. */
   const resetGroups = createReceipt<{ readonly groups: readonly string[]; readonly refusals: readonly string[] }>()
   /**
-   * The result of the step in which the operator confirms that the Kafka Connect workers are stopped. It lists the
+   * The result of the task in which the operator confirms that the Kafka Connect workers are stopped. It lists the
    * offsets topics that a worker has written to, and is undefined until that confirmation.
    */
   const connectStopped = createReceipt<readonly string[]>()
   const listWritten = () => stages.flatMap(({ written }) => written?.valueOrNull()?.topics ?? [])
 
   /**
-   * Returns which topics and groups to work on or open next. `assumed` adds changes of topic state that no step has
+   * Returns which topics and groups to work on or open next. `assumed` adds changes of topic state that no task has
    * journalled.
    */
   const next = (world: Pick<ReadWorld, 'listOpened'>, ...assumed: readonly TopicTransition[]) => {
@@ -101,14 +101,14 @@ const trackProgress = (
     })
   }
 
-  /** The whole restore as it has turned out, for the steps after the last stage. */
+  /** The whole restore as it has turned out, for the tasks after the last stage. */
   const result: RestoreContext = { ...restore, plan: deriveDecision(restore.plan, readPlans, overridePlan) }
   return { order, result, groups, listEarlyGroups, listWritten, resetGroups, connectStopped, next }
 }
 
 export type ProgressTracker = ReturnType<typeof trackProgress>
 
-/** Repeats steps for each stage that comes before the main one. */
+/** Repeats tasks for each stage that comes before the main one. */
 export const forEachFirstStage = <S extends Stage>(
   { first, order }: Pick<StageSources, 'order'> & { readonly first: readonly S[] },
   listSteps: (stage: S) => readonly RunbookPart[],
@@ -134,8 +134,8 @@ export const planStages = (restore: RestoreContext, sources: StageSources) => {
   return { ...trackProgress(restore, sources, [...first, main]), first, main }
 }
 
-/** The steps of an attempt, in three parts. Each part runs only if the previous one has left a topic to work on. */
-type AttemptSteps = Readonly<Record<'choose' | 'recreate' | 'load', readonly RunbookPart[]>>
+/** The tasks of an attempt, in three parts. Each part runs only if the previous one has left a topic to work on. */
+type AttemptTasks = Readonly<Record<'choose' | 'recreate' | 'load', readonly RunbookPart[]>>
 
 /** Creates the stages of a restore that continues while clients run. */
 export const planWatchedStages = (restore: RestoreContext, sources: StageSources, live: LiveClients) => {
@@ -154,9 +154,9 @@ export const planWatchedStages = (restore: RestoreContext, sources: StageSources
   const tracker = trackProgress(restore, sources, [...first, main], attempts)
 
   /** Repeats attempts while the stage has client-written topics that this process has not tried to replace. */
-  const forEachAttempt = (stage: WatchedStage, listSteps: (attempt: Attempt) => AttemptSteps): RunbookPart => {
+  const forEachAttempt = (stage: WatchedStage, listSteps: (attempt: Attempt) => AttemptTasks): RunbookPart => {
     const create = (topics: readonly string[]) => createAttempt(restore, sources.order, live, topics)
-    const stageAttempts: { readonly attempt: Attempt; readonly steps: AttemptSteps }[] = []
+    const stageAttempts: { readonly attempt: Attempt; readonly steps: AttemptTasks }[] = []
     // The engine calls this again and again. Once all attempts are over, it begins a new one if topics are left.
     const listItems = () => {
       const planned = stage.planned.plan.valueOrNull()
@@ -183,7 +183,7 @@ export const planWatchedStages = (restore: RestoreContext, sources: StageSources
       title: 'for the topics that clients have used too early',
       isRare: true,
       items: listItems,
-      // The sample is for printing the steps without a run. It shows an attempt only once, after the main stage.
+      // The sample is for printing the tasks without a run. It shows an attempt only once, after the main stage.
       sample: () => (stage === main ? Object.values(listSteps(create([SAMPLE_NAME]))).flat() : []),
     })
   }

@@ -1,5 +1,5 @@
 // After a restore, kdr suspends the retention of topics whose restored records would expire at once, unless the
-// operator accepts that loss. The steps in this file can run at any later time, and give those topics the retention
+// operator accepts that loss. The tasks in this file can run at any later time, and give those topics the retention
 // that their run has left off, or else the one that they have in the backup.
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import { createTopicMatcher, selectTopicsToRestore } from '../../backup/restore/select-topics.ts'
@@ -11,7 +11,7 @@ import {
   RETENTION_KEYS,
 } from '../../backup/restore/topic-configs.ts'
 import { joinTruncated, joinTruncatedBy } from '../../collections.ts'
-import { act, type Decision, decide, type Step, type StepResolution, verify } from '../../engine/step.ts'
+import { act, type Decision, decide, type Task, type TaskResolution, verify } from '../../engine/task.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { findBrokerDefaults, hasLoadModeConfigs } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
@@ -47,7 +47,7 @@ interface SuspendedTopics {
 type RetentionSource = Pick<RestoreContext, 'options' | 'open'>
 
 /**
- * Whether the topic's retention is suspended, and these steps should restore it. They leave alone a topic that another
+ * Whether the topic's retention is suspended, and these tasks should restore it. They leave alone a topic that another
  * restore is still loading, and a topic that a Kubernetes topic operator manages: each gets its settings from there.
  */
 const isRetentionSuspended = (now: Survey, topic: string): boolean => {
@@ -81,7 +81,7 @@ const selectSuspended = (now: Survey, candidates: RetentionCandidates): readonly
 const resolveSuspendedTopics = async (
   world: ReadWorld,
   { options, open }: RetentionSource,
-): Promise<StepResolution<SuspendedTopics>> => {
+): Promise<TaskResolution<SuspendedTopics>> => {
   const now = await surveyWithDefaults(world)
   if (!now.contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.contents.why}`, hint: kdr('diagnose') }
   if (!now.partitions.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.partitions.why}`, hint: kdr('diagnose') }
@@ -162,7 +162,7 @@ const checkRetention = (now: Survey, { topics }: SuspendedTopics) =>
 const resolveStillSuspended = async (
   world: ReadWorld,
   suspended: SuspendedTopics,
-): Promise<StepResolution<SuspendedTopics>> => {
+): Promise<TaskResolution<SuspendedTopics>> => {
   const now = await world.survey()
   const unread = suspended.topics.map(({ topic }) => topic).filter((topic) => findTopicOverrides(now, topic) === null)
   if (unread.length > 0) return { unknown: `the settings of ${joinTruncated(unread)} could not be read` }
@@ -170,7 +170,7 @@ const resolveStillSuspended = async (
   return topics.length === 0 ? { nothing: 'every topic has a retention again' } : { target: { topics } }
 }
 
-export const restoreSuspendedRetention = (suspended: Decision<SuspendedTopics>): Step =>
+export const restoreSuspendedRetention = (suspended: Decision<SuspendedTopics>): Task =>
   act<SuspendedTopics>({
     id: 'restore-retention',
     title: 'Restore the retention of the topics',
@@ -202,7 +202,7 @@ export const restoreSuspendedRetention = (suspended: Decision<SuspendedTopics>):
     done: checkRetention,
   })
 
-export const verifyRetention = (suspended: Decision<SuspendedTopics>): Step =>
+export const verifyRetention = (suspended: Decision<SuspendedTopics>): Task =>
   verify<SuspendedTopics>({
     id: 'verify-retention',
     title: 'Check that every topic has a retention',

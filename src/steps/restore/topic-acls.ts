@@ -1,9 +1,9 @@
-// The step that decides which ACLs a restore of some topics, of copies or of records alone creates, or a recovery of
+// The task that decides which ACLs a restore of some topics, of copies or of records alone creates, or a recovery of
 // topics. It gathers the facts, and judgement/topic-acls.ts has the rules. A whole restore creates every ACL instead.
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { compact, joinTruncatedBy, unique } from '../../collections.ts'
-import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, type TaskResolution } from '../../engine/task.ts'
 import { chooseTopicAcls, isAboutReading, listWiderAcls, narrowAcl } from '../../judgement/topic-acls.ts'
 import { ANY_USER, indexAcls } from '../../model/acls.ts'
 import { type AclBinding, describeAcl, parseAclKey, toAclKey } from '../../model/contents.ts'
@@ -82,7 +82,7 @@ const LOAD_OPERATIONS: readonly string[] = ['WRITE', 'DELETE', 'ALTER_CONFIGS']
 
 const describeAcls = (acls: readonly AclBinding[]): string => joinTruncatedBy(acls, describeAcl, 3)
 
-const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<StepResolution<AclPlan>> => {
+const resolveAcls = async (restore: RestoreContext, world: ReadWorld): Promise<TaskResolution<AclPlan>> => {
   const now = await world.survey(['partitions', 'contents', 'rights'], (each) => [
     each.partitions,
     each.contents.known ? each.contents.value.defaults : each.contents,
@@ -191,7 +191,7 @@ export const decideTopicAcls = (restore: RestoreContext): Decision<AclPlan> =>
     summary: describeAclPlan,
   })
 
-/** Builds the step, or returns undefined for a restore that creates all ACLs of the backup. */
+/** Builds the task, or returns undefined for a restore that creates all ACLs of the backup. */
 export const planTopicAcls = (restore: RestoreContext): Decision<AclPlan> | undefined => {
   const { topics, topicPrefix } = restore.options
   const isWhole = topicPrefix === null && topics.length === 0 && restoresMetadata(restore)

@@ -1,4 +1,4 @@
-// The steps that change topic settings during a restore:
+// The tasks that change topic settings during a restore:
 // 1. `enterLoadMode` suspends retention, compaction and limits while the records are loaded.
 // 2. `restoreTopicConfigs` restores the settings afterwards. If restored records would expire at once, by age or by
 //    size, their topic's retention stays suspended. The restore's plan lists these topics in `beyond`.
@@ -13,7 +13,7 @@ import {
   UNLIMITED_RETENTION,
 } from '../../backup/restore/topic-configs.ts'
 import { pick, sumBy } from '../../collections.ts'
-import { act, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Task, type TaskProgress } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
@@ -34,10 +34,10 @@ import {
   listLoadOnlyConfigs,
   listPartitionsBeforeBaseOffset,
   omitManagedTopics,
-  protectStep,
+  protectTask,
   type RestoreContext,
   restoresData,
-  toStepId,
+  toTaskId,
 } from './context.ts'
 import { getTopicPlans, type RestoreTopicsTarget, withTopicOverrides } from './topics.ts'
 
@@ -93,18 +93,18 @@ export const applyTopicConfigChanges = async (
     })
 }
 
-/** Returns the progress of a step from each topic's remaining changes, where null means unreadable settings. */
+/** Returns the progress of a task from each topic's remaining changes, where null means unreadable settings. */
 export const checkConfigsChanged = (
   changes: readonly (TopicConfigChanges | null)[],
   done: string,
   describeLeft: (left: number) => string,
-): StepProgress => {
+): TaskProgress => {
   if (changes.includes(null)) return { state: 'unknown', detail: 'the settings of topics could not be read' }
   const left = changes.filter((each) => each !== null && Object.keys(each).length > 0).length
   return left === 0 ? { state: 'done', detail: done } : { state: 'not-started', detail: describeLeft(left) }
 }
 
-interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'>, Pick<RestoreContext, 'protection'> {
+interface TopicConfigTaskSpec extends Pick<Task, 'id' | 'title' | 'why'>, Pick<RestoreContext, 'protection'> {
   readonly nothingToDo: string
   /** The beginning of the question's sentence. `change` is the outcome that the question promises. */
   readonly sentence: string
@@ -113,12 +113,12 @@ interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'>, Pick<R
   readonly desired: (plan: TopicRestorePlan, now: Survey) => Readonly<Record<string, string>>
   /**
    * Returns the settings that the printed command removes. They are listed separately, because the preview cannot know
-   * which settings the topic will have when the step runs.
+   * which settings the topic will have when the task runs.
    */
   readonly removedInPreview: (plan: TopicRestorePlan) => readonly string[]
   /** Returns the settings to remove from the topic, unless they are among the desired ones. */
   readonly removable: (plan: TopicRestorePlan) => readonly string[]
-  /** Returns why this step is not needed regardless of the topics' settings, or null. */
+  /** Returns why this task is not needed regardless of the topics' settings, or null. */
   readonly skip: (now: Survey) => string | null
 }
 
@@ -126,7 +126,7 @@ interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'>, Pick<R
 const collectConfigChanges = (
   now: Survey,
   plans: readonly TopicRestorePlan[],
-  spec: TopicConfigStepSpec,
+  spec: TopicConfigTaskSpec,
 ): ReadonlyMap<string, TopicConfigChanges> | string => {
   const changesByTopic = new Map<string, TopicConfigChanges>()
   if (now.declarations?.known === false) return `the declared topics could not be read: ${now.declarations.why}`
@@ -138,29 +138,29 @@ const collectConfigChanges = (
   return changesByTopic
 }
 
-const computeConfigChanges = (now: Survey, plan: TopicRestorePlan, { desired, removable }: TopicConfigStepSpec) => {
+const computeConfigChanges = (now: Survey, plan: TopicRestorePlan, { desired, removable }: TopicConfigTaskSpec) => {
   const current = findTopicOverrides(now, plan.target)
   return current === null ? null : diffTopicConfigs(current, desired(plan, now), removable(plan))
 }
 
 const CONFIG_ASPECTS = ['contents', 'declarations'] as const
 
-/** Builds a step that gives every planned topic the desired settings, except those that a topic operator manages. */
-const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec): Step => {
-  /** The survey in which the step found its work. The preview needs it, and gets none of its own. */
+/** Builds a task that gives every planned topic the desired settings, except those that a topic operator manages. */
+const buildTopicConfigTask = (restore: RestoreContext, spec: TopicConfigTaskSpec): Task => {
+  /** The survey in which the task found its work. The preview needs it, and gets none of its own. */
   let lastSurvey: Survey | null = null
   const previewChanges = (plan: TopicRestorePlan): TopicConfigChanges => ({
     ...Object.fromEntries(spec.removedInPreview(plan).map((key) => [key, null])),
     ...(lastSurvey === null ? plan.load : spec.desired(plan, lastSurvey)),
   })
   return act<RestoreTopicsTarget>({
-    id: toStepId(restore, spec.id),
+    id: toTaskId(restore, spec.id),
     ...pick(spec, ['title', 'why']),
     brief: true,
     effect: 'change',
     recheckOnResume: true,
     aspects: CONFIG_ASPECTS,
-    ...protectStep(spec),
+    ...protectTask(spec),
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       const now = await world.survey(CONFIG_ASPECTS)
@@ -205,8 +205,8 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
   })
 }
 
-export const enterLoadMode = (restore: RestoreContext): Step =>
-  buildTopicConfigStep(restore, {
+export const enterLoadMode = (restore: RestoreContext): Task =>
+  buildTopicConfigTask(restore, {
     id: 'enter-load-mode',
     protection: restore.protection,
     title: 'Suspend retention and limits of existing topics',
@@ -227,8 +227,8 @@ export const enterLoadMode = (restore: RestoreContext): Step =>
     },
   })
 
-export const restoreTopicConfigs = (restore: RestoreContext): Step =>
-  buildTopicConfigStep(restore, {
+export const restoreTopicConfigs = (restore: RestoreContext): Task =>
+  buildTopicConfigTask(restore, {
     id: 'restore-configs',
     title: 'Restore the settings of the topics',
     why:
@@ -254,7 +254,7 @@ const computeRetentionChanges = (restore: RestoreContext, now: Survey, topic: st
   return current === null ? null : diffTopicConfigs(current, getBackupRetention(restore, topic), RETENTION_KEYS)
 }
 
-export const expireOldRecords = (restore: RestoreContext): Step =>
+export const expireOldRecords = (restore: RestoreContext): Task =>
   act<{ readonly topics: RestorePlan['beyond'] }>({
     id: 'expire-old',
     title: 'Let records beyond the retention of their topic expire',
@@ -299,7 +299,7 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
       return {
         sentence: `restore the retention of ${joinTruncated(names)} and let older records expire`,
         changes: ['if you decline, these topics keep every restored record'],
-        // Keep kdr's own command first: a run that skips this step prints the first command in its summary.
+        // Keep kdr's own command first: a run that skips this task prints the first command in its summary.
         commands: [formatRetentionReturn(), ...names.slice(0, 5).map(formatCommand)],
       }
     },

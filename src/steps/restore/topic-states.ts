@@ -10,7 +10,7 @@
 // were loaded. kdr then makes an "attempt" to save the client's records and replace the topic (replace-written.ts). If
 // a client writes again before the topic is loaded, it goes back to `written`, and a later attempt begins there.
 //
-// | State     | The step that journals it | What a resume does                                                        |
+// | State     | The task that journals it | What a resume does                                                        |
 // | --------- | ------------------------- | ------------------------------------------------------------------------- |
 // | planned   | order-topics              | creates the topic if it is missing, and loads the records that it lacks   |
 // | written   | find-written-topics       | begins a new attempt; the resume confirms that the producers are stopped  |
@@ -42,7 +42,7 @@ export interface TopicTransition {
 export interface RestoreProgress {
   /** `groups` has the topics that each group reads, and `tied` the sets of topics that must open together. */
   readonly order: TopicOrder & { readonly streamsGroups: readonly string[] }
-  /** The changes of state, in the order of the steps that made them. The changes to `open` are in `opened` instead. */
+  /** The changes of state, in the order of the tasks that made them. The changes to `open` are in `opened` instead. */
   readonly transitions: readonly TopicTransition[]
   readonly opened: readonly OpenedNames[]
   /** The written topics that this process has tried to replace. Only a resume tries them again. */
@@ -83,7 +83,7 @@ export const findNextWork = (progress: RestoreProgress): NextWork => {
   const states = new Map<string, Omit<TopicTransition, 'topics'>>()
   for (const transition of [...transitions, ...opened.map(({ topics }) => ({ to: 'open' as const, topics }))])
     for (const topic of transition.topics) {
-      // A resume goes through the steps again in order, while `opened` already lists every topic that the run has
+      // A resume goes through the tasks again in order, while `opened` already lists every topic that the run has
       // opened. So count a topic as open only once the resume has reached its verification.
       if (transition.to !== 'open' || states.get(topic)?.to === 'verified') states.set(topic, transition)
     }

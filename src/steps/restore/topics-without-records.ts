@@ -8,14 +8,14 @@ import { formatRestoreOfTopics, type NotRestoredItem, type RestoreOptions } from
 import { restoresNoTopic, selectTopicsToRestore, type TopicToRestore } from '../../backup/restore/select-topics.ts'
 import { buildFinalTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact, joinTruncated } from '../../collections.ts'
-import { decide, perform, type Step } from '../../engine/step.ts'
+import { decide, perform, type Task } from '../../engine/task.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { type ClusterContents, getBrokerDefaults } from '../../model/contents.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import {
-  protectStep,
+  protectTask,
   type RestoreContext,
   readChosenMetadata,
   restoresData,
@@ -73,11 +73,11 @@ const planMissingTopics = (metadata: BackupMetadata, options: RestoreOptions, co
 }
 
 /**
- * Builds the step that creates the missing topics. It must come before the ACLs are restored, because those may allow a
+ * Builds the task that creates the missing topics. It must come before the ACLs are restored, because those may allow a
  * client to create such a topic with another number of partitions. If Kafka refuses a topic, the run continues, so that
  * the topics with records are still restored, and ends as incomplete.
  */
-export const createTopicsWithoutRecords = (restore: ChosenRestore & Pick<RestoreContext, 'protection'>): Step => {
+export const createTopicsWithoutRecords = (restore: ChosenRestore & Pick<RestoreContext, 'protection'>): Task => {
   let refusals: readonly string[] = []
   return perform<{ readonly topics: readonly NewTopic[] }, readonly string[]>({
     id: 'create-empty-topics',
@@ -85,7 +85,7 @@ export const createTopicsWithoutRecords = (restore: ChosenRestore & Pick<Restore
     why: 'The backup or --exclude-topic leaves out their records. Their clients still need the partitions and the settings.',
     effect: 'change',
     aspects: ['contents'],
-    ...protectStep(restore),
+    ...protectTask(restore),
     budget: { expected: seconds(5), deadline: minutes(30) },
     resolve: async (world) => {
       if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }
@@ -127,8 +127,8 @@ const formatLaterRestore = (options: RestoreOptions, topics: readonly string[]):
     ? formatRestoreOfTopics(options, 'data', options.excludeTopics ?? [])
     : formatRestoreOfTopics(options, options.what, topics)
 
-/** Builds the step that reports the topics which --exclude-topic leaves for later, with the command to restore them. */
-export const noteDeferredTopics = (restore: ChosenRestore): Step => {
+/** Builds the task that reports the topics which --exclude-topic leaves for later, with the command to restore them. */
+export const noteDeferredTopics = (restore: ChosenRestore): Task => {
   const { options } = restore
   const describe = (topics: readonly string[]) => `the records of ${joinTruncated(topics)}`
   return decide<{ readonly topics: readonly string[] }>({

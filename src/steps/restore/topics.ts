@@ -1,9 +1,9 @@
-// The steps of a restore that delete the topics which the backup replaces, and create the missing topics.
+// The tasks of a restore that delete the topics which the backup replaces, and create the missing topics.
 
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import { describeUnsavedRecords, type TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { compact, inChunksBySize, pick } from '../../collections.ts'
-import { act, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Task, type TaskProgress } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { advise, type Message } from '../../model/advice.ts'
@@ -21,7 +21,7 @@ import {
   indexTopicPlans,
   listLoadWarnings,
   needsReplacement,
-  protectStep,
+  protectTask,
   type RestoreContext,
   requireReadableChain,
   restoresData,
@@ -87,7 +87,7 @@ const adviseOnMismatch = (now: Survey, plans: readonly TopicRestorePlan[]): Mess
       plans.flatMap((plan) => (describeTopicMismatches(now, [plan]).length > 0 ? [plan.target] : [])),
     )}`
 
-const checkTopicsDeleted = (now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
+const checkTopicsDeleted = (now: Survey, { topics }: RestoreTopicsTarget): TaskProgress => {
   const left = filterExistingTopics(now, topics)
   if (left === null) return { state: 'unknown', detail: TOPICS_UNREADABLE }
   if (left.length === 0) return { state: 'done', detail: `${plural(topics.length, 'topic')} deleted` }
@@ -98,7 +98,7 @@ const checkTopicsDeleted = (now: Survey, { topics }: RestoreTopicsTarget): StepP
 export const deleteReplacedTopics = (
   restore: RestoreContext,
   requireSaved?: (world: WriteWorld, topic: string, signal: AbortSignal) => Promise<void>,
-): Step => {
+): Task => {
   const needsCopy = (name: string): boolean =>
     requireSaved !== undefined && restore.plan.value().earlier.unknownOrigin.some(({ topic }) => topic === name)
   return act<RestoreTopicsTarget>({
@@ -108,7 +108,7 @@ export const deleteReplacedTopics = (
     why: 'In a topic with other records, the records of the backup would lose their order and their offsets.',
     effect: 'delete',
     aspects: ['contents'],
-    ...protectStep(restore),
+    ...protectTask(restore),
     budget: { expected: minutes(1), deadline: minutes(15) },
     challenge: ({ topics }) => phraseTopicDeletion(topics),
     resolve: async (world) => {
@@ -163,7 +163,7 @@ const checkTopicsCreated = (
   now: Survey,
   { topics }: RestoreTopicsTarget,
   compared: readonly TopicRestorePlan[],
-): StepProgress => {
+): TaskProgress => {
   const existing = filterExistingTopics(now, topics)
   if (existing === null) return { state: 'unknown', detail: TOPICS_UNREADABLE }
   const [mismatch] = describeTopicMismatches(now, compared)
@@ -189,13 +189,13 @@ const formatCreateCommand = (
 }
 
 /**
- * Builds the step that creates the missing topics. With `allowsMismatch`, a topic that a client has created with other
- * partitions is no error, because a later step replaces it. `listWarnings` adds to its question.
+ * Builds the task that creates the missing topics. With `allowsMismatch`, a topic that a client has created with other
+ * partitions is no error, because a later task replaces it. `listWarnings` adds to its question.
  */
 export const createRestoredTopics = (
   restore: RestoreContext,
   { allowsMismatch = false, listWarnings = (): readonly string[] => [] } = {},
-): Step =>
+): Task =>
   act<RestoreTopicsTarget>({
     id: 'create-topics',
     keepsTarget: allowsMismatch,
@@ -206,7 +206,7 @@ export const createRestoredTopics = (
       'While kdr loads records, Kafka does not expire, compact or refuse them.',
     effect: 'change',
     aspects: ['contents'],
-    ...protectStep(restore),
+    ...protectTask(restore),
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       const planned = restore.plan.value().topics.map(({ target }) => target)

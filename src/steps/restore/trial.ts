@@ -18,7 +18,7 @@ import {
   buildLoadModeConfigs,
   TIERING_KEYS,
 } from '../../backup/restore/topic-configs.ts'
-import { act, type Step } from '../../engine/step.ts'
+import { act, type Task } from '../../engine/task.ts'
 import { errorMessage, hasCode, unlessAborted } from '../../errors.ts'
 import { encodeBatches } from '../../model/batches/records.ts'
 import { buildFillerBatch, patchForProduce } from '../../model/batches/rewrite.ts'
@@ -60,7 +60,7 @@ export interface TrialFindings {
 }
 
 export interface TargetTrial {
-  readonly step: Step
+  readonly step: Task
   /** Returns the findings, or null if no trial was needed or it has not run. */
   readonly result: () => TrialFindings | { readonly untried: string } | null
   /** Whether a trial is needed and has not run yet. */
@@ -391,7 +391,7 @@ const listMissingOperations = async ({ backup }: ReadWorld, topic: string, signa
 }
 
 const TRIAL_TIMEOUT_MS = minutes(3)
-/** The timeout of this step. It is long because after a resume, this step is the first to read the whole backup. */
+/** The timeout of this task. It is long because after a resume, this task is the first to read the whole backup. */
 const READ_BACKUP_TIMEOUT_MS = hours(24)
 const DELETION_KEY = 'delete.topic.enable'
 /**
@@ -400,7 +400,7 @@ const DELETION_KEY = 'delete.topic.enable'
  */
 const TRIAL_SUFFIX = '_trial'
 
-/** Builds the step that runs the trial if this cluster needs one, and returns it with access to its findings. */
+/** Builds the task that runs the trial if this cluster needs one, and returns it with access to its findings. */
 export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'chosen'>): TargetTrial => {
   let result: ReturnType<TargetTrial['result']> = null
   let isNeeded = false
@@ -431,7 +431,7 @@ export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'ch
     if (!capabilities.isService && defaults?.get(DELETION_KEY) === 'false')
       return skip(`its topic would stay, because of ${DELETION_KEY}=false`)
 
-    // The name must not change when the step is resolved again.
+    // The name must not change when the task is resolved again.
     topic ??= generateCanaryTopicName(world.clock, true) + TRIAL_SUFFIX
     const missing = await listMissingOperations(world, topic, signal)
     if (missing.length > 0) return skip(`kdr lacks ${missing.join(', ')} on topics named ${CANARY_TOPIC_PREFIX}*`)

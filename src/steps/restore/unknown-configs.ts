@@ -6,13 +6,13 @@ import { getUnknownConfigs } from '../../backup/restore/plan.ts'
 import type { TopicToRestore } from '../../backup/restore/select-topics.ts'
 import { pickUnknownConfigs } from '../../backup/restore/topic-configs.ts'
 import { joinTruncated, unique } from '../../collections.ts'
-import { perform, type Step } from '../../engine/step.ts'
+import { perform, type Task } from '../../engine/task.ts'
 import { mapKnown } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { findDeclaredTopic, findTopicOverrides, type RestoreContext, toStepId } from './context.ts'
+import { findDeclaredTopic, findTopicOverrides, type RestoreContext, toTaskId } from './context.ts'
 import { withTopicOverrides } from './topics.ts'
 
 interface TopicSetting {
@@ -76,9 +76,9 @@ export const trySettings = async (world: WriteWorld, settings: readonly TopicSet
   return refusals
 }
 
-export const restoreUnknownConfigs = (restore: RestoreContext): Step =>
+export const restoreUnknownConfigs = (restore: RestoreContext): Task =>
   perform<{ readonly settings: readonly TopicSetting[] }, readonly string[]>({
-    id: toStepId(restore, 'restore-unknown-configs'),
+    id: toTaskId(restore, 'restore-unknown-configs'),
     title: 'Restore the topic settings that kdr does not know',
     why: 'A newer Kafka or another product may have more settings. The cluster decides whether it accepts them.',
     brief: true,

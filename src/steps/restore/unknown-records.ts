@@ -6,14 +6,14 @@ import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { listSavedEnds } from '../../backup/recover/client-writes.ts'
 import { adviseOnCopy } from '../../backup/recover/saved-copies.ts'
 import { joinTruncated } from '../../collections.ts'
-import { createReceipt, perform, type Receipt, type Step } from '../../engine/step.ts'
+import { createReceipt, perform, type Receipt, type Task } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { explainUnread } from '../../model/facts.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { hours, minutes, plural } from '../../units.ts'
 import type { RecoveryStoreOpener } from '../data-context.ts'
-import { protectStep, type RestoreContext } from './context.ts'
+import { protectTask, type RestoreContext } from './context.ts'
 import { countUnsaved, readExtentsBeforeDeletion, saveCopy } from './replace-topic.ts'
 
 interface SavedRecords {
@@ -27,7 +27,7 @@ const saveUnknownRecords = (
   restore: RestoreContext,
   openStore: RecoveryStoreOpener,
   saved: Receipt<SavedRecords>,
-): Step =>
+): Task =>
   perform<{ readonly topics: readonly string[] }, SavedRecords>({
     id: 'save-unknown-records',
     receipt: saved,
@@ -35,7 +35,7 @@ const saveUnknownRecords = (
     brief: true,
     why: 'kdr cannot tell the records of the earlier restore from those of clients.',
     effect: 'probe',
-    ...protectStep(restore),
+    ...protectTask(restore),
     budget: { expected: minutes(1), deadline: hours(24) },
     resolve: async (world) => {
       const { unknownOrigin } = restore.plan.value().earlier
@@ -63,7 +63,7 @@ const saveUnknownRecords = (
     summary: ({ name, records }) => `${plural(records, 'record')} saved as ${name}`,
   })
 
-/** Returns the step that saves the records, and the check that must come right before their topics are deleted. */
+/** Returns the task that saves the records, and the check that must come right before their topics are deleted. */
 export const protectUnknownRecords = (restore: RestoreContext, openStore: RecoveryStoreOpener) => {
   const saved = createReceipt<SavedRecords>()
   const requireSaved = async (world: WriteWorld, topic: string, signal: AbortSignal): Promise<void> => {

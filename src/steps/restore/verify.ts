@@ -1,4 +1,4 @@
-// The steps that verify a restore and report on it:
+// The tasks that verify a restore and report on it:
 // 1. `compareRestoredRecords` compares the first and last records of sampled partitions with the backup. It runs before
 //    the topic settings are restored, because compaction and retention may delete records after that.
 // 2. `verifyRestoredTopics` checks the log end offset of every partition and the settings of every topic.
@@ -13,13 +13,13 @@ import type { StoredPartition } from '../../backup/read/stored-partitions.ts'
 import { readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import {
   type NotRestoredItem,
-  RESTORE_REPORT_STEP_ID,
+  RESTORE_REPORT_TASK_ID,
   type RestoredPartition,
   type RestoreReport,
 } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { restoresNoTopic } from '../../backup/restore/select-topics.ts'
-import { LOAD_STEP_ID } from '../../backup/restore/step-ids.ts'
+import { LOAD_TASK_ID } from '../../backup/restore/task-ids.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact } from '../../collections.ts'
 import {
@@ -27,10 +27,10 @@ import {
   type Decision,
   decide,
   perform,
-  type Step,
-  type StepProgress,
+  type Task,
+  type TaskProgress,
   verify,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise, kdrNext, spellCommands } from '../../model/advice.ts'
@@ -46,7 +46,7 @@ import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatExactUtcTime, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
-import { SKIP_SCHEMA_IDS_STEP_ID } from '../registry/skip-ids.ts'
+import { SKIP_SCHEMA_IDS_TASK_ID } from '../registry/skip-ids.ts'
 import { listUnrestoredClientSettings } from './client-settings.ts'
 import type { RestoreComparison } from './comparison.ts'
 import { judgeRestoreConsistency } from './consistency.ts'
@@ -67,9 +67,9 @@ import {
   type RestoreContext,
   readChosenMetadata,
   restoresData,
-  toStepId,
   toTargetPartition,
-  VERIFY_STEP_ID,
+  toTaskId,
+  VERIFY_TASK_ID,
 } from './context.ts'
 import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
@@ -196,13 +196,13 @@ const describeRecordComparison = (compared: number, sampled: number): string => 
   return `first and last records match the backup in ${plural(compared, 'partition')}${rest}`
 }
 
-export const compareRestoredRecords = (restore: RestoreContext): Step => {
+export const compareRestoredRecords = (restore: RestoreContext): Task => {
   const sample = () => samplePartitionPlans(restore.plan.value().partitions)
-  // The step's result is the number of compared partitions, or `by-pods` if the pods that loaded them have compared
+  // The task's result is the number of compared partitions, or `by-pods` if the pods that loaded them have compared
   // them.
   const receipt = createReceipt<number | 'by-pods'>()
   return perform<{ readonly partitions: number }, number | 'by-pods'>({
-    id: toStepId(restore, 'compare-records'),
+    id: toTaskId(restore, 'compare-records'),
     title: 'Compare first and last records with the backup',
     brief: true,
     why: 'A matching count does not prove that the records are the same.',
@@ -302,7 +302,7 @@ export const checkRestoredTopics = (
   restore: RestoreContext,
   now: Survey,
   { topics, wasLoaded, wasVerified }: RestoreCheck,
-): StepProgress => {
+): TaskProgress => {
   if (topics === 0) return { state: 'done', detail: 'not checked: the restore has no topic' }
   const loadProgress = checkLoadProgress(restore, now, wasLoaded)
   if (loadProgress.state !== 'done')
@@ -335,10 +335,10 @@ export const checkRestoredTopics = (
   return { state: 'done', detail: advise`the backup matches ${plural(topics, 'topic')}; ${loadProgress.detail}` }
 }
 
-/** Builds the step that verifies the restore. `skipReason` can say why that is no longer possible. */
-export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now: Survey) => string | null): Step =>
+/** Builds the task that verifies the restore. `skipReason` can say why that is no longer possible. */
+export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now: Survey) => string | null): Task =>
   verify<RestoreCheck>({
-    id: VERIFY_STEP_ID,
+    id: VERIFY_TASK_ID,
     title: 'Verify the restore',
     brief: true,
     why: 'Every topic must have its settings, and every partition must end after its last record.',
@@ -351,11 +351,11 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
     resolve: async (world) => {
       const nothing = skipReason === undefined ? null : skipReason(await world.survey())
       if (nothing !== null) return { nothing }
-      const isRepeated = world.hasSettled(VERIFY_STEP_ID)
+      const isRepeated = world.hasSettled(VERIFY_TASK_ID)
       const open = new Set(world.listOpened().flatMap(({ topics }) => topics))
       const wasVerified = (topic: string) => isRepeated || open.has(topic)
       // The placeholder for the skipped schema ids comes after the loaded records.
-      const wasLoaded = isRepeated || open.size > 0 || [LOAD_STEP_ID, SKIP_SCHEMA_IDS_STEP_ID].some(world.hasSettled)
+      const wasLoaded = isRepeated || open.size > 0 || [LOAD_TASK_ID, SKIP_SCHEMA_IDS_TASK_ID].some(world.hasSettled)
       return { target: { topics: restore.plan.value().topics.length, wasLoaded, wasVerified } }
     },
     preview: ({ topics }) => `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`,
@@ -396,9 +396,9 @@ export const reportRestore = (
   restore: RestoreContext,
   groupPlan: Pick<Decision<GroupRestorePlan>, 'value'>,
   comparison: RestoreComparison,
-): Step =>
+): Task =>
   decide<RestoreReport & { readonly shortfalls: readonly Shortfall[] }>({
-    id: RESTORE_REPORT_STEP_ID,
+    id: RESTORE_REPORT_TASK_ID,
     title: 'List what was restored and what was not',
     isRoutine: ({ notRestored }) => notRestored.length === 0,
     why:

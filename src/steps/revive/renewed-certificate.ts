@@ -2,7 +2,7 @@
 // would otherwise keep the next broker running, so this task does that.
 
 import { sumBy } from '../../collections.ts'
-import { type Step, type StepProgress, waitFor } from '../../engine/step.ts'
+import { type Task, type TaskProgress, waitFor } from '../../engine/task.ts'
 import { adviseRestartsByHand } from '../../judgement/brokers/connection-repair.ts'
 import { describeRepeatedError } from '../../judgement/brokers/status.ts'
 import { advise } from '../../model/advice.ts'
@@ -27,10 +27,10 @@ const explainStandstill = (now: Survey, broker: number): string => {
   return `broker ${broker} has copied nothing for ${formatDuration(STANDSTILL_TIMEOUT_MS)}: ${cause}`
 }
 
-export const waitForRenewedBroker = ({ from }: FailedBrokerInputs): Step => {
+export const waitForRenewedBroker = ({ from }: FailedBrokerInputs): Task => {
   let lastChange: { readonly activity: string; readonly at: Instant } | null = null
 
-  const checkProgress = (now: Survey, failed: FailedBroker): StepProgress => {
+  const checkProgress = (now: Survey, failed: FailedBroker): TaskProgress => {
     const { broker } = failed
     // kdr checks the certificate of every connection, so an answer proves a valid one.
     const rejoined = checkBrokerRejoined(now, failed)

@@ -1,7 +1,7 @@
 // Restarts the dead brokers of an outage on their own disks, in the order that their partitions need:
 // 1. `planBrokerStarts` plans the order. It postpones starts that are not safe yet, such as those on an empty disk. The
 //    plan lists the postponed starts in its field `held`.
-// 2. `reviveEachBroker` runs the steps of `buildReviveSteps` for each broker of the plan, and waits after each group.
+// 2. `reviveEachBroker` runs the tasks of `buildReviveTasks` for each broker of the plan, and waits after each group.
 // 3. The scenario elects leaders for the partitions that still have none. Then 1 and 2 run a second time, for the
 //    brokers that are still down.
 // 4. `requireBrokersBack` stops the run if a broker is still missing.
@@ -18,10 +18,10 @@ import {
   type ForEachPart,
   forEach,
   type RunbookPart,
-  type Step,
-  type StepResolution,
+  type Task,
+  type TaskResolution,
   waitFor,
-} from '../../engine/step.ts'
+} from '../../engine/task.ts'
 import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { refuseBesideLaggingBroker } from '../../judgement/brokers/connection-repair.ts'
 import {
@@ -89,7 +89,7 @@ interface StartPlan extends BrokerStartOrder {
   readonly notes: readonly string[]
   /** The brokers that run with an expired certificate, in the order of their restarts. */
   readonly expired: readonly number[]
-  /** After a resume: the starts of the earlier plan whose brokers run by now. Their remaining steps come first. */
+  /** After a resume: the starts of the earlier plan whose brokers run by now. Their remaining tasks come first. */
   readonly started: readonly GroupedStart[]
   /** After a resume: the brokers whose start the earlier plan had, and this one postpones. */
   readonly withdrawn: readonly number[]
@@ -103,8 +103,8 @@ export interface RevivalInputs {
   readonly arrivals: BrokerArrivals
   /** The size of the largest group. There is no limit by default. */
   readonly maxStarts?: number | undefined
-  /** Returns the steps that keep lower pods from blocking this broker. Omitted if the scenario recreates no StatefulSet. */
-  readonly unblockPod?: (broker: number) => readonly Step[]
+  /** Returns the tasks that keep lower pods from blocking this broker. Omitted if the scenario recreates no StatefulSet. */
+  readonly unblockPod?: (broker: number) => readonly Task[]
 }
 
 const noteBrokersInTurn = (brokers: readonly number[], { maxStarts, unblockPod }: RevivalInputs): readonly string[] => {
@@ -190,7 +190,7 @@ const refuseIfNoneCanStart = (
   now: SurveyWith<'brokers'>,
   dead: readonly number[],
   gone: readonly number[],
-): StepResolution<never> | null => {
+): TaskResolution<never> | null => {
   const brokers = listAllBrokerIds(now).filter((id) => !gone.includes(id) && !isBrokerWithoutNode(now, id))
   const blockers = brokers.flatMap((broker) => {
     const { restart, because } = classifyFailure(now, broker)
@@ -214,7 +214,7 @@ const adviseOnMissingBrokers = (world: ReadWorld, now: Survey, brokers: readonly
 const isUpOrStarting = (now: Survey, broker: number): boolean =>
   ['up', 'starting'].includes(getBrokerStatus(now, broker).status)
 
-/** Adds to a new plan what the run still needs of the `earlier` one: its unfinished steps, and the risks that it took. */
+/** Adds to a new plan what the run still needs of the `earlier` one: its unfinished tasks, and the risks that it took. */
 const continuePlan = (now: Survey, earlier: StartPlan, plan: StartPlan): StartPlan => {
   const earlierStarts = [...earlier.started, ...earlier.order]
   const started = earlierStarts.filter(({ broker }) => isUpOrStarting(now, broker))
@@ -232,7 +232,7 @@ const continuePlan = (now: Survey, earlier: StartPlan, plan: StartPlan): StartPl
 }
 
 /**
- * Builds the step that plans a start order. `plan-starts` is the first plan. `plan-rest` follows the elections, when
+ * Builds the task that plans a start order. `plan-starts` is the first plan. `plan-rest` follows the elections, when
  * brokers on empty disks may start too.
  */
 export const planBrokerStarts = (
@@ -321,21 +321,21 @@ interface StartPlace {
   readonly rivals: readonly number[]
   /** The brokers that start after this one. */
   readonly later: readonly number[]
-  /** The ids of the steps at which earlier attempts were postponed. The steps before them are done. */
+  /** The ids of the tasks at which earlier attempts were postponed. The tasks before them are done. */
   readonly postponedAt: readonly string[]
-  /** Lets the other brokers go first if this step cannot go ahead. It must need no result of the steps before it. */
-  readonly mayPostpone: (step: Step) => Step
+  /** Lets the other brokers go first if this task cannot go ahead. It must need no result of the tasks before it. */
+  readonly mayPostpone: (step: Task) => Task
 }
 
 /**
- * Returns the steps that start one broker. Before the start, they elect another leader or copy a replica if this broker
+ * Returns the tasks that start one broker. Before the start, they elect another leader or copy a replica if this broker
  * would otherwise lead a partition with fewer records than another disk has.
  */
-const buildReviveSteps = (
+const buildReviveTasks = (
   outage: Decision<BrokerOutage>,
   { disks, arrivals, unblockPod }: RevivalInputs,
   { broker, isFirstRound, isInGroup, rivals, later, postponedAt, mayPostpone }: StartPlace,
-  uncleanCheck: Step,
+  uncleanCheck: Task,
 ): readonly RunbookPart[] => {
   const from = selectDeadBroker(outage, broker)
   const race = {
@@ -381,7 +381,7 @@ export interface BrokerRevival {
   readonly uncleanSeen: () => readonly string[]
 }
 
-/** Returns the steps for each broker of the plan. Their keys name only the broker, whatever its group is. */
+/** Returns the tasks for each broker of the plan. Their keys name only the broker, whatever its group is. */
 export const reviveEachBroker = (
   firstOutage: Decision<BrokerOutage>,
   plan: Decision<StartPlan>,
@@ -400,7 +400,7 @@ export const reviveEachBroker = (
   const listStarts = () => [...(plan.valueOrNull()?.started ?? []), ...(plan.valueOrNull()?.order ?? [])]
   const queue = createStartQueue(listStarts, arrivals.listFailed)
   const buildStart = (broker: number, place: Pick<StartPlace, 'isInGroup' | 'rivals' | 'later'>) =>
-    buildReviveSteps(
+    buildReviveTasks(
       outage,
       inputs,
       {
@@ -498,12 +498,12 @@ export const adviseAfterStarts = (world: ReadWorld, now: Survey, missing: readon
         missing.map(({ broker }) => broker),
       )
 
-/** Builds the step that stops the run while a broker that should be back is missing. */
+/** Builds the task that stops the run while a broker that should be back is missing. */
 export const requireBrokersBack = (
   outage: Decision<BrokerOutage>,
   plan: Decision<BrokerStartOrder>,
   arrivals: BrokerArrivals,
-): Step =>
+): Task =>
   waitFor<{ readonly brokers: readonly Message[] }>({
     id: 'demand-rest',
     title: 'Check that every broker is back',

@@ -1,6 +1,6 @@
 // Keeps the order of one round of starts. It begins as planned, and changes when a broker fails to start or when its
 // start is refused, so that this holds up only the brokers that depend on it.
-import type { Step } from '../../engine/step.ts'
+import type { Task } from '../../engine/task.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { type GroupedStart, listHeldUpBrokers, listStartGroups } from '../../judgement/plans/start-groups.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -9,7 +9,7 @@ import type { Survey } from '../../model/survey.ts'
 
 interface PostponedStart {
   readonly broker: number
-  /** The id of the step that could not go ahead. */
+  /** The id of the task that could not go ahead. */
   readonly step: string
   readonly heldUp: readonly number[]
 }
@@ -36,7 +36,7 @@ export const createStartQueue = (getOrder: () => readonly GroupedStart[], listFa
   }
 
   /** Moves a start to the end, if that gives another broker its first or second attempt. */
-  const postpone = (now: Survey, broker: number, step: string): ReturnType<NonNullable<Step['postpone']>> => {
+  const postpone = (now: Survey, broker: number, step: string): ReturnType<NonNullable<Task['postpone']>> => {
     const later = listLater(broker)
     const refusal = {
       isPostponed: false,

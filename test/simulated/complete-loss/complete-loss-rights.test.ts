@@ -1,7 +1,7 @@
 // What of a lost cluster was in no file: SCRAM users, quotas and settings that were changed on running brokers.
 
 import { expect, it } from 'vitest'
-import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../../src/backup/restore/options.ts'
+import { RESTORE_REPORT_TASK_ID, type RestoreReport } from '../../../src/backup/restore/options.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
@@ -56,7 +56,7 @@ it('recreates the users whose passwords are configured, names the other users, a
     detail: '1 SCRAM login created; NOT CREATED: bob: no password for bob',
     warning: true,
   })
-  const report = settled(RESTORE_REPORT_STEP_ID) as unknown as { readonly target: RestoreReport }
+  const report = settled(RESTORE_REPORT_TASK_ID) as unknown as { readonly target: RestoreReport }
   expect(report.target.notRestored.map(({ what }) => what)).toEqual(['user bob'])
   // Restored before any topic exists.
   const order = events.flatMap((event) => (event.type === 'step.settled' ? [event.step] : []))

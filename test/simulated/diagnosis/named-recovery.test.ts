@@ -1,7 +1,7 @@
 // A diagnosis never names a recovery that refuses as not applicable. The states are those after every fault of the
 // simulation, also as a platform shows them that has lost sight of a failed node.
 import { describe, expect, it } from 'vitest'
-import type { RunbookPart, Step } from '../../../src/engine/step.ts'
+import type { RunbookPart, Task } from '../../../src/engine/task.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { mapKnown } from '../../../src/model/known.ts'
@@ -55,7 +55,7 @@ const surveyAfter = async (options: Partial<SimulationOptions>, fault: Fault) =>
   return { simulation, now, failed: valueOr(now.members, []).find(isNodeDown)?.name ?? '' }
 }
 
-const listSteps = (part: RunbookPart): readonly Step[] => {
+const listSteps = (part: RunbookPart): readonly Task[] => {
   if ('resolve' in part) return [part]
   return part.kind === 'phase' ? part.parts.flatMap(listSteps) : []
 }

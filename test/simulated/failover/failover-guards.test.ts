@@ -1,7 +1,7 @@
 // What the guards of a pair refuse, and what they let pass when the operator has said so.
 import { expect, it } from 'vitest'
 import type { RunEvent } from '../../../src/engine/events.ts'
-import type { Guard } from '../../../src/engine/step.ts'
+import type { Guard } from '../../../src/engine/task.ts'
 import * as guards from '../../../src/judgement/guards/pair.ts'
 import { GUARDS } from '../../../src/model/guards.ts'
 import { PAIR_ASPECTS } from '../../../src/steps/pair/context.ts'

@@ -5,7 +5,7 @@ import { listPlaces, listRunbookOutlines } from '../../../src/cli/run/own-steps.
 import type { RunEvent } from '../../../src/engine/events.ts'
 import type { Approver, RunResult } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { isDestructiveEffect, isWriteStep, type RunbookPart } from '../../../src/engine/step.ts'
+import { isDestructiveEffect, isWriteTask, type RunbookPart } from '../../../src/engine/task.ts'
 import { seconds } from '../../../src/units.ts'
 import type { Simulation } from '../simulation.ts'
 import { type CurableIncident, VANISHING_CAUSES } from '../vanished-causes.ts'
@@ -42,7 +42,7 @@ const EXEMPTIONS: readonly { readonly reason: string; readonly steps: readonly s
 /** A step that can raise its effect counts too: a start may make a loss final, or replace a volume. */
 const mayDoHarm = (part: RunbookPart): boolean =>
   part.kind === 'step' &&
-  isWriteStep(part) &&
+  isWriteTask(part) &&
   (isDestructiveEffect(part.effect) || part.effect === 'restart' || part.raiseEffect !== undefined)
 
 it('these tests have a case or an exemption for every recovery step that can do harm, and for no other step', async () => {

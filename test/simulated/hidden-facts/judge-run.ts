@@ -8,7 +8,7 @@
 //   so it also finds a failure that becomes an empty list where the true list is empty too.
 import { inspect } from 'node:util'
 import { compact, isPlainObject, unique } from '../../../src/collections.ts'
-import { isWriteStep, type Step, type StepResolution } from '../../../src/engine/step.ts'
+import { isWriteTask, type Task, type TaskResolution } from '../../../src/engine/task.ts'
 import { hasFacts } from '../../../src/model/facts.ts'
 import { getGuardName } from '../../../src/model/guards.ts'
 import { decideLoss } from '../../../src/model/loss.ts'
@@ -22,8 +22,8 @@ import { type RecordedTask, type Recording, replay, replayWorld } from './record
 import { type Answers, answer, type Search } from './search.ts'
 
 /** A guard may leave a missing fact to another guard of its task, if no `--force` overrides that one. */
-const askGuards = (step: Step, now: Survey, target: unknown): Answers => {
-  const guards = isWriteStep(step) ? step.guards : []
+const askGuards = (step: Task, now: Survey, target: unknown): Answers => {
+  const guards = isWriteTask(step) ? step.guards : []
   const results = guards.map(({ name, check }) => ({
     name,
     own: check(now, target),
@@ -48,7 +48,7 @@ const askGuards = (step: Step, now: Survey, target: unknown): Answers => {
   )
 }
 
-const askLosses = (step: Step, now: Survey, target: unknown): Answers => {
+const askLosses = (step: Task, now: Survey, target: unknown): Answers => {
   const finding = step.loss?.(now, target)
   const loss = finding && decideLoss({ findings: [finding], isComplete: true })
   const shortfalls = step.shortfalls?.(now, target)
@@ -60,7 +60,7 @@ const askLosses = (step: Step, now: Survey, target: unknown): Answers => {
   }
 }
 
-const askDone = (step: Step, now: Survey, target: unknown): Answers => {
+const askDone = (step: Task, now: Survey, target: unknown): Answers => {
   const { state, detail } = step.done(now, target)
   if (state === 'done') return { [`done ${step.id}`]: answer('good', detail), ...askLosses(step, now, target) }
   return { [`done ${step.id}`]: answer(state === 'unknown' ? 'open' : 'bad', detail) }
@@ -70,7 +70,7 @@ const askDone = (step: Step, now: Survey, target: unknown): Answers => {
 const NO_PLANS = ['record-replicas', 'compare-replicas', 'find-stuck']
 
 /** A decision always has a target. It has found nothing to do if all lists of that target are empty. */
-const isEmptyDecision = (step: Step, target: unknown): boolean => {
+const isEmptyDecision = (step: Task, target: unknown): boolean => {
   const lists = (isPlainObject(target) ? Object.values(target) : [target]).filter(Array.isArray)
   return (
     step.onDecided !== undefined &&
@@ -81,10 +81,10 @@ const isEmptyDecision = (step: Step, target: unknown): boolean => {
 }
 
 /** An error ends the task, so it is as safe as `unknown`. A `TypeError` is a bug. */
-const resolveSafely = (step: Step, world: ReadWorld): Promise<StepResolution<unknown>> =>
+const resolveSafely = (step: Task, world: ReadWorld): Promise<TaskResolution<unknown>> =>
   step.resolve(world).catch((error) => (error instanceof TypeError ? Promise.reject(error) : { unknown: `${error}` }))
 
-const judgeResolution = (step: Step, task: RecordedTask, view: View, resolution: StepResolution<unknown>): Answers => {
+const judgeResolution = (step: Task, task: RecordedTask, view: View, resolution: TaskResolution<unknown>): Answers => {
   const [work, blocked] = [`work ${step.id}`, `blocked ${step.id}`]
   if ('unknown' in resolution) return {}
   if ('nothing' in resolution) return { [work]: answer('good', resolution.nothing) }
@@ -97,9 +97,9 @@ const judgeResolution = (step: Step, task: RecordedTask, view: View, resolution:
   const { sentence } = step.preview(target, task.world.platform.commands)
   const guards = task.guarded ? askGuards(step, view(task.guarded.now), target) : {}
   const goesAhead = answer(Object.values(guards).some(({ news }) => news === 'bad') ? 'open' : 'good', sentence)
-  const losses = isWriteStep(step) ? step.losses?.(target) : undefined
+  const losses = isWriteTask(step) ? step.losses?.(target) : undefined
   const end = task.waits.at(-1)?.now
-  const isDone = end !== undefined && !isWriteStep(step) && step.done(view(end), target).state === 'done'
+  const isDone = end !== undefined && !isWriteTask(step) && step.done(view(end), target).state === 'done'
   return {
     ...guards,
     ...(isPlainObject(target) && Array.isArray(target['checks']) && askChecks(target['checks'])),
@@ -110,7 +110,7 @@ const judgeResolution = (step: Step, task: RecordedTask, view: View, resolution:
   }
 }
 
-const askTask = async (step: Step, task: RecordedTask, view: View): Promise<Answers> =>
+const askTask = async (step: Task, task: RecordedTask, view: View): Promise<Answers> =>
   judgeResolution(step, task, view, await resolveSafely(step, replayWorld(task, view)))
 
 /** Aims a target at each other broker, where a guard that let the run pass may refuse. */
@@ -136,7 +136,7 @@ const listGuardStates = ({ tasks }: Recording, { guarded }: RecordedTask) => {
 
 const hideSurveyFacts = (search: Search, disaster: string, recording: Recording): Promise<void> => {
   const judged = new Set<string>()
-  const isNew = (step: Step, answers: Answers): boolean =>
+  const isNew = (step: Task, answers: Answers): boolean =>
     judged.size < judged.add(`${step.id} ${JSON.stringify(answers).replace(/\d+/g, '')}`).size
 
   return replay(recording, {
@@ -164,7 +164,7 @@ const showAll: View = (survey) => survey
 /** Tasks remember what they have read of the disks, so each hidden read needs a replay of its own. */
 const replayWithout = async (recording: Recording, hidden?: Fact) => {
   const answers = new Map<string, Answers>()
-  const resolutions = new Map<string, StepResolution<unknown>>()
+  const resolutions = new Map<string, TaskResolution<unknown>>()
   let hasEnded = false
   const restoreStore = interceptStore(recording.store, hidden ? hideRead(hidden) : (_, call) => call())
   await replay(recording, {

@@ -3,8 +3,8 @@
 import { pick, pushToGroup } from '../../../src/collections.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
-import type { Runbook, RunbookPart } from '../../../src/engine/step/runbook.ts'
-import { type ForEachPart, isWriteStep, type Step } from '../../../src/engine/step.ts'
+import type { Runbook, RunbookPart } from '../../../src/engine/task/runbook.ts'
+import { type ForEachPart, isWriteTask, type Task } from '../../../src/engine/task.ts'
 import { walkRunbook } from '../../../src/engine/walk.ts'
 import type { Survey } from '../../../src/model/survey.ts'
 import type { BackupStore } from '../../../src/ports/backup-store.ts'
@@ -18,7 +18,7 @@ import { covers, type Fact, FactSet, type View } from './facts.ts'
 import { failRead, interceptReads, interceptStore, watchReads } from './reads.ts'
 
 export interface RecordedTask {
-  readonly step: Step
+  readonly step: Task
   readonly world: ReadWorld
   /** The last survey before the task. */
   readonly earlier: Survey | undefined
@@ -61,10 +61,10 @@ const freezeWorld = (world: ReadWorld, earlierKeys: readonly string[]): ReadWorl
   }
 }
 
-const recordTask = (recording: Recording, step: Step, key: string, getLast: () => Survey | undefined): Step => {
+const recordTask = (recording: Recording, step: Task, key: string, getLast: () => Survey | undefined): Task => {
   const { tasks } = recording
   const note = (fields: Partial<RecordedTask>) => Object.assign(tasks.get(key) ?? {}, fields)
-  const resolve: Step['resolve'] = (world) => {
+  const resolve: Task['resolve'] = (world) => {
     if (tasks.has(key)) return step.resolve(world)
     const frozen = freezeWorld(world, [...tasks.keys()])
     const task: RecordedTask = { step, world: frozen, earlier: getLast(), surveys: [], reads: new Map(), waits: [] }
@@ -95,7 +95,7 @@ const recordTask = (recording: Recording, step: Step, key: string, getLast: () =
         step.onDecided?.(value)
       },
     }),
-    ...(isWriteStep(step) && {
+    ...(isWriteTask(step) && {
       guards: step.guards.map((guard) => ({
         ...guard,
         check: (now: Survey, target: unknown) => {
@@ -191,7 +191,7 @@ export const replayWorld = (task: RecordedTask, view: View, hidden?: Fact): Read
 
 interface ReplayVisitor {
   /** May return another result for a decision than the recorded one. */
-  readonly task: (step: Step, task: RecordedTask, key: string) => Promise<unknown>
+  readonly task: (step: Task, task: RecordedTask, key: string) => Promise<unknown>
   readonly loop?: (loop: ForEachPart, now: Survey) => Promise<unknown>
 }
 
@@ -214,7 +214,7 @@ export const replay = ({ deps, tasks, loops, branches }: Recording, visit: Repla
       if (task === undefined) return
       const decided = await visit.task(step, task, key)
       if (task.decision) step.onDecided?.(decided ?? task.decision.value)
-      if (isWriteStep(step) && step.receipt && isWriteStep(task.step)) step.receipt.value = task.step.receipt?.value
+      if (isWriteTask(step) && step.receipt && isWriteTask(task.step)) step.receipt.value = task.step.receipt?.value
     },
   })
 }

@@ -7,7 +7,7 @@ import type { OperationPorts } from '../../../src/operations/ports.ts'
 import { recover as runRecovery } from '../../../src/operations/recover/recover.ts'
 import { offsetsScenario } from '../../../src/scenarios/offsets/index.ts'
 import { loadRunbook, type RecoveryOptions } from '../../../src/scenarios/shared/scenario.ts'
-import { DATA_REPORT_STEP_ID } from '../../../src/steps/data-context.ts'
+import { DATA_REPORT_TASK_ID } from '../../../src/steps/data-context.ts'
 import { takeSavedSurvey } from '../../../src/survey/saved-survey.ts'
 import { hours } from '../../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
@@ -37,7 +37,7 @@ const repair = async (simulation: Simulation, request: Request = {}) => {
     : operate(deps, resumed))
   const questions = events.flatMap((event) => (event.type === 'gate.asked' ? [event.gate.text.join('\n')] : []))
   const report = events.flatMap((event) =>
-    event.type === 'step.settled' && event.step === DATA_REPORT_STEP_ID ? [event.target] : [],
+    event.type === 'step.settled' && event.step === DATA_REPORT_TASK_ID ? [event.target] : [],
   )[0]
   return { ...result, questions, report }
 }

@@ -7,7 +7,7 @@ import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { forEach, inspect, perform, type RunbookPart, type Step } from '../../../src/engine/step.ts'
+import { forEach, inspect, perform, type RunbookPart, type Task } from '../../../src/engine/task.ts'
 import { EXIT_CODES } from '../../../src/errors.ts'
 import { computeAchievedObjectives } from '../../../src/judgement/run-statistics.ts'
 import { advise, formatKdrCommand } from '../../../src/model/advice.ts'
@@ -28,7 +28,7 @@ import { RUNBOOK_CASES } from '../runbook-cases.ts'
 type Deps = RunDeps<unknown>
 type Cause = (deps: Deps) => Partial<Deps>
 
-const makeStep = (more: Partial<Pick<Step, 'resolve' | 'shortfalls' | 'loss' | 'lossWindow' | 'followUps'>>): Step =>
+const makeStep = (more: Partial<Pick<Task, 'resolve' | 'shortfalls' | 'loss' | 'lossWindow' | 'followUps'>>): Task =>
   inspect<unknown>({
     ...{ id: 'added', title: 'Added', why: '', budget: { expected: 1, deadline: 1000 } },
     resolve: async () => ({ target: null }),

@@ -4,7 +4,7 @@ import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
 import { parseGrants, readTypedCommand, type SessionInvocation } from '../../../src/cli/run/approval.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { act, inspect, type Step } from '../../../src/engine/step.ts'
+import { act, inspect, type Task } from '../../../src/engine/task.ts'
 import { advise, kdr, kdrNext, type Message } from '../../../src/model/advice.ts'
 import { type CommandSelection, splitShellWords } from '../../../src/model/kdr-command.ts'
 import { resolveScenario } from '../../../src/operations/recover/options.ts'
@@ -19,11 +19,11 @@ const PROD = { cluster: { name: 'prod' }, config: 'my file.yaml' }
 const FLAGS = "--cluster prod --config 'my file.yaml'"
 const COMMON = { title: 'Test', why: 'A test.', budget: { expected: 1, deadline: seconds(1) } }
 
-const refuse = (hint: Message): Step =>
+const refuse = (hint: Message): Task =>
   inspect({ ...COMMON, id: 'refuse', resolve: async () => ({ blocked: 'no', hint }), summary: () => '' })
 
 /** Runs command lines on a cluster that needs `recover quorum`, with these steps. Returns the ending at 40 columns. */
-const openOperator = async (steps: readonly Step[]) => {
+const openOperator = async (steps: readonly Task[]) => {
   const simulation = openSimulation()
   await simulation.faults.inject('stop-zookeeper', {}, NO_ABORT)
   await simulation.clock.sleep(seconds(30))
@@ -75,7 +75,7 @@ it('stores an advised command in the journal with the original flags, and prints
 
 it('prints the complete command with the missing approval flags, both before and after the first change', async () => {
   const done: string[] = []
-  const change = (effect: 'restart' | 'lose-data', after: number): Step =>
+  const change = (effect: 'restart' | 'lose-data', after: number): Task =>
     act<object>({
       ...COMMON,
       id: effect,

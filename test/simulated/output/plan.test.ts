@@ -4,7 +4,7 @@ import { formatGateScreen } from '../../../src/cli/output/question.ts'
 import { loadTextStyle, measureColumns } from '../../../src/cli/output/text.ts'
 import type { Approver, ChangePlan } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { choose, type RunbookPart, type Step } from '../../../src/engine/step.ts'
+import { choose, type RunbookPart, type Task } from '../../../src/engine/task.ts'
 import type { Fault } from '../../../src/ports/faults.ts'
 import { SCENARIOS } from '../../../src/scenarios/index.ts'
 import { loadRunbook } from '../../../src/scenarios/shared/scenario.ts'
@@ -91,7 +91,7 @@ describe('the list of planned changes when the cluster changes during a run', ()
     expect((await executeRun(deps)).outcome).toBe('recovered')
     return { ...recorded, events }
   }
-  const switchAll = (room: LampRoom): readonly Step[] => [...room.lamps.keys()].map((lamp) => switchOn(room, lamp))
+  const switchAll = (room: LampRoom): readonly Task[] => [...room.lamps.keys()].map((lamp) => switchOn(room, lamp))
 
   it('no longer counts a change that has become unnecessary', async () => {
     const room = createRoom('a', 'b', 'c')
@@ -119,7 +119,7 @@ describe('the list of planned changes when the cluster changes during a run', ()
   it('names a step that cannot be planned yet, and does not stop the run', async () => {
     const room = createRoom('a', 'b')
     const later = switchOn(room, 'b')
-    const resolve: Step['resolve'] = (world) =>
+    const resolve: Task['resolve'] = (world) =>
       room.switched.length === 0 ? Promise.reject(new Error('not before a')) : later.resolve(world)
     const { plans } = await play(room, switchOn(room, 'a'), { ...later, resolve })
     expect(plans.map(({ endsAt }) => endsAt)).toEqual(['not before a', null])
@@ -129,7 +129,7 @@ describe('the list of planned changes when the cluster changes during a run', ()
     const room = createRoom('a', 'b', 'c', 'd')
     const slow = switchOn(room, 'c')
     let attempts = 0
-    const resolve: Step['resolve'] = async (world) => {
+    const resolve: Task['resolve'] = async (world) => {
       if (room.switched.length < 2) {
         attempts += 1
         await world.clock.sleep(180_000)

@@ -9,10 +9,10 @@ import { parsePartitionRanges } from '../../../src/engine/accepted-loss.ts'
 import { createDrillApprover, createGrantApprover } from '../../../src/engine/approval.ts'
 import type { Approver, RunDeps, RunResult } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { isWriteStep } from '../../../src/engine/step.ts'
+import { isWriteTask } from '../../../src/engine/task.ts'
 import { formatPartition } from '../../../src/model/partitions.ts'
 import type { TopicPartition } from '../../../src/ports/kafka.ts'
-import { buildElectionStep } from '../../../src/steps/partitions/elect-replica.ts'
+import { buildElectionTask } from '../../../src/steps/partitions/elect-replica.ts'
 import { MAX_PARTITIONS_PER_REQUEST } from '../../../src/steps/partitions/reassign.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -319,14 +319,14 @@ describe.each(['zookeeper', 'kraft'] as const)(
 
 it('gives no upper limit for a loss of which kdr knows only the least number of records', () => {
   const elections = [0, 1, 2, 3].map((partition) => ({ topic: 'orders', name: `orders-${partition}`, lost: 5 }))
-  const step = buildElectionStep({
+  const step = buildElectionTask({
     id: 'elect',
     title: 'Elect',
     why: '',
     describeLoss: ({ name }) => name,
     resolve: async () => ({ nothing: '' }),
   })
-  const losses = isWriteStep(step) ? step.losses?.({ elections }) : undefined
+  const losses = isWriteTask(step) ? step.losses?.({ elections }) : undefined
   expect(losses?.statement).toContainEqual(expect.stringMatching(/^orders +4 +at least 20 /))
   expect(losses?.details?.map(({ maxRecords }) => maxRecords)).toEqual([null, null, null, null])
 })

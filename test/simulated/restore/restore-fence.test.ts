@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { openBackupChain } from '../../../src/backup/read/chain.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { inspect } from '../../../src/engine/step.ts'
+import { inspect } from '../../../src/engine/task.ts'
 import { type FenceState, planFenceAcls } from '../../../src/judgement/client-fence.ts'
 import { ALLOW_EVERYONE_KEY } from '../../../src/model/contents.ts'
 import { createClientFence } from '../../../src/steps/restore/fence.ts'

@@ -2,7 +2,7 @@
 // back.
 import { expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
-import type { RunbookPart, Step, StepResolution } from '../../../src/engine/step.ts'
+import type { RunbookPart, Task, TaskResolution } from '../../../src/engine/task.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { openSimulation } from '../harness.ts'
 import { setVersions } from '../journal-versions.ts'
@@ -11,8 +11,8 @@ import { backUpSimulation, composeRestore, dumpAllPartitions, openSourceCluster 
 const asBefore = (part: RunbookPart): RunbookPart => {
   if (part.kind === 'phase') return { ...part, parts: part.parts.map(asBefore) }
   if (part.kind !== 'step' || part.id !== 'check-target') return part
-  const resolve: Step['resolve'] = async (world) => {
-    const found = (await part.resolve(world)) as StepResolution<{ readonly beyond?: unknown }>
+  const resolve: Task['resolve'] = async (world) => {
+    const found = (await part.resolve(world)) as TaskResolution<{ readonly beyond?: unknown }>
     if (!('target' in found)) return found
     const { beyond: _, ...target } = found.target
     return { target }

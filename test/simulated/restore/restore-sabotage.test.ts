@@ -5,7 +5,7 @@ import type { RestorePlan } from '../../../src/backup/restore/plan.ts'
 import { readAllNotes } from '../../../src/backup/store/reset-notes.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import type { Step } from '../../../src/engine/step.ts'
+import type { Task } from '../../../src/engine/task.ts'
 import { walkBatches } from '../../../src/model/batches/batch.ts'
 import type { WritePorts } from '../../../src/ports/world.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
@@ -55,11 +55,11 @@ const stageRebuild = async () => {
 }
 
 type Staged = Awaited<ReturnType<typeof stageRestore | typeof stageRebuild>>
-type TaskChanges = Readonly<Record<string, (resolve: Step['resolve']) => Step['resolve']>>
+type TaskChanges = Readonly<Record<string, (resolve: Task['resolve']) => Task['resolve']>>
 
 const run = (staged: Staged, changes: TaskChanges = {}, write = staged.deps.write) => {
   const deps = staged.deps as RunDeps<unknown>
-  const step = (task: Step): Step => ({ ...task, resolve: changes[task.id]?.(task.resolve) ?? task.resolve })
+  const step = (task: Task): Task => ({ ...task, resolve: changes[task.id]?.(task.resolve) ?? task.resolve })
   const steps = (options: unknown) =>
     mapParts(deps.scenario.steps(options), { step, loop: (same) => same, choice: (same) => same })
   // A wait for a dropped change lasts up to 30 min.

@@ -4,7 +4,7 @@
 import { describe, expect, it } from 'vitest'
 import { readJournal } from '../../../src/engine/journal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import type { Runbook, RunbookPart, Step } from '../../../src/engine/step.ts'
+import type { Runbook, RunbookPart, Task } from '../../../src/engine/task.ts'
 import type { RecoveryOptions } from '../../../src/scenarios/shared/scenario.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -18,7 +18,7 @@ import type { Simulation } from '../simulation.ts'
 const TOLD: ReadonlySet<string> = new Set(['choice.made', 'step.intent', 'step.acted', 'step.settled', 'step.nothing'])
 const PACE = { poll: seconds(2), heartbeat: seconds(15) }
 
-type Change = (step: Step) => readonly RunbookPart[]
+type Change = (step: Task) => readonly RunbookPart[]
 
 const mapped = (parts: readonly RunbookPart[], change: Change): readonly RunbookPart[] =>
   parts.flatMap((part): readonly RunbookPart[] => {
@@ -39,8 +39,8 @@ const withSteps = (change: Change, scenario = singleBrokerRunbook): Runbook<Reco
 })
 
 /** Journals its decision as a kdr would that did not know this field yet. */
-const lacking = (step: Step, field: string): Step => {
-  const resolve = async (world: Parameters<Step['resolve']>[0]) => {
+const lacking = (step: Task, field: string): Task => {
+  const resolve = async (world: Parameters<Task['resolve']>[0]) => {
     const found = await step.resolve(world)
     if (!('target' in found)) return found
     const target = { ...(found.target as object) }
@@ -50,7 +50,7 @@ const lacking = (step: Step, field: string): Step => {
   return { ...step, resolve }
 }
 
-const titled = (step: Step): Step => ({ ...step, title: `Once: ${step.title}` })
+const titled = (step: Task): Task => ({ ...step, title: `Once: ${step.title}` })
 const without = (ids: readonly string[], scenario = singleBrokerRunbook) =>
   withSteps((step) => (ids.includes(step.id) ? [] : [titled(step)]), scenario)
 

@@ -8,7 +8,7 @@ import { readTemporaryChanges } from '../../../src/engine/left-changes/journal.t
 import { observeLeftChanges } from '../../../src/engine/left-changes/observe.ts'
 import { TEMPORARY_TASKS } from '../../../src/engine/left-changes/tasks.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { isHarmlessEffect } from '../../../src/engine/step.ts'
+import { isHarmlessEffect } from '../../../src/engine/task.ts'
 import type { DescribedChange } from '../../../src/model/left-changes.ts'
 import { outlinePairRunbook } from '../../../src/scenarios/failover/runbook.ts'
 import { seconds } from '../../../src/units.ts'

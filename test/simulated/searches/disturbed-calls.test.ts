@@ -2,8 +2,8 @@
 
 import { expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
-import type { StepResolution } from '../../../src/engine/step.ts'
-import { act, decide, nothingUnless, type Step } from '../../../src/engine/step.ts'
+import type { TaskResolution } from '../../../src/engine/task.ts'
+import { act, decide, nothingUnless, type Task } from '../../../src/engine/task.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { explainUnread } from '../../../src/model/facts.ts'
 import type { ReadWorld } from '../../../src/ports/world.ts'
@@ -72,7 +72,7 @@ const TASK = {
   preview: () => 'task',
 }
 
-const runUnattended = (step: Step, simulation = openSimulation()) => {
+const runUnattended = (step: Task, simulation = openSimulation()) => {
   const { deps } = composeRun(simulation)
   return executeRun({
     ...deps,
@@ -126,7 +126,7 @@ it('does not repeat a change whose outcome is unknown, even if a read missed its
 const resolveInSilence = async (
   call: string,
   silence: number,
-  resolve: (world: ReadWorld) => Promise<StepResolution<boolean>>,
+  resolve: (world: ReadWorld) => Promise<TaskResolution<boolean>>,
   simulation = openSimulation(),
 ) => {
   const { clock, state } = simulation

@@ -5,7 +5,7 @@ import { createDrillApprover, createGrantApprover } from '../../../src/engine/ap
 import type { ApprovalGrants, RunDeps, RunResult } from '../../../src/engine/interaction.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { EFFECTS, type Effect, type RunbookPart } from '../../../src/engine/step.ts'
+import { EFFECTS, type Effect, type RunbookPart } from '../../../src/engine/task.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../../src/model/survey.ts'
 import type { Fault } from '../../../src/ports/faults.ts'

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { isPlainObject } from '../../../src/collections.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
-import type { Step } from '../../../src/engine/step.ts'
+import type { Task } from '../../../src/engine/task.ts'
 import { KdrError } from '../../../src/errors.ts'
 import type { Survey } from '../../../src/model/survey.ts'
 import type { Fault } from '../../../src/ports/faults.ts'
@@ -29,7 +29,7 @@ type RunOptions = Parameters<typeof composeRun>[1]
 const rehearseWith = async (
   simulation: Simulation,
   given: RunOptions,
-  replace: (step: Step, now: Survey, target: unknown) => Survey,
+  replace: (step: Task, now: Survey, target: unknown) => Survey,
 ) => {
   const { deps, events } = composeRun(simulation, given)
   await rehearse(deps, (dryRun) => ({

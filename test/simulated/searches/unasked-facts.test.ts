@@ -1,7 +1,7 @@
 // The harness fails a run whose task has forgotten to ask for a fact.
 import { describe, expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { inspect } from '../../../src/engine/step.ts'
+import { inspect } from '../../../src/engine/task.ts'
 import type { SurveyAspect } from '../../../src/model/survey.ts'
 import { seconds } from '../../../src/units.ts'
 import { singleBrokerRunbook } from '../../helpers/runbooks.ts'

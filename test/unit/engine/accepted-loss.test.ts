@@ -4,7 +4,7 @@ import { formatPartitionRanges, joinPartitions, parsePartitionRanges } from '../
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { ApprovalGrants } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { act, type Runbook, type RunbookPart, type Step, type WriteStep } from '../../../src/engine/step.ts'
+import { act, type Runbook, type RunbookPart, type Task, type WriteTask } from '../../../src/engine/task.ts'
 import { type Known, known, unknown } from '../../../src/model/known.ts'
 import { buildLossFinding } from '../../../src/model/loss.ts'
 import { hours, minutes } from '../../../src/units.ts'
@@ -21,9 +21,9 @@ import {
 const PARTITIONS = ['orders-0', 'orders-1', 'orders-2', 'bills-0']
 
 /** A switch that gives up every record of a backup's partitions, or only those that are named. */
-const givingUp = (room: LampRoom, allPartitions: boolean, window?: Known<number>): Step =>
+const givingUp = (room: LampRoom, allPartitions: boolean, window?: Known<number>): Task =>
   act<LampTarget>({
-    ...(switchOn(room, 'hall') as unknown as WriteStep<LampTarget>),
+    ...(switchOn(room, 'hall') as unknown as WriteTask<LampTarget>),
     effect: 'lose-data',
     losses: () => ({
       headline: 'The last 35 min will be lost.',
@@ -35,8 +35,8 @@ const givingUp = (room: LampRoom, allPartitions: boolean, window?: Known<number>
     ...(window === undefined ? {} : { lossWindow: () => window }),
   })
 
-const proof = (window?: Known<number>, loss = buildLossFinding('leaders', 'toy')): Step =>
-  ({ ...verifyLight('hall'), loss: () => loss, ...(window === undefined ? {} : { lossWindow: () => window }) }) as Step
+const proof = (window?: Known<number>, loss = buildLossFinding('leaders', 'toy')): Task =>
+  ({ ...verifyLight('hall'), loss: () => loss, ...(window === undefined ? {} : { lossWindow: () => window }) }) as Task
 
 const inTime = (...parts: readonly RunbookPart[]): Runbook<null> => ({
   ...makeLampRunbook(...parts),

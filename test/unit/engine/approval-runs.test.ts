@@ -4,7 +4,7 @@ import { omitUndefined } from '../../../src/collections.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import type { GuardRefusal } from '../../../src/engine/step.ts'
+import type { GuardRefusal } from '../../../src/engine/task.ts'
 import {
   createRoom,
   type LampRunOptions,

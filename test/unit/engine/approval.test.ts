@@ -10,7 +10,7 @@ import {
   runGuards,
 } from '../../../src/engine/approval.ts'
 import type { ApprovalGrants } from '../../../src/engine/interaction.ts'
-import type { Guard, GuardRefusal, PossibleLosses, WriteStep } from '../../../src/engine/step.ts'
+import type { Guard, GuardRefusal, PossibleLosses, WriteTask } from '../../../src/engine/task.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { makeHealthySurvey } from '../../helpers/survey.ts'
@@ -86,7 +86,7 @@ it('names what a refusal protects', () => {
 
 const findGate = (change: object, ...forced: GuardRefusal[]) =>
   buildGate({
-    step: { effect: 'restart', guards: [guardOf(), guardOf(OWNER)], ...change } as unknown as WriteStep<unknown>,
+    step: { effect: 'restart', guards: [guardOf(), guardOf(OWNER)], ...change } as unknown as WriteTask<unknown>,
     target: null,
     preview: { sentence: 'do it', changes: [], commands: [], routine: true },
     forced,

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { readJournal } from '../../../src/engine/journal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import type { Step } from '../../../src/engine/step.ts'
+import type { Task } from '../../../src/engine/task.ts'
 import { isLineType } from '../../../src/report/journal-summary.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
 import { hours, parseInstant } from '../../../src/units.ts'
@@ -30,8 +30,8 @@ const untilTomorrow = async (hall = 'off') => {
   const room = createRoom('hall', 'candle', 'torch', 'porch')
   room.lamps.set('hall', hall)
   const parts = [
-    { ...switchOn(room, 'hall'), recheckOnResume: true } as Step,
-    { ...switchOn(room, 'candle'), optional: true } as Step,
+    { ...switchOn(room, 'hall'), recheckOnResume: true } as Task,
+    { ...switchOn(room, 'candle'), optional: true } as Task,
     switchOn(room, 'torch', { effect: 'probe' }),
     verifyLight('hall'),
     switchOn(room, 'porch'),

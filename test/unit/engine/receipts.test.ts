@@ -1,7 +1,7 @@
 // A step whose result no survey shows: its receipt outlasts a kill, and so does a shortfall.
 import { expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { perform } from '../../../src/engine/step.ts'
+import { perform } from '../../../src/engine/task.ts'
 import { shortfall } from '../../../src/model/verdict.ts'
 import { createRoom, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
 import { createSimulation } from '../../simulated/simulation.ts'

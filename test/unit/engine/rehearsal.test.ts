@@ -1,7 +1,7 @@
 // A dry run reaches the last step on projected surveys, shows every gate and refusal, and acts on nothing.
 import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
-import { choose } from '../../../src/engine/step.ts'
+import { choose } from '../../../src/engine/task.ts'
 import { KdrError } from '../../../src/errors.ts'
 import {
   createRoom,

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { choose, forEach, type Guard, phase } from '../../../src/engine/step.ts'
+import { choose, forEach, type Guard, phase } from '../../../src/engine/task.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { buildLossFinding } from '../../../src/model/loss.ts'
 import {

@@ -1,6 +1,6 @@
 // Each kind of step takes only its own fields. The type checker runs these tests.
 import { expectTypeOf, it } from 'vitest'
-import type { act, inspect, perform, waitFor } from '../../../src/engine/step.ts'
+import type { act, inspect, perform, waitFor } from '../../../src/engine/task.ts'
 
 it('rejects, at compile time, safety checks, progress tracking and verification fields on a step that only reads', () => {
   const spec = expectTypeOf<Parameters<typeof inspect<null>>[0]>()

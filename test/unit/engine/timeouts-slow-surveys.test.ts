@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import type { Step } from '../../../src/engine/step.ts'
+import type { Task } from '../../../src/engine/task.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../../src/judgement/findings.ts'
 import type { ReadWorld } from '../../../src/ports/world.ts'
 import { sendCanaryRecords } from '../../../src/steps/canary.ts'
@@ -21,7 +21,7 @@ const surveyedSlowly = (pause: Millis) => {
     await world.clock.sleep(pause)
     return found
   }
-  const { deps, simulation } = prepareLampRun(room, makeLampRunbook({ ...step, resolve } as Step, verifyLight('hall')))
+  const { deps, simulation } = prepareLampRun(room, makeLampRunbook({ ...step, resolve } as Task, verifyLight('hall')))
   return executeRun({
     ...deps,
     observe: (...asked) => simulation.clock.sleep(minutes(2)).then(() => deps.observe(...asked)),
@@ -86,7 +86,7 @@ it.each(SIZES)(
     const { deps, events } = composeRun(simulation, { ...given, pace: { poll: seconds(10), heartbeat: minutes(1) } })
     const scenario = {
       ...deps.scenario,
-      steps: () => [sendCanaryRecords(PROOF), { ...verifyRecovery(PROOF), done } as Step],
+      steps: () => [sendCanaryRecords(PROOF), { ...verifyRecovery(PROOF), done } as Task],
     }
     await executeRun({ ...deps, scenario, observe: sized(deps.observe, partitions) })
     expect(events.some((event) => event.type === 'step.settled' && event.step === 'verify-recovery')).toBe(waits)

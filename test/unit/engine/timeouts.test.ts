@@ -1,7 +1,7 @@
 // How long the engine waits: as long as what it waits for gets nearer, and no longer than that.
 import { describe, expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
-import type { StepProgress } from '../../../src/engine/step.ts'
+import type { TaskProgress } from '../../../src/engine/task.ts'
 import { waitUntilDone } from '../../../src/engine/wait.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import type { Survey } from '../../../src/model/survey.ts'
@@ -15,7 +15,7 @@ import { createSimulation } from '../../simulated/simulation.ts'
  * Waits with a deadline of 10 minutes; `at` tells the progress of each minute. Returns how it ended, and after how many
  * minutes.
  */
-const waited = async (at: (minute: number) => StepProgress) => {
+const waited = async (at: (minute: number) => TaskProgress) => {
   const { clock } = createSimulation({ seed: 7, mode: 'kraft' })
   const limits: number[] = []
   const minute = () => Math.round(clock.monotonic() / minutes(1))
@@ -31,12 +31,12 @@ const waited = async (at: (minute: number) => StepProgress) => {
   })
   return { result, after: minute(), limits }
 }
-const under = (change: Partial<StepProgress>): StepProgress => ({ state: 'under-way', detail: 'copying', ...change })
-const counted = (done: number, total = 100): Partial<StepProgress> => ({ measure: { done, total, unit: 'partitions' } })
+const under = (change: Partial<TaskProgress>): TaskProgress => ({ state: 'under-way', detail: 'copying', ...change })
+const counted = (done: number, total = 100): Partial<TaskProgress> => ({ measure: { done, total, unit: 'partitions' } })
 
 describe('a step that waits', () => {
   it('continues past its deadline as long as a count or an activity shows progress', async () => {
-    const done: StepProgress = { state: 'done', detail: 'copied' }
+    const done: TaskProgress = { state: 'done', detail: 'copied' }
     for (const change of [
       (minute: number) => counted(Math.floor(minute / 9)),
       (minute: number) => ({ ...counted(0), left: 1000 - Math.floor(minute / 9) }),

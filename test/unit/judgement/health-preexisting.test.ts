@@ -2,7 +2,7 @@
 // problem.
 import { describe, expect, it } from 'vitest'
 import { decodeJournalValue, encodeJournalValue } from '../../../src/engine/journal-values.ts'
-import type { Step } from '../../../src/engine/step.ts'
+import type { Task } from '../../../src/engine/task.ts'
 import { computeOverallGrade, DEFAULT_HEALTH_THRESHOLDS } from '../../../src/judgement/findings.ts'
 import { checkClusterHealth } from '../../../src/judgement/health.ts'
 import { findPreexistingProblems, type PreexistingProblems } from '../../../src/judgement/preexisting.ts'
@@ -162,12 +162,12 @@ describe('the health check after a recovery', () => {
 
   it('does not wait for the ISR of a partition that only another dead broker can lead', () => {
     const failed = {
-      step: {} as Step,
+      step: {} as Task,
       value: () => ({ broker: 2, member: 'kafka2' }),
       taken: () => null,
     } as unknown as Parameters<typeof waitForIsr>[0]['from']
     const done = (now: Survey) =>
-      (waitForIsr({ from: failed, disks: createReplicaDisks(() => []) })[0] as Step).done(now, null)
+      (waitForIsr({ from: failed, disks: createReplicaDisks(() => []) })[0] as Task).done(now, null)
     expect(done(onlyLedBy(3, withDeadBroker(makeHealthySurvey(), 3)))).toMatchObject({
       state: 'done',
       detail: expect.stringContaining('wait for another broker'),
@@ -195,7 +195,7 @@ describe('the final verification of a run', () => {
     thresholds: DEFAULT_HEALTH_THRESHOLDS,
   }
   const world = (survey: Survey): ReadWorld => ({ survey: async () => survey }) as unknown as ReadWorld
-  const verify = (step: Step, now: Survey) => step.done(now, { brokers: [2], since: now.takenAt - 10_000 })
+  const verify = (step: Task, now: Survey) => step.done(now, { brokers: [2], since: now.takenAt - 10_000 })
 
   it('reads the list of pre-existing problems from the journal after a resume', async () => {
     const before = lagging(withDeadBroker(makeHealthySurvey(), 2), 2, 3)

@@ -1,7 +1,7 @@
 // A recovery is proven by records that come back: also by slow ones, and also where the brokers then keep the topic of
 // those records.
 import { expect, it } from 'vitest'
-import { isWriteStep } from '../../../src/engine/step.ts'
+import { isWriteTask } from '../../../src/engine/task.ts'
 import type { ErrorCode } from '../../../src/error-codes.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../../src/judgement/findings.ts'
@@ -48,7 +48,7 @@ const sent = async (change: Change) => {
     change: { probe: { ...write.probe, ...probe } },
   } as unknown as WriteWorld
   const step = sendCanaryRecords({ through: () => [1], thresholds: DEFAULT_HEALTH_THRESHOLDS })
-  if (!isWriteStep(step)) throw new Error('it sends records')
+  if (!isWriteTask(step)) throw new Error('it sends records')
   const finding = await step.act(world, TARGET, NO_ABORT)
   return { ...step.done({ ...makeHealthySurvey('kraft'), ...finding }, TARGET), took: clock.monotonic() - start }
 }

@@ -6,7 +6,7 @@
 // code, a task has the kind `step`.
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { withOwnSteps } from '../../../engine/own-steps/placement.ts'
-import { getOwnStep, type Outline, type RunbookPart } from '../../../engine/step.ts'
+import { getOwnStep, type Outline, type RunbookPart } from '../../../engine/task.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printLines, wrapText } from '../../output/text.ts'

@@ -2,7 +2,7 @@
 // exists, what to type, and how to see that it worked. All texts of one recovery form its page, which is in a page.ts
 // beside its list of steps.
 import type { StepIdOf } from '../../../engine/outline.ts'
-import type { Outline } from '../../../engine/step.ts'
+import type { Outline } from '../../../engine/task.ts'
 import type { KdrCommand } from '../../../model/kdr-command.ts'
 
 /** A command of kdr. The page adds the flags that select the cluster. */

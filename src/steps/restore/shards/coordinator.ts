@@ -1,7 +1,7 @@
 // The coordinator of a sharded restore, and the protocol that all its processes follow.
 //
 // In a sharded restore, several kdr processes load the records, each a "shard" of the partitions. The coordinator is
-// the process that runs the restore's steps; the others are workers. With --shard 1/N, the coordinator loads shard 1
+// the process that runs the restore's tasks; the others are workers. With --shard 1/N, the coordinator loads shard 1
 // itself. With --in-cluster, Kubernetes pods load all shards, and the coordinator loads nothing.
 //
 // The processes do not talk to each other. They see the progress in the cluster's offsets, and coordinate through
@@ -55,7 +55,7 @@ import {
 } from '../../../backup/restore/shard-markers.ts'
 import { isSameTarget } from '../../../engine/journal-values.ts'
 import { isFatalRunError } from '../../../engine/outcome.ts'
-import { type Precaution, perform, type Step } from '../../../engine/step.ts'
+import { type Precaution, perform, type Task } from '../../../engine/task.ts'
 import { hasCode, KdrError, onCode } from '../../../errors.ts'
 import { poll } from '../../../ports/retry.ts'
 import type { RestoreWorkerPods } from '../../../ports/workers.ts'
@@ -121,7 +121,7 @@ export const stopEarlierLoadsFirst = (sharing: ShardedLoadSetup | undefined): Pr
     'so it cannot stop another kdr that still loads an earlier restore: make sure that none does'
   let stopped = false
 
-  /** The step that shows the warning, if kdr may not list the store. That step is the run's first change. */
+  /** The task that shows the warning, if kdr may not list the store. That task is the run's first change. */
   let warnedStep: string | null = null
   return {
     check: async (world, step) => {
@@ -381,7 +381,7 @@ export const coordinateLoaderPods = async (
   }
 }
 
-// The step below starts the pods. For a restore into a running cluster, it runs before the first change, so that a
+// The task below starts the pods. For a restore into a running cluster, it runs before the first change, so that a
 // missing image, Secret or Kubernetes node cannot leave the cluster half restored. After a rebuild, the pods start only
 // with the load, so that they do not delay the topics that are restored first.
 
@@ -397,7 +397,7 @@ const mustPodsVerify = async (restore: RestoreContext, world: WriteWorld, signal
   return chain.precheck?.isNeeded(buildPrecheckRequest(chain, restore.options), signal) ?? false
 }
 
-export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerPods): Step =>
+export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerPods): Task =>
   perform<{ readonly workers: number }, void>({
     id: 'start-pods',
     title: 'Start the pods that load the records',

@@ -9,7 +9,7 @@ import type { Footer } from '../../../../src/cli/screen.ts'
 import { type Terminal, toTerminalText } from '../../../../src/cli/terminal.ts'
 import type { AskedGate, RunEvent } from '../../../../src/engine/events.ts'
 import { upgradeJournalLine } from '../../../../src/engine/old-journals.ts'
-import type { StepPreview } from '../../../../src/engine/step.ts'
+import type { TaskPreview } from '../../../../src/engine/task.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { buildLossFinding } from '../../../../src/model/loss.ts'
 import { buildVerdict, shortfall } from '../../../../src/model/verdict.ts'
@@ -57,7 +57,7 @@ const screen = (given: Partial<Terminal> = {}): TestTerminal => {
 }
 
 const at = (seconds: number) => ({ at: new Date(Date.UTC(2026, 10, 22, 3, 0, seconds)).toISOString() })
-const preview: StepPreview = {
+const preview: TaskPreview = {
   sentence: 'start kafka2, broker 2, on its own disk',
   changes: ['broker 2 registers again and catches up'],
   commands: ['nohup sh /srv/labs/lab/kafka2/start.sh > /dev/null 2>&1 &'],

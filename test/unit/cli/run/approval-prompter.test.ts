@@ -8,7 +8,7 @@ import { listenForSignals } from '../../../../src/cli/signals.ts'
 import { openTerminal } from '../../../../src/cli/terminal.ts'
 import type { AskedGate } from '../../../../src/engine/events.ts'
 import type { ChangePlan } from '../../../../src/engine/interaction.ts'
-import type { Effect } from '../../../../src/engine/step.ts'
+import type { Effect } from '../../../../src/engine/task.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 
 const style = await loadTextStyle({ colour: false, unicode: true })

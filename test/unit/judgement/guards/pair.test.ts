@@ -1,6 +1,6 @@
 // Each rule that guards a failover or a failback. The primary is east (alias a), and the standby is west (alias b).
 import { describe, expect, it } from 'vitest'
-import type { Guard } from '../../../../src/engine/step.ts'
+import type { Guard } from '../../../../src/engine/task.ts'
 import {
   canDrainGuard,
   drainedGuard,

@@ -2,7 +2,7 @@
 // makes it known.
 import { describe, expect, it } from 'vitest'
 import { formatRefusalHint } from '../../../../src/engine/approval.ts'
-import { type Guard, type GuardRefusal, isWriteStep } from '../../../../src/engine/step.ts'
+import { type Guard, type GuardRefusal, isWriteTask } from '../../../../src/engine/task.ts'
 import { stillGoneGuard } from '../../../../src/judgement/brokers/gone-brokers.ts'
 import { lastCopyGuard } from '../../../../src/judgement/damaged-files.ts'
 import { runningClientsGuard } from '../../../../src/judgement/guards/clients.ts'
@@ -58,9 +58,9 @@ const restartRegistry = by(
 )
 const restoreSchemas = by([noUnexpectedSchemasGuard(() => [])], {})
 const build = applyDeployment([], { gone: [], goneNodes: [] })
-const rebuild = by(isWriteStep(build) ? build.guards : [], { source: '', digest: '', changes: [] })
+const rebuild = by(isWriteTask(build) ? build.guards : [], { source: '', digest: '', changes: [] })
 const clearing = deleteBrokerLeftovers({ from: { taken: () => null } as never }).step
-const clear = by(isWriteStep(clearing) ? clearing.guards : [], { broker: 2, member: 'kafka2', leftovers: [] })
+const clear = by(isWriteTask(clearing) ? clearing.guards : [], { broker: 2, member: 'kafka2', leftovers: [] })
 const moveAside = by([lastCopyGuard()], { member: 'kafka2', findings: [] })
 const moveAway = by(
   [

@@ -2,7 +2,7 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { formatRefusalHint } from '../../../../src/engine/approval.ts'
-import type { Guard, GuardRefusal } from '../../../../src/engine/step.ts'
+import type { Guard, GuardRefusal } from '../../../../src/engine/task.ts'
 import { isOutOfService } from '../../../../src/judgement/brokers/status.ts'
 import type { BrokerTarget } from '../../../../src/judgement/findings.ts'
 import { minIsrGuard, noEmptyDiskLeaderGuard } from '../../../../src/judgement/guards/partitions.ts'

@@ -1,7 +1,7 @@
 // A vote of a dynamic quorum (KIP-853) moves from a lost disk to the one in its place: only when the others hold the
 // quorum without it.
 import { describe, expect, it } from 'vitest'
-import { isWriteStep } from '../../../../src/engine/step.ts'
+import { isWriteTask } from '../../../../src/engine/task.ts'
 import { classifyQuorumFailure } from '../../../../src/judgement/quorum/status.ts'
 import type { QuorumVoter } from '../../../../src/model/quorum.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
@@ -30,7 +30,7 @@ const renewed = (third: number | null = 10): Survey =>
 const TARGET = { member: 'ctl2', id: 102, gone: 'old-102', fresh: 'new-102', listeners: [] }
 const step = replaceKraftVoter(TARGET)
 const refusals = (now: Survey): readonly string[] =>
-  isWriteStep(step)
+  isWriteTask(step)
     ? step.guards.flatMap((guard) =>
         guard.check(now, TARGET).length === 0
           ? []
@@ -61,7 +61,7 @@ describe('the replacement of a KRaft voter whose disk was lost', () => {
         WriteWorld
     expect(await step.resolve(world(neither))).toEqual({ target: TARGET })
     expect(await step.resolve(world(makeHealthySurvey('kraft')))).toHaveProperty('nothing')
-    if (isWriteStep(step)) for (const now of [neither, renewed()]) await step.act(world(now), TARGET, NO_ABORT)
+    if (isWriteTask(step)) for (const now of [neither, renewed()]) await step.act(world(now), TARGET, NO_ABORT)
     expect(asked).toEqual(['add', 'remove', 'add'])
   })
 

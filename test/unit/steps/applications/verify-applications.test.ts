@@ -1,7 +1,7 @@
 // The test event is found in whichever partition it lands, however many there are, and a partition that cannot be read
 // is named.
 import { expect, it } from 'vitest'
-import { isWriteStep } from '../../../../src/engine/step.ts'
+import { isWriteTask } from '../../../../src/engine/task.ts'
 import type { KafkaReader } from '../../../../src/ports/kafka.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
 import { sendTestEvent } from '../../../../src/steps/applications/verify-applications.ts'
@@ -43,7 +43,7 @@ const sent = async (change: (fetch: KafkaReader['fetch']) => KafkaReader['fetch'
   const step = sendTestEvent(EVENT, troubles)
   const began = clock.monotonic()
   const world = { clock, kafka, change: { services: { send: send(simulation) } } } as unknown as WriteWorld
-  if (isWriteStep(step)) await step.act(world, { ...EVENT, id: 'kdr-1' }, NO_ABORT)
+  if (isWriteTask(step)) await step.act(world, { ...EVENT, id: 'kdr-1' }, NO_ABORT)
   return { trouble: troubles.get('test event') ?? null, took: clock.monotonic() - began }
 }
 

@@ -1,7 +1,7 @@
 // What the steps about a broker make of surveys: facts that changed since the decision change the step.
 
 import { describe, expect, it } from 'vitest'
-import type { Step, WriteStep } from '../../../../src/engine/step.ts'
+import type { Task, WriteTask } from '../../../../src/engine/task.ts'
 import { unfoldLogLine } from '../../../../src/model/formats/log-lines.ts'
 import { unknown } from '../../../../src/model/known.ts'
 import type { Diagnosis, Survey } from '../../../../src/model/survey.ts'
@@ -37,12 +37,12 @@ const decided: FailedBroker = {
   verdict: 'single-broker',
 }
 const from = {
-  from: { step: {} as Step, value: () => decided, valueOrNull: () => decided },
+  from: { step: {} as Task, value: () => decided, valueOrNull: () => decided },
   disks: createReplicaDisks(() => [decided]),
 }
 
 /** Resolves the step on a cluster that never changes. Time passes only while the step sleeps. */
-const resolve = (step: Step, survey: Survey) => {
+const resolve = (step: Task, survey: Survey) => {
   let elapsed = 0
   const sleep = async (duration: number): Promise<void> => {
     elapsed += duration
@@ -109,7 +109,7 @@ describe('the start of a failed broker', () => {
   const world = { change: { platform: { start: async () => {} } } } as unknown as WriteWorld
 
   it('asks whether the cause of the crash was repaired, if kdr cannot check that itself', async () => {
-    const step = startFailedBroker(from) as WriteStep<unknown> & Step
+    const step = startFailedBroker(from) as WriteTask<unknown> & Task
     const found = await resolve(step, died)
     const preview = 'target' in found ? step.preview(found.target, commands) : null
     expect(preview?.sentence).toContain('was it repaired?')
@@ -133,8 +133,8 @@ describe('the start of a failed broker', () => {
   )
 
   it('is not tried again within a multi-broker run if the broker has crashed again with the same error', async () => {
-    const own = { ...from, from: { ...from.from, step: {} as Step } }
-    const step = startFailedBroker({ ...own, arrivals: watchArrivals() }) as WriteStep<unknown> & Step
+    const own = { ...from, from: { ...from.from, step: {} as Task } }
+    const step = startFailedBroker({ ...own, arrivals: watchArrivals() }) as WriteTask<unknown> & Task
     const found = await resolve(step, died)
     if ('target' in found) await step.act(world, found.target, NO_ABORT)
     expect(await resolve(startFailedBroker({ ...own, arrivals: watchArrivals() }), later)).toMatchObject({
@@ -145,7 +145,7 @@ describe('the start of a failed broker', () => {
     expect(await resolve(startFailedBroker(own), later)).toHaveProperty('target')
     expect(
       await resolve(
-        startFailedBroker({ ...from, from: { ...from.from, step: {} as Step }, arrivals: watchArrivals() }),
+        startFailedBroker({ ...from, from: { ...from.from, step: {} as Task }, arrivals: watchArrivals() }),
         later,
       ),
     ).toHaveProperty('target')

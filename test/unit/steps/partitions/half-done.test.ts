@@ -1,7 +1,7 @@
 // Changes that were half done when kdr died. kdr offers a change again if nothing else continues it, waits for a change
 // that continues by itself, and does neither for a reassignment that Kafka refused.
 import { describe, expect, it } from 'vitest'
-import { type Decision, isWriteStep, type Step } from '../../../../src/engine/step.ts'
+import { type Decision, isWriteTask, type Task } from '../../../../src/engine/task.ts'
 import { planReassignment } from '../../../../src/judgement/plans/reassignment.ts'
 import type { ReplicationThrottle, Survey } from '../../../../src/model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
@@ -40,7 +40,7 @@ const on: readonly ReplicationThrottle[] = [
 const throttled = on.map(({ type, name }) => ({ type, name, before: {} }))
 const moves = [0, 1].map((partition) => ({ topic: 'orders', partition, before: [1, 3], after: [1, 2] }))
 const value: ReplicaMovePlan = { moves, throttled, lost: [] }
-const plan: Decision<ReplicaMovePlan> = { step: {} as Step, value: () => value, valueOrNull: () => value }
+const plan: Decision<ReplicaMovePlan> = { step: {} as Task, value: () => value, valueOrNull: () => value }
 
 const laid = (...on: readonly ReplicationThrottle[]): Survey => ({ ...makeHealthySurvey(), throttles: asKnown(on) })
 
@@ -59,14 +59,14 @@ describe('a replication throttle', () => {
   })
 
   /** What the step would write, by `type name`. */
-  const written = async (step: Step, survey: Survey): Promise<Record<string, unknown>> => {
+  const written = async (step: Task, survey: Survey): Promise<Record<string, unknown>> => {
     const changes: Record<string, unknown> = {}
     const alterConfigs = async ({ type, name }: { type: string; name: string }, change: unknown) => {
       changes[`${type} ${name}`] = change
     }
     const world = { survey: async () => survey, change: { kafka: { alterConfigs } } } as unknown as WriteWorld
     const found = await step.resolve(world)
-    if (!isWriteStep(step) || !('target' in found)) return found as Record<string, unknown>
+    if (!isWriteTask(step) || !('target' in found)) return found as Record<string, unknown>
     await step.act(world, found.target, NO_ABORT)
     return changes
   }
@@ -82,9 +82,9 @@ describe('a replication throttle', () => {
       throttled: planThrottles(withFacts(survey, 'brokers', 'throttles'), ['orders']),
       lost: [],
     }
-    return { step: {} as Step, value: () => moved, valueOrNull: () => moved }
+    return { step: {} as Task, value: () => moved, valueOrNull: () => moved }
   }
-  const none: Decision<ReplicaMovePlan> = { step: {} as Step, value: () => value, valueOrNull: () => null }
+  const none: Decision<ReplicaMovePlan> = { step: {} as Task, value: () => value, valueOrNull: () => null }
 
   it("keeps the throttle rates that the operator had set, and restores the operator's lists of throttled replicas afterwards", async () => {
     const mine = planned(laid(...theirs))
@@ -149,7 +149,7 @@ describe('a reassignment', () => {
   const step = moveReplicas(plan)
   const { done } = step
   const refusal = (now: Survey) =>
-    isWriteStep(step)
+    isWriteTask(step)
       ? step.guards
           .filter(({ name }) => name === 'MOVING')
           .map((guard) => guard.check(now, value)[0] ?? null)
@@ -178,7 +178,7 @@ describe('a reassignment', () => {
     const world = {
       change: { kafka: { reassign: async () => new Map([['orders-1', 'INVALID_REPLICA_ASSIGNMENT']]) } },
     } as unknown as WriteWorld
-    if (isWriteStep(again)) await expect(again.act(world, value, NO_ABORT)).rejects.toThrow('1 partitions were refused')
+    if (isWriteTask(again)) await expect(again.act(world, value, NO_ABORT)).rejects.toThrow('1 partitions were refused')
     expect(again.done(at(half, ['orders-0']), value)).not.toHaveProperty('fatalReason')
     expect(again.done(at(half, []), value)).toMatchObject({
       fatalReason: expect.stringContaining('orders-1: INVALID_REPLICA_ASSIGNMENT'),
@@ -205,7 +205,7 @@ describe('a reassignment that the operator started', () => {
     reassigning: asKnown(under),
   })
   const lost = { value: () => ({ gone: [3], dead: [] }) }
-  const resolve = (step: Step, now: Survey) => step.resolve({ survey: async () => now } as unknown as ReadWorld)
+  const resolve = (step: Task, now: Survey) => step.resolve({ survey: async () => now } as unknown as ReadWorld)
   const moves = [{ topic: 'orders', partition: 0, before: [1, 4, 3], after: [1, 4] }]
 
   it('is waited for, not cancelled or planned again, if it moves replicas off the lost broker', async () => {

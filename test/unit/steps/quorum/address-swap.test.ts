@@ -1,6 +1,6 @@
 // Two of three ZooKeeper servers have died, on a platform that gives out addresses at each start.
 import { expect, it } from 'vitest'
-import type { Step, StepProgress } from '../../../../src/engine/step.ts'
+import type { Task, TaskProgress } from '../../../../src/engine/task.ts'
 import { getZooKeeperView } from '../../../../src/judgement/survey-views.ts'
 import { unknown } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
@@ -40,10 +40,10 @@ const decide = (maySwap: boolean) => {
   return 'target' in resolution ? resolution.target : expect.fail(JSON.stringify(resolution))
 }
 
-const checkStart = (now: Survey): StepProgress => {
-  const failedQuorum = { step: {} as Step, value: () => decide(true), valueOrNull: () => decide(true) }
+const checkStart = (now: Survey): TaskProgress => {
+  const failedQuorum = { step: {} as Task, value: () => decide(true), valueOrNull: () => decide(true) }
   const step = startQuorumNode({ failedQuorum, disks: createReplicaDisks(() => []), member: 'zk3' })
-  return (step as unknown as { done(now: Survey, target: object): StepProgress }).done(now, {
+  return (step as unknown as { done(now: Survey, target: object): TaskProgress }).done(now, {
     member: 'zk3',
     operated: null,
   })

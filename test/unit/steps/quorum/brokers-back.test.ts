@@ -1,6 +1,6 @@
 // When the waits of a quorum recovery take the KRaft brokers to be back.
 import { expect, it } from 'vitest'
-import type { Decision, Step } from '../../../../src/engine/step.ts'
+import type { Decision, Task } from '../../../../src/engine/task.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { checkQuorumClusterId, waitForReregistration } from '../../../../src/steps/quorum/brokers.ts'
 import type { FailedQuorum } from '../../../../src/steps/quorum/failed-quorum.ts'
@@ -19,7 +19,7 @@ const inputs = { failedQuorum: {} as Decision<FailedQuorum>, disks: createReplic
 const HEALTHY = makeHealthySurvey('kraft')
 const BROKERS = [1, 2, 3]
 
-const checkAfter = (step: Step, now: Survey, waited: number) =>
+const checkAfter = (step: Task, now: Survey, waited: number) =>
   step.done(now, { since: SURVEY_TIME - waited, session: 40_000, brokers: BROKERS, clusterId: null })
 
 it('goes by the registrations only if the login may not read the quorum, and not if the leader is silent', () => {

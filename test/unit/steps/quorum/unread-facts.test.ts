@@ -1,6 +1,6 @@
 // The tasks of a quorum's recovery do not take a fact that kdr could not read for "nothing to do" or "done".
 import { expect, it } from 'vitest'
-import type { Decision, RunbookPart, Step } from '../../../../src/engine/step.ts'
+import type { Decision, RunbookPart, Task } from '../../../../src/engine/task.ts'
 import { findMetadataLossProof } from '../../../../src/judgement/quorum/identity.ts'
 import { classifyQuorumFailure } from '../../../../src/judgement/quorum/status.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
@@ -53,7 +53,7 @@ const PARTS: readonly RunbookPart[] = [
 ]
 const listTasks = (part: RunbookPart): readonly RunbookPart[] =>
   'sample' in part ? [...part.items(ZOOKEEPER).flatMap(({ parts }) => parts), ...part.sample()] : [part]
-const getTask = (id: string) => PARTS.flatMap(listTasks).find((part) => part.id === id) as Step
+const getTask = (id: string) => PARTS.flatMap(listTasks).find((part) => part.id === id) as Task
 const resolveOn = (id: string, now: Survey) => {
   const world = { clock: openSimulation().clock, survey: async () => now, reportProgress: () => {} }
   return getTask(id).resolve(world as unknown as ReadWorld)

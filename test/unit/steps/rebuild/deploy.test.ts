@@ -1,6 +1,6 @@
 // Building a cluster again: the platform hears which disks are given up, and when every broker is registered.
 import { describe, expect, it } from 'vitest'
-import { isWriteStep } from '../../../../src/engine/step.ts'
+import { isWriteTask } from '../../../../src/engine/task.ts'
 import type { NodeOperator } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { DeployRequest } from '../../../../src/ports/platform.ts'
@@ -32,7 +32,7 @@ it('the deployment step tells the platform adapter which disks were lost, and le
     interruptSignal: stop.signal,
     change: { platform: { builder } },
   } as unknown as WriteWorld
-  if (isWriteStep(step)) await step.act(world, plan, NO_ABORT)
+  if (isWriteTask(step)) await step.act(world, plan, NO_ABORT)
   const [told] = all
   expect(told).toMatchObject({ digest: 'a', lost: ['/data/kafka1'] })
   expect(await told?.registered?.()).toBe(true)

@@ -1,6 +1,6 @@
 // A restore may commit the offsets of tens of thousands of groups.
 import { expect, it } from 'vitest'
-import type { Decision } from '../../../../src/engine/step.ts'
+import type { Decision } from '../../../../src/engine/task.ts'
 import { commitGroupOffsets, type GroupRestorePlan } from '../../../../src/steps/restore/consumer-groups.ts'
 import { createSimulation } from '../../../simulated/simulation.ts'
 

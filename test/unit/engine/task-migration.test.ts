@@ -2,7 +2,7 @@
 // read.
 import { describe, expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { choose, type Decision, decide, phase, type RunbookPart, type Step } from '../../../src/engine/step.ts'
+import { choose, type Decision, decide, phase, type RunbookPart, type Task } from '../../../src/engine/task.ts'
 import { buildLossFinding } from '../../../src/model/loss.ts'
 import { BUILD_VERSION, VERSION } from '../../../src/version.ts'
 import {
@@ -41,13 +41,13 @@ const which = <T>(value: T, seen: T[] = [], more: object = {}): Decision<T> =>
   } as never) as unknown as Decision<T>
 
 /** Reads the decision as a later step does, and throws its switch. */
-const switchAs = (room: LampRoom, read: () => string, lamp = 'hall'): Step => {
+const switchAs = (room: LampRoom, read: () => string, lamp = 'hall'): Task => {
   const step = switchOn(room, lamp)
   const resolve = async (world: never) => {
     read()
     return step.resolve(world)
   }
-  return { ...step, resolve } as unknown as Step
+  return { ...step, resolve } as unknown as Task
 }
 
 /** A life of kdr `version` with `first`, killed after `line` lines and a sample, and the next with `second`. */
@@ -302,7 +302,7 @@ describe('the versions in a journal', () => {
     const room = createRoom('hall', 'stairs')
     const taken: Plan[] = []
     const now = which<Plan>({ lamp: 'hall', room: { floor: 2 } }, taken)
-    const proof = { ...verifyLight('hall'), loss: () => buildLossFinding('leaders', now.value().lamp) } as Step
+    const proof = { ...verifyLight('hall'), loss: () => buildLossFinding('leaders', now.value().lamp) } as Task
     const listParts = (read: () => string) => [now.step, switchOn(room, 'hall'), switchAs(room, read, 'stairs'), proof]
     const sound = listParts(() => now.value().lamp)
     const faulty = listParts(() => {

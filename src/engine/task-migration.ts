@@ -1,45 +1,45 @@
-// Hands the journal of a run to the steps that resume it. Steps are matched by their ids: new steps run, and removed
+// Hands the journal of a run to the tasks that resume it. Tasks are matched by their ids: new tasks run, and removed
 // ones are skipped. Journalled decisions are restored. Only if the journal names another version of kdr are they
-// migrated, and taken again if the current steps cannot read them.
+// migrated, and taken again if the current tasks cannot read them.
 //
-// An intent is open as long as the journal has no result for it. A step's key is its id, followed by the item if the
-// step is inside a loop.
+// An intent is open as long as the journal has no result for it. A task's key is its id, followed by the item if the
+// task is inside a loop.
 import { isPlainObject } from '../collections.ts'
 import { advise, joinAdvice, kdr, type Message, shellLine } from '../model/advice.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import type { RunContext } from './context.ts'
 import { MissingFieldError, throwOnMissingField, trackReads } from './journal-values.ts'
 import { RunHalt } from './outcome.ts'
-import type { PastStep } from './run-state.ts'
-import { isHarmlessEffect, type Step } from './step.ts'
+import type { PastTask } from './run-state.ts'
+import { isHarmlessEffect, type Task } from './task.ts'
 
 /**
- * Returns the result that this step journalled in an earlier process. Returns undefined if the step must run again, for
+ * Returns the result that this task journalled in an earlier process. Returns undefined if the task must run again, for
  * example because its effect has changed.
  */
-export const findSettledStep = (context: RunContext, step: Step, key: string): PastStep | undefined => {
+export const findSettledTask = (context: RunContext, step: Task, key: string): PastTask | undefined => {
   const past = context.past.steps.get(key)
   return past?.status === 'settled' && past.effect === step.effect && !context.stale.has(key) ? past : undefined
 }
 
-/** Returns the journalled decision of this step. A provisional one also counts if taking it again has failed since. */
-export const findJournalledDecision = (context: RunContext, step: Step, key: string): PastStep | undefined => {
+/** Returns the journalled decision of this task. A provisional one also counts if taking it again has failed since. */
+export const findJournalledDecision = (context: RunContext, step: Task, key: string): PastTask | undefined => {
   const past = context.past.steps.get(key)
   const hasFailedSince = past?.status === 'failed' && past.target !== null && !context.stale.has(key)
-  return step.isProvisional !== undefined && hasFailedSince ? past : findSettledStep(context, step, key)
+  return step.isProvisional !== undefined && hasFailedSince ? past : findSettledTask(context, step, key)
 }
 
 /** Returns a journalled target in the shape that this version of kdr writes. Only decisions have a migration. */
-export const migrateTarget = (context: RunContext, { migrate }: Step, target: unknown): unknown =>
+export const migrateTarget = (context: RunContext, { migrate }: Task, target: unknown): unknown =>
   context.past.hasOtherVersion && migrate !== undefined && isPlainObject(target) ? migrate(target) : target
 
 /**
- * Calls `read`, which does no I/O, with a journalled target of this step. Returns undefined if another version of kdr
- * has worked on the run, and the step cannot read the target.
+ * Calls `read`, which does no I/O, with a journalled target of this task. Returns undefined if another version of kdr
+ * has worked on the run, and the task cannot read the target.
  */
 export const callWithJournalledTarget = <T>(
   context: RunContext,
-  step: Step,
+  step: Task,
   key: string,
   target: unknown,
   read: (target: unknown) => T,
@@ -54,17 +54,17 @@ export const callWithJournalledTarget = <T>(
 }
 
 /**
- * Hands a journalled decision to the steps that read it. Returns false if this version of kdr cannot read the value.
+ * Hands a journalled decision to the tasks that read it. Returns false if this version of kdr cannot read the value.
  */
 export const restoreDecision = async (
   context: RunContext,
-  step: Step,
+  step: Task,
   key: string,
-  past: PastStep,
+  past: PastTask,
 ): Promise<boolean> => {
   const now = context.surveyMemory.last ?? (await context.world.survey())
   const isRestored = callWithJournalledTarget(context, step, key, past.target, (value) => {
-    // Reads every field that the step itself uses. A value that does not fit fails here, before any step relies on it.
+    // Reads every field that the task itself uses. A value that does not fit fails here, before any task relies on it.
     step.preview(value, context.deps.ports.platform.commands)
     step.done(now, value)
     publishDecision(context, step, key, value, past)
@@ -75,8 +75,8 @@ export const restoreDecision = async (
   return isRestored === true
 }
 
-/** Forgets a journalled decision, so that its step runs again. */
-const discardDecision = (context: RunContext, step: Step, key: string): void => {
+/** Forgets a journalled decision, so that its task runs again. */
+const discardDecision = (context: RunContext, step: Task, key: string): void => {
   context.restoredDecisions.delete(key)
   context.stale.add(key)
   step.resetDecision?.()
@@ -91,9 +91,9 @@ const discardDecision = (context: RunContext, step: Step, key: string): void => 
  */
 const isDecidedAfterChange = (
   { past: { changedAt, gapAt }, stale, changed }: RunContext,
-  step: Step,
+  step: Task,
   key: string,
-  past: PastStep | null,
+  past: PastTask | null,
 ): boolean => {
   // This decision was taken just now. After a change, it is late only if it replaces an unreadable (`stale`) one.
   // Without a change, it is late if `gapAt` is set: this kdr took the run over with an incomplete copy of its journal,
@@ -108,13 +108,13 @@ const isDecidedAfterChange = (
   return step.isProvisional === undefined && changedAt !== null && first < changedAt && changedAt < last
 }
 
-/** Hands a decision to the steps that read it. `past` is its journal entry, or null if it was taken just now. */
+/** Hands a decision to the tasks that read it. `past` is its journal entry, or null if it was taken just now. */
 export const publishDecision = (
   context: RunContext,
-  step: Step,
+  step: Task,
   key: string,
   value: unknown,
-  past: PastStep | null = null,
+  past: PastTask | null = null,
 ): void => {
   if (step.onDecided === undefined) return
   context.decided.set(key, value)
@@ -140,13 +140,13 @@ export const checkProofValidity = (context: RunContext): void => {
 }
 
 /**
- * Takes a decision of another version again, through `run`, if `error` says that a later step misses one of its fields.
+ * Takes a decision of another version again, through `run`, if `error` says that a later task misses one of its fields.
  * Returns false for any other error, which says nothing about a decision.
  */
 export const retakeUnusableDecision = async (
   context: RunContext,
   error: unknown,
-  run: (step: Step, key: string) => Promise<void>,
+  run: (step: Task, key: string) => Promise<void>,
 ): Promise<boolean> => {
   if (!(error instanceof MissingFieldError)) return false
   const step = context.restoredDecisions.get(error.key)
@@ -158,15 +158,15 @@ export const retakeUnusableDecision = async (
 
 const isForEachKey = (key: string): boolean => key.includes('[')
 
-const describeRemovedStep = (key: string, action: string): string =>
+const describeRemovedTask = (key: string, action: string): string =>
   `another version of kdr began "${action}" and did not record its end; this version has no such step (${key})`
 
 /**
- * Handles open intents of steps that this version of kdr no longer has. It cannot check them on the live system, so it
+ * Handles open intents of tasks that this version of kdr no longer has. It cannot check them on the live system, so it
  * reports each one once, and continues at the next resume. Throws `RunHalt`, exit unknown.
  */
-export const skipRemovedSteps = (context: RunContext): void => {
-  // A skipped step that no longer exists must not keep the run from being verified.
+export const skipRemovedTasks = (context: RunContext): void => {
+  // A skipped task that no longer exists must not keep the run from being verified.
   for (const key of context.past.skipped.keys())
     if (!isForEachKey(key) && !context.order.includes(key)) context.skipped.delete(key)
 
@@ -175,8 +175,8 @@ export const skipRemovedSteps = (context: RunContext): void => {
   for (const [key, { status, effect, preview }] of context.past.steps) {
     if (status !== 'intent' || isForEachKey(key) || isOwnStepKey(key) || context.order.includes(key)) continue
     context.open.delete(key)
-    const why = describeRemovedStep(key, preview?.sentence ?? key)
-    // A harmless step touches only kdr's own objects, so it does not matter whether it finished.
+    const why = describeRemovedTask(key, preview?.sentence ?? key)
+    // A harmless task touches only kdr's own objects, so it does not matter whether it finished.
     if (!isHarmlessEffect(effect)) {
       const hint =
         preview === undefined || preview.commands.length === 0

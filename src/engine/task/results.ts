@@ -1,4 +1,4 @@
-// Defines what the functions of a step return: its target, the refusals of its guards, its preview and its progress.
+// Defines what the functions of a task return: its target, the refusals of its guards, its preview and its progress.
 import { pick } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import type { GuardId } from '../../model/guards.ts'
@@ -15,19 +15,19 @@ import type { Effect } from './effects.ts'
  * - `followed-up`: the run. It repairs the problem or checks it again, and its ending reports what is left.
  * - `notice`: no one has to act.
  */
-export type StepWarning = ({ readonly toDo: string } & Pick<FollowUp, 'kind'>) | 'followed-up' | 'notice'
+export type TaskWarning = ({ readonly toDo: string } & Pick<FollowUp, 'kind'>) | 'followed-up' | 'notice'
 
 /** Returns the work that a result with this warning leaves for a person. */
-export const listWarningFollowUps = (warning: StepWarning | false | undefined, result: string): readonly FollowUp[] =>
+export const listWarningFollowUps = (warning: TaskWarning | false | undefined, result: string): readonly FollowUp[] =>
   typeof warning === 'object'
     ? [{ text: `${warning.toDo} (${result})`, command: null, ...pick(warning, ['kind']) }]
     : []
 
-/** The answer of a step's `resolve`: its target, or the reason why it has none. */
-export type StepResolution<T> =
+/** The answer of a task's `resolve`: its target, or the reason why it has none. */
+export type TaskResolution<T> =
   | { readonly target: T }
   /** Nothing to do, with the reason. With `warning`, there may be work that kdr cannot do. */
-  | { readonly nothing: Message; readonly warning?: StepWarning | false }
+  | { readonly nothing: Message; readonly warning?: TaskWarning | false }
   /** The run must not continue: the reason, and what to do instead. */
   | {
       readonly blocked: Message
@@ -56,7 +56,7 @@ export interface GuardRefusal {
   /** Set if the guard refuses only for lack of information. That may change soon, as after an election. */
   readonly lacksData?: true
   /**
-   * Says what `--force=<guard>` would mean: the step's class of risk, and the partitions that may lose records. It is
+   * Says what `--force=<guard>` would mean: the task's class of risk, and the partitions that may lose records. It is
    * null if the guard cannot be forced.
    */
   readonly force: { readonly as: Effect; readonly partitions: readonly string[] } | null
@@ -65,12 +65,12 @@ export interface GuardRefusal {
 }
 
 /**
- * A guard is a pure check that can refuse a step right before it acts. `check` is a function property, so that
+ * A guard is a pure check that can refuse a task right before it acts. `check` is a function property, so that
  * TypeScript rejects a guard for another kind of target. Build one with `defineGuard`.
  */
 export interface Guard<T> {
   readonly name: GuardId
-  /** Returns all refusals. The step acts only if there is none, or if the operator has forced each one. */
+  /** Returns all refusals. The task acts only if there is none, or if the operator has forced each one. */
   readonly check: (now: Survey, target: T) => readonly GuardRefusal[]
 }
 
@@ -112,10 +112,10 @@ export interface LossWarning {
 }
 
 /**
- * Says what a step is about to do. A step writes it with `Message` values, which may contain kdr commands. The engine
+ * Says what a task is about to do. A task writes it with `Message` values, which may contain kdr commands. The engine
  * turns those into strings before it shows the preview.
  */
-export interface StepPreview<Text = string> {
+export interface TaskPreview<Text = string> {
   /** One imperative sentence that names the target. */
   readonly sentence: Text
   /** What will be different afterwards, one a line. */
@@ -126,8 +126,8 @@ export interface StepPreview<Text = string> {
   readonly routine?: true
 }
 
-/** The words of a preview, as a step writes them. */
-export interface PreviewText extends Pick<StepPreview<Message>, 'sentence'> {
+/** The words of a preview, as a task writes them. */
+export interface PreviewText extends Pick<TaskPreview<Message>, 'sentence'> {
   /**
    * What every change of this kind does. It is listed before `changes`. If there are no `changes`, the screen shows it
    * only on request.
@@ -136,25 +136,25 @@ export interface PreviewText extends Pick<StepPreview<Message>, 'sentence'> {
   readonly changes?: readonly Message[]
 }
 
-export interface StepProgress {
+export interface TaskProgress {
   readonly state: 'not-started' | 'under-way' | 'done' | 'unknown'
   /** What is still missing, or what kdr saw, for the waiting operator. */
   readonly detail: Message
-  /** With the state `done`: the result as one line that the screen shows without the step's title. */
+  /** With the state `done`: the result as one line that the screen shows without the task's title. */
   readonly brief?: Message
   /** With `done`: the result is the expected one, so only `-v` shows it. */
   readonly routine?: boolean
   /** With `done`: the result is bad news, although the run continues. */
-  readonly warning?: StepWarning | false
+  readonly warning?: TaskWarning | false
   /** The progress, if it can be counted. The engine estimates the remaining time from it. */
   readonly measure?: { readonly done: number; readonly total: number; readonly unit: string }
   /** A finer count of what is left, for example records to copy, if `measure` does not change for hours. */
   readonly left?: number
-  /** The time left, if the step knows it. */
+  /** The time left, if the task knows it. */
   readonly remaining?: Millis
   /** If nothing can be counted: a text that says how far the work is. Only one that is new counts as progress. */
   readonly activity?: string
-  /** Set if waiting longer cannot help: the step fails at once with this reason. */
+  /** Set if waiting longer cannot help: the task fails at once with this reason. */
   readonly fatalReason?: Message
   /** With `fatalReason`: what a person has to do. The run advises it unless another recovery does that. */
   readonly repair?: Message | undefined

@@ -1,23 +1,23 @@
-// Holds the functions that make a step of each kind. They fill in the defaults, and erase the type of the step's
-// target, so that different steps fit into one list.
+// Holds the functions that make a task of each kind. They fill in the defaults, and erase the type of the task's
+// target, so that different tasks fit into one list.
 
 import { isAdvice, type Message } from '../../model/advice.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { NoOptionalFields } from '../journal-values.ts'
-import { createReceipt, type Decision, type Receipt, type Step, type WriteStep } from './fields.ts'
+import { createReceipt, type Decision, type Receipt, type Task, type WriteTask } from './fields.ts'
 import type {
   DecideSpec,
   InspectSpec,
   OwnStepSpec,
   PerformSpec,
   PreviewSpec,
-  ReadStepSpec,
+  ReadTaskSpec,
   VerifySpec,
   WaitSpec,
-  WriteStepSpec,
+  WriteTaskSpec,
 } from './kinds.ts'
-import type { StepPreview, StepProgress } from './results.ts'
+import type { TaskPreview, TaskProgress } from './results.ts'
 
 interface JournalledDecision<T> extends Decision<T> {
   /** Whether the value comes from the journal, because an earlier process of the run took the decision. */
@@ -28,7 +28,7 @@ interface JournalledDecision<T> extends Decision<T> {
 const completePreview = (
   preview: ReturnType<PreviewSpec<never>>,
   warnings: readonly string[] = [],
-): StepPreview<Message> => {
+): TaskPreview<Message> => {
   const {
     sentence,
     outcome,
@@ -45,24 +45,24 @@ const completePreview = (
   }
 }
 
-/** Removes the type of the step's target. */
-const toStep = <T, Spec extends Pick<WriteStep<T>, 'id' | 'precaution'>>(spec: Spec, preview: PreviewSpec<T>): Step =>
+/** Removes the type of the task's target. */
+const toTask = <T, Spec extends Pick<WriteTask<T>, 'id' | 'precaution'>>(spec: Spec, preview: PreviewSpec<T>): Task =>
   ({
     aspects: [],
     ...spec,
     preview: (target: T, commands: PlatformCommands, now: Survey | null = null) =>
       completePreview(preview(target, commands, now), spec.precaution?.listWarnings(spec.id)),
     kind: 'step',
-  }) as unknown as Step
+  }) as unknown as Task
 
-const toReadStep = <T>(spec: ReadStepSpec<T>): Step => {
+const toReadTask = <T>(spec: ReadTaskSpec<T>): Task => {
   const step = { expect: (now: Survey) => now, ...spec, effect: 'read' }
-  if (spec.summary === undefined) return toStep(step, spec.preview)
+  if (spec.summary === undefined) return toTask(step, spec.preview)
   const { summary, warning, preview = summary } = spec
-  return toStep(
+  return toTask(
     {
       ...step,
-      done: (_: Survey, target: T): StepProgress => ({
+      done: (_: Survey, target: T): TaskProgress => ({
         state: 'done',
         detail: summary(target),
         ...(warning && { warning: warning(target) }),
@@ -72,27 +72,27 @@ const toReadStep = <T>(spec: ReadStepSpec<T>): Step => {
   )
 }
 
-/** Makes a step that reads once, and gives a summary. */
-export const inspect = <T>(spec: InspectSpec<T>): Step => toReadStep<T>(spec)
+/** Makes a task that reads once, and gives a summary. */
+export const inspect = <T>(spec: InspectSpec<T>): Task => toReadTask<T>(spec)
 
-/** Makes a step that takes surveys until it is done. */
-export const waitFor = <T>(spec: WaitSpec<T>): Step => toReadStep<T>(spec)
+/** Makes a task that takes surveys until it is done. */
+export const waitFor = <T>(spec: WaitSpec<T>): Task => toReadTask<T>(spec)
 
-/** Makes a step that proves the recovery, or its stability. */
-export const verify = <T>(spec: VerifySpec<T>): Step => toReadStep<T>(spec)
+/** Makes a task that proves the recovery, or its stability. */
+export const verify = <T>(spec: VerifySpec<T>): Task => toReadTask<T>(spec)
 
-/** Makes a step that changes something whose result a survey shows. */
-export const act = <T>(spec: WriteStepSpec<T> & NoOptionalFields<T>): Step => toStep(spec, spec.preview)
+/** Makes a task that changes something whose result a survey shows. */
+export const act = <T>(spec: WriteTaskSpec<T> & NoOptionalFields<T>): Task => toTask(spec, spec.preview)
 
 /**
- * Makes a step that changes something whose result no survey shows. The step is done when `act` returns, and the
- * journal keeps the returned value as its receipt. A resume starts the step again if the journal has no receipt. It
- * also does so if the step is only a test (the effect `probe`), or has `recheckOnResume`.
+ * Makes a task that changes something whose result no survey shows. The task is done when `act` returns, and the
+ * journal keeps the returned value as its receipt. A resume starts the task again if the journal has no receipt. It
+ * also does so if the task is only a test (the effect `probe`), or has `recheckOnResume`.
  */
-export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOptionalFields<T>): Step => {
+export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOptionalFields<T>): Task => {
   const { summary, warning, coverage, ...shared }: PerformSpec<T, Result> = spec
   const receipt: Receipt<unknown> = spec.receipt ?? createReceipt()
-  const step: WriteStepSpec<T> = {
+  const step: WriteTaskSpec<T> = {
     expect: (now) => now,
     ...shared,
     ...(coverage && { coverage: () => coverage(receipt.value as Result) }),
@@ -111,11 +111,11 @@ export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOpt
             ...(warning && { warning: warning(receipt.value as Result, target) }),
           },
   }
-  return toStep(step, spec.preview)
+  return toTask(step, spec.preview)
 }
 
 /**
- * Thrown when a step reads the result of an earlier step that has none. This happens only in a dry run after a refusal.
+ * Thrown when a task reads the result of an earlier task that has none. This happens only in a dry run after a refusal.
  */
 export class UndecidedError extends Error {
   constructor(step: string) {
@@ -124,17 +124,17 @@ export class UndecidedError extends Error {
 }
 
 /**
- * Makes a decision: a step that only reads, and whose target later steps get from `value()`.
+ * Makes a decision: a task that only reads, and whose target later tasks get from `value()`.
  *
  * A resume restores the decision from the journal, even if another version of kdr wrote it. If a field is missing
  * there, the decision is taken again. So a field that keeps its name but changes its type needs `migrate`, and one
- * that changes its meaning needs a new step id.
+ * that changes its meaning needs a new task id.
  */
 export const decide = <T>(spec: DecideSpec<T> & NoOptionalFields<T>): JournalledDecision<T> => {
   let taken: { readonly value: T; readonly isRestored: boolean } | null = null
   return {
     step: {
-      ...toReadStep<T>(spec),
+      ...toReadTask<T>(spec),
       onDecided: (value, isRestored = false) => {
         taken = { value: value as T, isRestored }
       },
@@ -152,14 +152,14 @@ export const decide = <T>(spec: DecideSpec<T> & NoOptionalFields<T>): Journalled
 }
 
 /** Makes the placeholder for a team's own step. It cannot act: `OwnStepRunner` executes it. */
-export const ownStep = (spec: OwnStepSpec): Step => {
+export const ownStep = (spec: OwnStepSpec): Task => {
   const step = {
     ...spec,
     effect: spec.own.effect,
     guards: [],
     expect: (now: Survey) => now,
-    done: (): StepProgress => ({ state: 'unknown', detail: 'kdr cannot see what a step of your own has done' }),
+    done: (): TaskProgress => ({ state: 'unknown', detail: 'kdr cannot see what a step of your own has done' }),
     act: () => Promise.reject(new Error(`${spec.own.id} needs the runner of own steps`)),
   }
-  return toStep(step, spec.preview)
+  return toTask(step, spec.preview)
 }

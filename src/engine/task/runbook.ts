@@ -1,4 +1,4 @@
-// Defines a runbook, which is the list of steps that the engine runs, and the parts that arrange its steps: phases
+// Defines a runbook, which is the list of tasks that the engine runs, and the parts that arrange its tasks: phases
 // (named groups), loops (`forEach`) and choices between branches.
 
 import type { Message } from '../../model/advice.ts'
@@ -15,8 +15,8 @@ import type { FollowUp } from '../../model/verdict.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import type { Instant, Millis } from '../../units.ts'
-import type { Step } from './fields.ts'
-import type { LossWarning, StepProgress } from './results.ts'
+import type { Task } from './fields.ts'
+import type { LossWarning, TaskProgress } from './results.ts'
 
 export interface RunbookPhase {
   readonly kind: 'phase'
@@ -39,7 +39,7 @@ interface SurveyReader {
 type SurveyRequirement<Key extends string> = Required<Pick<SurveyReader, 'readsSurvey'>> | Record<Key, () => unknown>
 
 /**
- * Repeats its parts for each item, and lists the items again after each one. The item's key is part of its steps' keys.
+ * Repeats its parts for each item, and lists the items again after each one. The item's key is part of its tasks' keys.
  */
 export interface ForEachPart extends SurveyReader {
   readonly kind: 'forEach'
@@ -47,7 +47,7 @@ export interface ForEachPart extends SurveyReader {
   readonly title: string
   readonly items: (now: Survey) => readonly {
     readonly key: string
-    /** Tells apart two items with the same key, which must have different steps. */
+    /** Tells apart two items with the same key, which must have different tasks. */
     readonly id?: string
     readonly title: string
     readonly parts: readonly RunbookPart[]
@@ -82,7 +82,7 @@ export interface ChoicePart extends SurveyReader {
   readonly title: string
   /**
    * Returns the id of the branch to take with the reason, or says why kdr cannot tell. `routine` is set if an earlier
-   * step has already shown the reason.
+   * task has already shown the reason.
    */
   readonly pick: (
     now: Survey,
@@ -94,18 +94,18 @@ export interface ChoicePart extends SurveyReader {
   readonly branches: readonly ChoiceBranch[]
 }
 
-export interface WatchedFailure extends Pick<StepProgress, 'secondFailure' | 'repair'> {
-  readonly fatalReason: NonNullable<StepProgress['fatalReason']>
+export interface WatchedFailure extends Pick<TaskProgress, 'secondFailure' | 'repair'> {
+  readonly fatalReason: NonNullable<TaskProgress['fatalReason']>
   /** How long kdr must see the failure before it ends the wait. */
   readonly grace: Millis
 }
 
-/** Finds the failures that make the wait of a step hopeless. */
+/** Finds the failures that make the wait of a task hopeless. */
 export interface FailureWatch {
-  /** What the surveys of the step must also read. */
-  readonly listAspects: (step: Step) => readonly SurveyAspect[]
-  /** Returns the function that judges each survey of this step. */
-  readonly createDetector: (step: Step) => (now: Survey) => WatchedFailure | null
+  /** What the surveys of the task must also read. */
+  readonly listAspects: (step: Task) => readonly SurveyAspect[]
+  /** Returns the function that judges each survey of this task. */
+  readonly createDetector: (step: Task) => (now: Survey) => WatchedFailure | null
 }
 
 /** Finds the failed nodes that keep a restore from going on. See outage.ts. */
@@ -115,11 +115,11 @@ export interface OutageWatch {
   /** `topics` are those that the run works on, or null for all. */
   readonly find: (
     now: Survey,
-    work: { readonly step: Step; readonly topics: readonly string[] | null; readonly stallTimeout: Millis },
+    work: { readonly step: Task; readonly topics: readonly string[] | null; readonly stallTimeout: Millis },
   ) => WatchedFailure | null
 }
 
-export type RunbookPart = (Step | RunbookPhase | ForEachPart | ChoicePart) & {
+export type RunbookPart = (Task | RunbookPhase | ForEachPart | ChoicePart) & {
   /** The numbered step that it belongs to. Omitted: the same as the part before it. See outline.ts. */
   readonly number?: number
   /** Ends the waits of this part, and of the parts inside it, when something else fails. See watch.ts. */
@@ -132,7 +132,7 @@ export const toRpoTargets = ({ rpoRecords, rpoWindow }: RecoveryObjectives) =>
     ? { rpoTargetRecords: rpoRecords, rpoTargetSeconds: null }
     : { rpoTargetRecords: null, rpoTargetSeconds: rpoWindow / 1000 }
 
-export interface OutlineStep {
+export interface Step {
   /** Counts from 1. */
   readonly number: number
   readonly id: string
@@ -142,9 +142,9 @@ export interface OutlineStep {
 }
 
 /** The numbered steps of a runbook, in order. */
-export type Outline = readonly OutlineStep[]
+export type Outline = readonly Step[]
 
-/** A list of steps that the engine can run: a recovery, a restore, a failover or a verification. */
+/** A list of tasks that the engine can run: a recovery, a restore, a failover or a verification. */
 export interface Runbook<Options> {
   readonly id: string
   readonly title: string
@@ -190,7 +190,7 @@ export interface Runbook<Options> {
   ) => readonly string[]
   /** True if only a probe can show whether there is anything to recover. A dry run then cannot rule the run out. */
   readonly probesFirst?: boolean
-  /** Set if the run may give the cluster another id: the id of the step from which on the cluster keeps its id. */
+  /** Set if the run may give the cluster another id: the id of the task from which on the cluster keeps its id. */
   readonly replacesClusterIdUntil?: string
   /**
    * Set if the runbook's result depends on what other runs have done, as that of a restore does. It throws if one of

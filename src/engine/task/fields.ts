@@ -1,5 +1,5 @@
-// Defines the fields of steps, grouped by purpose, and the step as the engine reads it. kinds.ts says which groups each
-// kind of step has. `T` is the type of the step's target.
+// Defines the fields of tasks, grouped by purpose, and the task as the engine reads it. kinds.ts says which groups each
+// kind of task has. `T` is the type of the task's target.
 
 import type { Message } from '../../model/advice.ts'
 import type { Evidence } from '../../model/evidence.ts'
@@ -13,23 +13,23 @@ import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import type { Millis } from '../../units.ts'
 import type { Effect } from './effects.ts'
-import type { Guard, PossibleLosses, StepPreview, StepProgress, StepResolution } from './results.ts'
+import type { Guard, PossibleLosses, TaskPreview, TaskProgress, TaskResolution } from './results.ts'
 
-/** The reads that a step could not make, although the run has gone on. See engine/failed-reads.ts. */
+/** The reads that a task could not make, although the run has gone on. See engine/failed-reads.ts. */
 export interface FailedReads {
   readonly count: () => number
-  /** Reads again. For a probe, this only announces that the engine is about to repeat the step itself. */
+  /** Reads again. For a probe, this only announces that the engine is about to repeat the task itself. */
   readonly retry: (world: ReadWorld) => Promise<void>
 }
 
-/** What every step has. */
-export interface StepBasics<T> {
-  /** Stable and never reused: the journal and a resume identify the step by it. */
+/** What every task has. */
+export interface TaskBasics<T> {
+  /** Stable and never reused: the journal and a resume identify the task by it. */
   readonly id: string
   readonly title: string
   readonly why: string
-  /** Finds the step's target, or says why there is none. It must read changeable state only from `world.survey()`. */
-  readonly resolve: (world: ReadWorld) => Promise<StepResolution<T>>
+  /** Finds the task's target, or says why there is none. It must read changeable state only from `world.survey()`. */
+  readonly resolve: (world: ReadWorld) => Promise<TaskResolution<T>>
   readonly budget: {
     readonly expected: Millis
     /** Set this only for work that may show no progress for longer than the default stall timeout. */
@@ -39,16 +39,16 @@ export interface StepBasics<T> {
     /** A fixed limit of the wait for `done`, if the result must show within a known time, as a session's expiry. */
     readonly settleTimeout?: Millis
   }
-  /** Set if the step reads something that no survey reads again, such as a disk. */
+  /** Set if the task reads something that no survey reads again, such as a disk. */
   readonly failedReads?: FailedReads
-  /** The step may begin with the survey that the step before it has just taken. See engine/shared-survey.ts. */
+  /** The task may begin with the survey that the task before it has just taken. See engine/shared-survey.ts. */
   readonly sharesSurvey?: boolean
   /**
-   * For a step in a loop that cannot go ahead, and has begun no change. If the answer is `isPostponed`, the run goes on
-   * with the next item, and the loop must list this step again. Otherwise the step fails. kdr adds `detail` to the reason.
+   * For a task in a loop that cannot go ahead, and has begun no change. If the answer is `isPostponed`, the run goes on
+   * with the next item, and the loop must list this task again. Otherwise the task fails. kdr adds `detail` to the reason.
    */
   readonly postpone?: (now: Survey) => { readonly isPostponed: boolean; readonly detail: string | null }
-  /** Tells whether a step that reads has found nothing that the operator must know. Only `-v` then shows it. */
+  /** Tells whether a task that reads has found nothing that the operator must know. Only `-v` then shows it. */
   readonly isRoutine?: (target: T) => boolean
   /**
    * Tells whether this is the check or the wait that its numbered step is about. If all results of that step are
@@ -56,22 +56,22 @@ export interface StepBasics<T> {
    */
   readonly isMainCheck?: () => boolean
   /**
-   * Gives the result as one line that the screen shows without the step's title. The line must name every risk that the
+   * Gives the result as one line that the screen shows without the task's title. The line must name every risk that the
    * detailed result names. `true` means that the detailed result is already such a line. Without this field, and with
    * `-v`, the screen shows the title and the detailed result.
    */
   readonly brief?: true | ((target: T) => Message | undefined)
 }
 
-/** What a step reads, what it announces, and what it expects. The builders in builders.ts supply defaults for these. */
-export interface StepOutlook<T> {
+/** What a task reads, what it announces, and what it expects. The builders in builders.ts supply defaults for these. */
+export interface TaskOutlook<T> {
   readonly aspects: readonly SurveyAspect[]
-  readonly preview: (target: T, commands: PlatformCommands, now?: Survey | null) => StepPreview<Message>
-  /** Returns the survey as it should look after the step. A dry run continues with it. Must be pure. */
+  readonly preview: (target: T, commands: PlatformCommands, now?: Survey | null) => TaskPreview<Message>
+  /** Returns the survey as it should look after the task. A dry run continues with it. Must be pure. */
   readonly expect: (now: Survey, target: T) => Survey
 }
 
-/** What a survey shows of a node that a step waits for. */
+/** What a survey shows of a node that a task waits for. */
 export interface NodeOutlook {
   /** Why its last process has ended. It is null for a running node that has not been crashing. */
   readonly exit: {
@@ -91,27 +91,27 @@ export interface AwaitedNodes<T> {
   readonly list: (target: T, now: Survey) => readonly string[]
   readonly judge: (now: Survey, node: ClusterNode) => NodeOutlook
   /** Amends the progress with which the wait fails if a node cannot come, for example to go on without that node. */
-  readonly onDeadEnd?: ((failed: StepProgress, node: string, now: Survey) => StepProgress) | undefined
+  readonly onDeadEnd?: ((failed: TaskProgress, node: string, now: Survey) => TaskProgress) | undefined
 }
 
-/** How a step waits for its result. */
-export interface StepWait<T> {
+/** How a task waits for its result. */
+export interface TaskWait<T> {
   /**
-   * Judges on a survey how far the step is. The engine calls it until the step is done or its deadline passes, which
-   * counts from the last measured progress. The target still describes the state before the step. Must be pure.
+   * Judges on a survey how far the task is. The engine calls it until the task is done or its deadline passes, which
+   * counts from the last measured progress. The target still describes the state before the task. Must be pure.
    */
-  readonly done: (now: Survey, target: T) => StepProgress
+  readonly done: (now: Survey, target: T) => TaskProgress
   /** Updates the target with each survey of the wait, for a condition that must hold in all of them. Must be pure. */
   readonly track?: (now: Survey, target: T) => T
   /** How long this target may take, if its own settings allow more than the budget's deadline. */
   readonly minTimeout?: (target: T) => Millis
   /**
-   * The step waits only for leaders, and for replicas to be in sync. Most surveys of the wait then skip the healthy
+   * The task waits only for leaders, and for replicas to be in sync. Most surveys of the wait then skip the healthy
    * partitions.
    */
   readonly awaitsIsr?: true
   /**
-   * What the step waits for: a started broker to rejoin, the replicas of the broker that the run recovers, the Schema
+   * What the task waits for: a started broker to rejoin, the replicas of the broker that the run recovers, the Schema
    * Registry, the canary, or every node. A watch reads this to choose which failures end the wait.
    */
   readonly waitsFor?: 'rejoin' | 'own-replicas' | 'registry' | 'canary' | 'every-node' | undefined
@@ -119,28 +119,28 @@ export interface StepWait<T> {
   readonly awaits?: AwaitedNodes<T>
 }
 
-/** What a finished step reports to the run. */
-export interface StepReports<T> {
+/** What a finished task reports to the run. */
+export interface TaskReports<T> {
   /** Lists what the run does not bring back. A shortfall that was not accepted makes the run incomplete. */
   readonly shortfalls?: (now: Survey, target: T) => readonly Shortfall[]
-  /** Says how much the step has checked, if that was only a sample. */
+  /** Says how much the task has checked, if that was only a sample. */
   readonly coverage?: (now: Survey, target: T) => (Omit<Coverage, 'what'> & { readonly what: Message }) | undefined
   /** Lists work that is left for the operator. The end of the run prints it. */
   readonly followUps?: (target: T) => readonly FollowUp<Message>[]
-  /** What clients may use once this step is done. The journal keeps it, and `world.listOpened` has all of it. */
+  /** What clients may use once this task is done. The journal keeps it, and `world.listOpened` has all of it. */
   readonly opens?: (target: T) => OpenedNames
   /**
-   * Set if clients may write once this step is done or had nothing to do. From then on, a resume no longer checks or
-   * repeats this write step. With `earlier-steps`, that also applies to the write steps before it.
+   * Set if clients may write once this task is done or had nothing to do. From then on, a resume no longer checks or
+   * repeats this write task. With `earlier-steps`, that also applies to the write tasks before it.
    */
   readonly closes?: 'itself' | 'earlier-steps'
   /**
-   * Returns the acknowledged records that are known to be lost once this step is done, or undefined if it measured
+   * Returns the acknowledged records that are known to be lost once this task is done, or undefined if it measured
    * none.
    */
   readonly loss?: (now: Survey, target: T) => LossFinding | undefined
   /**
-   * The length of the lost period for an RPO in time, as far as it is known once this step is done. The last step that
+   * The length of the lost period for an RPO in time, as far as it is known once this task is done. The last task that
    * reports one counts.
    */
   readonly lossWindow?: (now: Survey, target: T) => Known<Millis> | undefined
@@ -151,9 +151,9 @@ export interface StepReports<T> {
 }
 
 /** The fields that only a verification has. */
-export interface StepProof<T> {
+export interface TaskProof<T> {
   /**
-   * Says what the step verifies. The recovery time is measured until the last step with `recovery` is done. Steps with
+   * Says what the task verifies. The recovery time is measured until the last task with `recovery` is done. Tasks with
    * `stability` come after that, and check that the cluster stays healthy. A dry run evaluates neither.
    */
   readonly proves?: 'recovery' | 'stability'
@@ -165,13 +165,13 @@ export interface StepProof<T> {
 }
 
 /** The fields that only a decision has. */
-export interface StepDecision<T> {
+export interface TaskDecision<T> {
   /**
    * Called with the target after the decision, and on resume with the journalled one: this is how `decide` passes it
    * on. `isRestored`: an earlier process of the run took the decision.
    */
   readonly onDecided?: (target: T, isRestored?: boolean) => void
-  /** Resets the decision, because the current steps cannot read the journalled value. */
+  /** Resets the decision, because the current tasks cannot read the journalled value. */
   readonly resetDecision?: () => void
   /**
    * Converts a decision of an older kdr that lacks newer fields. Without this function such a decision is taken again.
@@ -184,42 +184,42 @@ export interface StepDecision<T> {
   readonly isProvisional?: (target: T) => boolean
 }
 
-/** A step of any kind, as the engine reads it. */
-interface StepDefinition<T>
-  extends StepBasics<T>,
-    StepOutlook<T>,
-    StepWait<T>,
-    StepReports<T>,
-    StepProof<T>,
-    StepDecision<T> {}
+/** A task of any kind, as the engine reads it. */
+interface TaskDefinition<T>
+  extends TaskBasics<T>,
+    TaskOutlook<T>,
+    TaskWait<T>,
+    TaskReports<T>,
+    TaskProof<T>,
+    TaskDecision<T> {}
 
-/** A step that reads or waits. It has no way to write. */
-interface ReadStep<T> extends StepDefinition<T> {
+/** A task that reads or waits. It has no way to write. */
+interface ReadTask<T> extends TaskDefinition<T> {
   readonly effect: 'read'
 }
 
-/** The world in which a step acts. `extraTimeout` says how much longer than usual to wait for brokers. */
+/** The world in which a task acts. `extraTimeout` says how much longer than usual to wait for brokers. */
 export type ActWorld = WriteWorld & { readonly extraTimeout?: Millis }
 
-/** Holds the value that a step's `act` has returned, so that later steps can read it. It is undefined until then. */
+/** Holds the value that a task's `act` has returned, so that later tasks can read it. It is undefined until then. */
 export interface Receipt<T> {
   value: T | undefined
 }
 
 export const createReceipt = <T>(): Receipt<T> => ({ value: undefined })
 
-/** Work that must come before the first change of a run. Every step that may make that change has it. */
+/** Work that must come before the first change of a run. Every task that may make that change has it. */
 export interface Precaution {
-  /** Called when the step with this id has a target. */
+  /** Called when the task with this id has a target. */
   readonly check: (world: ReadWorld, step: string) => Promise<void>
-  /** What the question of that step must also say, by the result of `check`. */
+  /** What the question of that task must also say, by the result of `check`. */
   readonly listWarnings: (step: string) => readonly string[]
-  /** Called after the intent of each such step, before its act. */
+  /** Called after the intent of each such task, before its act. */
   readonly run: (world: WriteWorld, signal: AbortSignal) => Promise<void>
 }
 
-/** The effect of a step that changes something, and what must happen before it. */
-export interface StepEffect<T> {
+/** The effect of a task that changes something, and what must happen before it. */
+export interface TaskEffect<T> {
   readonly effect: Exclude<Effect, 'read'>
   /** Returns a riskier effect than `effect`, if this particular target calls for one. */
   readonly raiseEffect?: (target: T) => Effect
@@ -227,79 +227,79 @@ export interface StepEffect<T> {
   /** Set if a guard waits for an event that takes longer than `SETTLE_TIMEOUT_MS`, such as a session's expiry. */
   readonly guardTimeout?: Millis
   /**
-   * The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. With
+   * The effect must last: a resumed run checks whether it still does, and otherwise offers the task again. With
    * `even-if-closed`, it checks even after clients may have written (see `closes`).
    */
   readonly recheckOnResume?: true | 'even-if-closed'
   readonly precaution?: Precaution | undefined
   /**
-   * If true, the approved target is kept even if the step finds a different one after the question, as long as it has
+   * If true, the approved target is kept even if the task finds a different one after the question, as long as it has
    * any work left. This is for work that running clients can reduce at any time, where kdr would otherwise keep asking.
    */
   readonly keepsTarget?: boolean
-  /** The recovery works without this step: if the operator declines it, the run continues. */
+  /** The recovery works without this task: if the operator declines it, the run continues. */
   readonly optional?: true
   /**
-   * Only the operator can approve the step, by typing its `challenge`. No grant does, nor does a drill. Without that
-   * answer, the run goes on without the step.
+   * Only the operator can approve the task, by typing its `challenge`. No grant does, nor does a drill. Without that
+   * answer, the run goes on without the task.
    */
   readonly needsOperator?: true
   /**
    * Possible losses: the gate states them, `--accept-loss` names each partition, and the operator types their number.
-   * Such a step is `lose-data`.
+   * Such a task is `lose-data`.
    */
   readonly losses?: (target: T) => PossibleLosses | undefined
   /** For a change of many partitions, which can be made in parts. */
   readonly inParts?: {
     /** Returns the target without these partitions. The engine calls this if `--accept-loss` names only the others. */
     readonly postpone: (target: T, partitions: readonly string[]) => T
-    /** Whether the target leaves work for later. The step then begins again once this part is done. */
+    /** Whether the target leaves work for later. The task then begins again once this part is done. */
     readonly hasRest: (target: T) => boolean
   }
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
-  /** Whether a step with the effect `stop` only prevents a start of this target. A yes then replaces the challenge. */
+  /** Whether a task with the effect `stop` only prevents a start of this target. A yes then replaces the challenge. */
   readonly stopsNothing?: (target: T) => boolean
   /**
-   * Returns an extra flag that a run without a terminal needs for this step, because `--allow` and `--confirm` do not
+   * Returns an extra flag that a run without a terminal needs for this task, because `--allow` and `--confirm` do not
    * cover what the operator would have to type.
    */
   readonly requires?: (target: T) => { readonly unfenced: string } | { readonly broker?: number }
 }
 
-/** The fields of a step that changes nodes, or their Kubernetes operator. */
+/** The fields of a task that changes nodes, or their Kubernetes operator. */
 export interface NodeEffect<T> {
   /** Takes the effect back if the run ends early. It runs without a question, so the preview must announce it. */
-  readonly undo?: Step
+  readonly undo?: Task
   /** Risks that the question adds to the preview. They come from the survey, and so are no part of the target. */
   readonly warnings?: (now: Survey, target: T) => readonly Message[]
-  /** The node that the step starts. The intent has its name, and the engine first waits for stale DNS answers. */
+  /** The node that the task starts. The intent has its name, and the engine first waits for stale DNS answers. */
   readonly startsNode?: (target: T) => string
-  /** The nodes of a step that starts several at once. The engine waits in the same way. */
+  /** The nodes of a task that starts several at once. The engine waits in the same way. */
   readonly startsTogether?: (target: T) => readonly string[]
   /**
-   * The name of a quorum node that must run before the run starts any broker. If the step fails, the journal names it.
+   * The name of a quorum node that must run before the run starts any broker. If the task fails, the journal names it.
    */
   readonly requiredNode?: string
 }
 
-/** The fields of a step whose approval confirms a fact. */
-export interface StepConfirmation<T> {
+/** The fields of a task whose approval confirms a fact. */
+export interface TaskConfirmation<T> {
   /**
    * Tells whether the approval also confirms a fact that only a person can know. Approval flags then count only at a
    * resume, because those of the first command were typed before the question arose. Without this approval, the run
-   * continues with the next step.
+   * continues with the next task.
    */
   readonly needsConfirmation?: (target: T) => boolean
   /**
-   * With `needsConfirmation`: the id of the later step that stops the run and asks for the confirmation. A resume counts
+   * With `needsConfirmation`: the id of the later task that stops the run and asks for the confirmation. A resume counts
    * only if the run has ended there before.
    */
   readonly confirmationRequestedBy?: string
 }
 
-/** A step that changes something, as the engine reads it. */
-export interface WriteStep<T> extends StepDefinition<T>, StepEffect<T>, NodeEffect<T>, StepConfirmation<T> {
+/** A task that changes something, as the engine reads it. */
+export interface WriteTask<T> extends TaskDefinition<T>, TaskEffect<T>, NodeEffect<T>, TaskConfirmation<T> {
   /** Set by `perform`: what `act` has returned. The engine journals it, and puts it back at a resume. */
   readonly receipt?: Receipt<unknown>
   /** Set if the team has added this step in its configuration. own-steps/runner.ts then runs it. */
@@ -310,18 +310,18 @@ export interface WriteStep<T> extends StepDefinition<T>, StepEffect<T>, NodeEffe
 
 declare const erased: unique symbol
 
-/** A step without the type of its target, which was checked where the step was written. */
-export type Step = (ReadStep<unknown> | WriteStep<unknown>) & { readonly [erased]: true; readonly kind: 'step' }
+/** A task without the type of its target, which was checked where the task was written. */
+export type Task = (ReadTask<unknown> | WriteTask<unknown>) & { readonly [erased]: true; readonly kind: 'step' }
 
-/** A step whose target later steps read. It is journalled with the decision and read back on resume. */
+/** A task whose target later tasks read. It is journalled with the decision and read back on resume. */
 export interface Decision<T> {
-  readonly step: Step
+  readonly step: Task
   /** Throws if there is no decision yet. */
   readonly value: () => T
-  /** Returns the value, or null if there is no decision yet. For code that only lists steps. */
+  /** Returns the value, or null if there is no decision yet. For code that only lists tasks. */
   readonly valueOrNull: () => T | null
 }
 
-/** Tells whether a step can change something, and therefore needs guards, approval and a journalled intent. */
-export const isWriteStep = (step: Step): step is Extract<Step, WriteStep<unknown>> =>
+/** Tells whether a task can change something, and therefore needs guards, approval and a journalled intent. */
+export const isWriteTask = (step: Task): step is Extract<Task, WriteTask<unknown>> =>
   step.effect !== 'read' || 'own' in step

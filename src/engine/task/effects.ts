@@ -1,5 +1,5 @@
-// Lists the effects of steps. An effect is the worst that a step can do. It decides which question kdr asks before the
-// step, and which value of --allow approves it.
+// Lists the effects of tasks. An effect is the worst that a task can do. It decides which question kdr asks before the
+// task, and which value of --allow approves it.
 
 /** The effects, from the least to the most risky. A `probe` is a test that writes only to kdr's own objects. */
 export const EFFECTS = ['read', 'notify', 'probe', 'restart', 'change', 'stop', 'delete', 'lose-data'] as const

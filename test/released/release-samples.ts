@@ -33,6 +33,7 @@ const SAMPLE_FOLDERS = {
   '0.11.0': 'cc0e675',
   '0.11.0-new-formats': '0.11.0',
   '0.11.0-unfinished': '0.11.0',
+  '0.12.0-new-formats': '0.12.0',
 } as const
 
 /** The releases whose samples include a configuration file and an unfinished run on a real cluster. */

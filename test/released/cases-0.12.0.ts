@@ -41,7 +41,7 @@ const toIncident = <Options>(simulation: Simulation, backups: MemoryStore, deps:
 })
 
 const OFFSETS_TOPIC = { name: '__consumer_offsets', partitions: 1, configs: {} }
-export const OWNER_ACL = parseAcl('ALLOW User:shop READ TOPIC orders')
+const OWNER_ACL = parseAcl('ALLOW User:shop READ TOPIC orders')
 export const [CART, MAIL] = ['shop/deployment/cart', 'shop/deployment/mail']
 
 const createOrders = async (shop: Shop, keys: string, configs = {}) => {

@@ -17,8 +17,8 @@ const UNDO_HINT = advise`${kdrNext('runs', 'show')} lists what the last run has 
 const PLAN_HINT = advise`${kdrNext('recover', '--dry-run')} shows the plan, and changes nothing`
 
 const CANCEL_HINT = advise`Ctrl-C stops a run safely. ${kdrNext('runs', 'abandon')} then gives it up, and asks before it undoes the run's temporary changes`
-const LIST_HINT = advise`${kdr('clusters')} lists the clusters, ${kdr('backup', 'list')} the backups, and ${kdr('runs', 'list')} the runs`
-const VALIDATE_HINT = advise`${kdr('config', 'check')} checks the configuration, ${kdr('verify')} the cluster, and ${kdr('backup', 'verify', 'latest')} a backup`
+const LIST_HINT = advise`${kdr('clusters')} lists the clusters, ${kdr('backup', 'list')} lists the backups, ${kdr('runs', 'list')} lists the runs`
+const VALIDATE_HINT = advise`${kdr('config', 'check')} checks the configuration, ${kdr('verify')} checks the cluster, ${kdr('backup', 'verify', 'latest')} checks a backup`
 
 const SCENARIOS_HINT = advise`the scenarios are ${SCENARIO_IDS_TEXT}; ${kdr('show', 'SCENARIO', '--offline')} prints the steps of one`
 const RUN_HINT = advise`${kdrNext('recover')} runs the recovery that fits, and asks before every change; ${kdr('runs', 'list')} lists past runs`

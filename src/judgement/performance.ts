@@ -315,7 +315,7 @@ export const checkLoadTest = (
   if (measured === undefined)
     return toChecks(
       inconclusiveCheck(
-        baseline === null ? adviseSavingBaseline() : advise`not measured: ${kdr('verify', 'performance')} does`,
+        baseline === null ? adviseSavingBaseline() : advise`not measured; to measure it: ${kdr('verify', 'performance')}`,
       ),
     )
   if (!measured.known) return toChecks(unknownCheck(measured.why))

@@ -38,7 +38,10 @@ export type LineWrapper = (prose: string, indent: string, hang: string) => reado
 /** The blanks that a text begins with, and a label of one word, such as `Next:`. */
 const LABEL_PATTERN = /^ *(?:\w+: +)?/
 
-/** Gives each command a line of its own, which it shares at most with a label. Without `wrap`, prose is not wrapped. */
+/**
+ * Gives each command a line of its own, which it shares at most with a label. Prose that continues the sentence of a
+ * command is indented below it. Without `wrap`, prose is not wrapped.
+ */
 export const layOutCommands = (
   text: string,
   commands: readonly string[],
@@ -48,8 +51,11 @@ export const layOutCommands = (
 ): readonly string[] => {
   const [label = ''] = LABEL_PATTERN.exec(text) ?? []
   const isLabelled = findFirstCommand(text, commands)?.at === label.length
-  return splitAtCommands(isLabelled ? text.slice(label.length) : text, commands).flatMap((part, at) => {
-    const start = at === 0 ? indent + (isLabelled ? label : '') : hang
-    return typeof part === 'string' ? wrap(part, start, hang) : start + part.line
+  const parts = splitAtCommands(isLabelled ? text.slice(label.length) : text, commands)
+  return parts.flatMap((part, at) => {
+    const [start, before] = [at === 0 ? indent + (isLabelled ? label : '') : hang, parts[at - 1]]
+    if (typeof part !== 'string') return start + part.line
+    const more = typeof before === 'object' && text.includes(`${before.line} ${part}`.replace(/:$/, '')) ? '  ' : ''
+    return wrap(part, start + more, hang + more)
   })
 }

@@ -372,12 +372,15 @@ const renderMarkdownText = (text: string, commands: readonly string[], bar = '|'
     })
     .join('<br>')
 
-/** Repeats the commands of these texts as a block, because a terminal shows the row of a table as it is. */
+/**
+ * Repeats the commands of these texts, because a terminal shows the row of a table as it is. Each has its own block,
+ * because they may exclude each other, and a block is copied whole.
+ */
 const renderCommandBlock = (texts: readonly string[], commands: readonly string[]): readonly string[] => {
   const parts = texts.flatMap((text) => splitAtCommands(text, commands))
   const lines = unique(parts.flatMap((part) => (typeof part === 'string' ? [] : escapeControlChars(part.line))))
   const fence = getBackticks(lines.join(' '), 3)
-  return lines.length === 0 ? [] : ['', `${fence}sh`, ...lines, fence]
+  return lines.flatMap((line) => ['', `${fence}sh`, line, fence])
 }
 
 const renderMarkdownTable = (

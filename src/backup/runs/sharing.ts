@@ -239,7 +239,7 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
       worker.close()
       if (begun !== null && !isSent && !lost.signal.aborted)
         setup.warn(
-          advise`${team.where} lacks the end of this run. kdr keeps trying for 30 s; later, ${kdr('runs', 'sync')} sends it`,
+          advise`${team.where} lacks the end of this run. kdr keeps trying for 30 s; to send it later: ${kdr('runs', 'sync')}`,
         )
     },
   }

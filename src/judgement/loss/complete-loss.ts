@@ -225,8 +225,8 @@ export const hasOnlyUnwrittenTopics = ({ deployment, partitions, contents, membe
 /** Advises what to do with a cluster that runs and has topics. kdr does not delete topics that clients have created. */
 const adviseIfNotLost = (): Message =>
   advise`${kdrNext('diagnose')} shows what is wrong with it. If the cluster came back empty and applications have created these
-    topics since, stop them. ${kdr('recover', 'topic', 'TOPIC', '--backup', 'NAME')} keeps their new records.
-    ${kdr('backup', 'restore', 'NAME', 'all', '--existing', 'recreate')} deletes them, so back them up first`
+    topics since, stop them. To keep their new records: ${kdr('recover', 'topic', 'TOPIC', '--backup', 'NAME')}.
+    To delete those, back them up first, then run ${kdr('backup', 'restore', 'NAME', 'all', '--existing', 'recreate')}`
 
 /** Judges a cluster that has quorum with `count` nodes. `metadataLeft` is the result of `checkMetadataLeft`. */
 const checkRunningCluster = (

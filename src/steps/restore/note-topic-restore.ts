@@ -127,7 +127,7 @@ export const noteTopicRestore = (
       remainder?.lacks ??
       (isCompared
         ? 'compared with the backup store'
-        : 'kdr could not compare the whole cluster with the store, or not note the result'),
+        : 'not compared with the backup store: kdr cannot see the whole cluster, or write to the store'),
     // The operator of kdr backup restore has chosen the parts, but kdr recover topic has no such choice.
     shortfalls: () =>
       receipt.value?.remainder && isTopicRecovery ? [shortfall('not-restored', receipt.value.remainder.lacks)] : [],

@@ -130,7 +130,7 @@ describe('restored topics that the Strimzi Topic Operator manages', () => {
       operators.declare('orders', 3, config).declare('people', 1, COMPACT)
       const { exit, why, hint, gates } = await restore(target, plain, ['all'])
       const command = 'kubectl annotate kafkatopic orders-resource strimzi.io/managed- kdr.dev/unmanaged-'
-      expect([exit, hint]).toEqual(['ok', `to do it later: ${command}`])
+      expect([exit, hint]).toEqual(['ok', `to do what the run has left out: ${command}`])
       expect(why).toContain('left out: let the Topic Operator manage orders again')
       expect(gates.find(({ effect }) => effect === 'lose-data')?.text.join()).toContain(because)
       expect(await dumpAllPartitions(target)).toEqual(plain.before)

@@ -89,7 +89,7 @@ describe('an invalid command line', () => {
     ['drill', "missing required argument 'scenario'"],
     ['recover --broker 2', 'name the scenario, or leave out the flag'],
     ['recover --dry-run --assume-failure', '--assume-failure needs a scenario'],
-    ['show', '\n           kdr diagnose\n           says which one fits'],
+    ['show', '\n           kdr diagnose\n             says which one fits'],
     ['recover single-brokr', 'did you mean single-broker?'],
     ['recover single-broker --broker 2,3', "one broker's id or name"],
     ['recover single-broker --allow restart,explode', 'explode is not an effect'],

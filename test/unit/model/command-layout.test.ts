@@ -9,6 +9,7 @@ it.each([
   ['stop it, then run kdr recover quorum. Then wait', ['stop it, then run', '  kdr recover quorum', '  Then wait']],
   ['repair it (kdr recover), or wait', ['repair it:', '  kdr recover', '  or wait']],
   ['Record: kdr recover', ['Record: kdr recover']],
+  ['kdr recover stops it, kdr recover quorum too', ['kdr recover', '    stops it,', '  kdr recover quorum', '    too']],
   ['run kdr recover | kubectl apply -f -; then wait', ['run', '  kdr recover | kubectl apply -f -', '  then wait']],
   ['kdr protect is paused', ['kdr protect is paused']],
   // Without its flags, this command would work on another cluster.

@@ -477,6 +477,7 @@ export class RunContext {
     this.world = {
       ...readOnlyWorld,
       folder: folder.path,
+      isUnderWay: (key) => this.open.has(key),
       findRunToResume: () => (this.changed ? folder.id : null),
       listCutOffSets: () => listCutOffSets(thisRun.lines),
       incident: openIncidentLog(journal, this.losses, thisRun, earlier, () => readJournal(folder).lines),

@@ -167,7 +167,9 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
   const leftOut = declinedSteps.length > 0 && `left out: ${declinedSteps.map(({ sentence }) => sentence).join('; ')}`
   const laterCommands = declinedSteps.flatMap(({ commands }) => commands.slice(0, 1))
   const laterHint =
-    laterCommands.length === 0 ? null : advise`to do what the run has left out: ${joinAdvice(laterCommands.map(shellLine), '; ')}`
+    laterCommands.length === 0
+      ? null
+      : advise`to do what the run has left out: ${joinAdvice(laterCommands.map(shellLine), '; ')}`
   const [repair] = compact(unacceptedShortfalls.map((each) => each.repair))
   const [exit, cause] = [
     missedTargets.length > 0 ? 'breached' : 'ok',

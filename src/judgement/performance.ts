@@ -315,7 +315,9 @@ export const checkLoadTest = (
   if (measured === undefined)
     return toChecks(
       inconclusiveCheck(
-        baseline === null ? adviseSavingBaseline() : advise`not measured; to measure it: ${kdr('verify', 'performance')}`,
+        baseline === null
+          ? adviseSavingBaseline()
+          : advise`not measured; to measure it: ${kdr('verify', 'performance')}`,
       ),
     )
   if (!measured.known) return toChecks(unknownCheck(measured.why))

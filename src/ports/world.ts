@@ -129,6 +129,8 @@ export interface ReadWorld
    * would have been done.
    */
   readonly hasSettled: (key: string) => boolean
+  /** Whether this run has begun the change of this task, and not yet seen its result. Omitted in a dry run. */
+  readonly isUnderWay?: (key: string) => boolean
   /** Returns the id of this run once it may have changed the cluster, and null before. Omitted in a dry run. */
   readonly findRunToResume?: () => string | null
   /** Omitted in a dry run. */

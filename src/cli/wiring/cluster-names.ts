@@ -184,7 +184,11 @@ export const chooseFromNamedClusters = (clusters: NamedClusters, labs: LabLookup
   const why =
     `there is no cluster ${name}${formatDidYouMean(name, [...configured, ...clusters.labs])}; ` +
     describeNamedClusters(clusters)
-  throw usageError(why, formatNoClusterHint(clusters, advise`${kdrNext('clusters')} lists all clusters`), 'cluster-not-found')
+  throw usageError(
+    why,
+    formatNoClusterHint(clusters, advise`${kdrNext('clusters')} lists all clusters`),
+    'cluster-not-found',
+  )
 }
 
 /** Chooses a cluster of the configuration, or a lab. */

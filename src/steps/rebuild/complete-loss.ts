@@ -225,7 +225,7 @@ export const checkCompleteLoss = (
   })
 
 /**
- * The ids of the tasks that build the new cluster. Once one of them is done, any data that kdr sees belongs to the new
+ * The ids of the tasks that build the new cluster. Once one of them has begun, any data that kdr sees belongs to the new
  * cluster.
  */
 const BUILDING_TASKS = ['apply-deployment', 'note-brokers']
@@ -238,7 +238,7 @@ export const createStillLostCheck =
   (lost: Decision<CompleteLoss>, declared: DeclaredLosses): StillLostCheck =>
   async (world, stepId) => {
     const mayBeRebuilt = lost.value().how !== 'lost' || [stepId, ...BUILDING_TASKS].some((id) => world.hasSettled?.(id))
-    if (mayBeRebuilt) return null
+    if (mayBeRebuilt || BUILDING_TASKS.some((id) => world.isUnderWay?.(id))) return null
 
     const { state, because } = classifyCompleteLoss(await world.survey(), declared)
     return state === 'kept' ? { blocked: `not everything is lost any more: ${because}`, hint: kdr('diagnose') } : null

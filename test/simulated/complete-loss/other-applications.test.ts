@@ -110,3 +110,18 @@ it.each([
   expect(listScaled(loss)).toEqual([`hold ${CART}`, `release ${CART}`])
   expect(result.verdict.followUps?.filter(({ text }) => text.includes(CART)) ?? []).toEqual([])
 })
+
+it('resumes beside an application that keeps running, if kdr was killed right after the deployment', async () => {
+  const loss = await openLoss([MAIL])
+  const kill = (event: RunEvent) => {
+    if (event.type === 'step.acted' && event.step === 'apply-deployment') loss.simulation.kill()
+  }
+  await expect(
+    executeRun(composeRebuild(loss, {}, { approver: createOperator(), events: kill }).deps),
+  ).rejects.toThrow()
+  const simulation = loss.simulation.reboot()
+  const [run = ''] = simulation.store.list()
+  const { deps } = composeRebuild({ ...loss, simulation }, {}, { approver: createOperator(), takeOver: run })
+  const result = await executeRun(deps, run)
+  expect(result.exit, result.why).toBe('ok')
+})

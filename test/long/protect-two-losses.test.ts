@@ -32,7 +32,7 @@ it('a second loss brings back what was written after a rebuild with --to-time', 
 
   await node.lose()
   const first = expectExit(await node.kdr([...RECOVER, '--to-time', toTime]), 0)
-  expect(flattenOutput(first)).toMatch(/Backups: (running again|none seen since the rebuild\. A running kdr protect)/)
+  expect(flattenOutput(first)).toContain('Backups: kdr protect is running again')
   await writeAndWait('seq 4 6')
 
   await node.lose()

@@ -108,7 +108,7 @@ const redactExceptNames =
     return PLAIN_NAME_PATTERN.test(text) && hiddenChars < UNAMBIGUOUS_SECRET_CHARS ? text : clean
   }
 
-/** These fields are no prose, or have their commands as data already. */
+/** The fields in which kdr does not look for commands: they are not prose, or already have them as data. */
 const DATA_FIELDS: ReadonlySet<string> = new Set(['target', 'options', 'receipt', 'advice', 'command', 'commands'])
 
 /** Adds the commands in the entry's texts to it, including those that were spelt earlier in the run. */

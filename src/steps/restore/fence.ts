@@ -534,7 +534,7 @@ export const createClientFence = (source: FenceSource) => {
   const receipt = createReceipt<FenceReceipt>()
   const raised = recordFence(plan, receipt)
   return {
-    /** These tasks must come before the restore creates ACLs or topics. */
+    /** The tasks that raise the fence. They must run before the restore creates ACLs or topics. */
     steps: [plan.step, fenceClients(source, plan, receipt), raised.step],
     lift: (id: string, names: LiftSpec['names']): Task =>
       liftClientFence({

@@ -56,7 +56,6 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
     'cli/commands/completion.ts',
     'cli/commands/readiness/install/permissions.ts',
     'operations/permissions.ts',
-    'operations/restore/records.ts',
     'steps/restore/deleted-topics.ts',
   ],
   'The question is whether the call succeeds.': [

@@ -22,11 +22,15 @@ import type { LocalState } from '../world.ts'
 
 const RESTORE_RECORDS_TIMEOUT_MS = seconds(15)
 
-/** Reads the restore records of this machine and of the store. A source that cannot be read is skipped. */
+/** Gets the error of a source that cannot be read. Unless it throws, kdr goes on without that source. */
+type UnreadHandler = (error: unknown) => void
+
+/** Reads the restore records of this machine and of the store. */
 export const readRestoreRecords = async (
   { store: runs, clock }: LocalState,
   chosen: StoreAccess | null,
   signal: AbortSignal,
+  onUnread: UnreadHandler = () => {},
 ): Promise<readonly RestoreRecord[]> => {
   const readLocal = async () => listLocalRestoreRecords(runs, chosen?.where ?? null)
   const readStored = async () =>
@@ -35,16 +39,17 @@ export const readRestoreRecords = async (
       : chosen
           .withoutOutageWait()
           .use((store) => listStoredRestoreRecords(store, clock.deadline(RESTORE_RECORDS_TIMEOUT_MS, signal)))
-  const read = [readLocal(), readStored()].map((each) => each.catch(unlessAborted(signal, () => [])))
-  return omitReturnedRetention((await Promise.all(read)).flat())
+  const read = [readLocal(), readStored()].map((each) => each.catch(unlessAborted(signal, onUnread)))
+  return omitReturnedRetention((await Promise.all(read)).flatMap((records) => records ?? []))
 }
 
 /** Returns what past restores tell the next one. Of two runs that have left off one retention, the later one counts. */
 export const readPastRestoreOptions = async (
   { localState, interrupt }: OperationPorts,
   chosen: StoreAccess,
+  onUnread?: UnreadHandler,
 ): Promise<Pick<RestoreOptions, 'measuredLoads' | 'leftRetention'>> => {
-  const records = await readRestoreRecords(localState, chosen, interrupt.signal)
+  const records = await readRestoreRecords(localState, chosen, interrupt.signal, onUnread)
   const left = compact(
     records.toSorted((a, b) => a.run.localeCompare(b.run)).map((each) => each.heldRetention?.settings),
   )

@@ -109,7 +109,10 @@ export const chooseRestoreOptions = async (
 const chooseRetentionOptions = async (request: RestoreRequest, ports: OperationPorts): Promise<RestoreOptions> => {
   const [{ backup, choices }, chosen] = [request, ports.stores.choose(request.backup)]
   const takesAll = toBackupName(backup) === 'latest' && choices.topicPrefix === null
-  const { leftRetention } = takesAll ? await readPastRestoreOptions(ports, chosen) : {}
+  const unread: unknown[] = []
+  const { leftRetention } = takesAll ? await readPastRestoreOptions(ports, chosen, (error) => unread.push(error)) : {}
+  // The backup's retention may stand in only if no run has noted any: it would also end the operator's own hold.
+  if (leftRetention === undefined && unread.length > 0) throw unread[0]
   const withoutBackup = (error: KdrError): RestoreOptions => {
     if (leftRetention === undefined) throw error
     return { ...choices, store: chosen.where, name: 'latest' }

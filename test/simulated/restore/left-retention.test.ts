@@ -1,4 +1,6 @@
 // Retention that a recovery of topics has left off: who names it, and the one command that turns it on.
+import { renameSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { days } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -11,7 +13,8 @@ const NAMES = Object.keys(RETENTION)
 const COMMAND = expect.stringMatching(/^kdr backup restore latest retention\b/)
 
 it('is a left change, and one command turns it on after several runs, a later backup, and on another machine', async () => {
-  const { run, kdr, cluster, backUp } = await stageCluster(openCommandLine())
+  const commandLine = openCommandLine()
+  const { run, kdr, cluster, backUp } = await stageCluster(commandLine)
   for (const [topic, ms] of Object.entries(RETENTION)) await createTopics(cluster, [topic], { 'retention.ms': ms })
   await produce(cluster, NAMES, 'a', 'b')
   await cluster.ports.clock.sleep(days(1))
@@ -56,4 +59,12 @@ it('is a left change, and one command turns it on after several runs, a later ba
   await cluster.write.restore.alterTopics(new Map(['orders', 'clicks'].map((topic) => [topic, hold])), NO_ABORT)
   expect(await findIssue()).toBeUndefined()
   expect((await kdr(`${turnOn} --accept-loss all`)).text).toContain('a run has left off')
+
+  // A machine that has no journals, and cannot read what the runs have noted in the store, leaves that hold alone too.
+  const noted = join(commandLine.store, 'restored')
+  renameSync(noted, `${commandLine.store}-restored`)
+  symlinkSync(noted, noted)
+  const blind = await kdr(`${turnOn} --accept-loss all`, 'third')
+  expect(blind).toMatchObject({ code: 1, text: expect.stringContaining('restored') })
+  expect(await readRetention()).toEqual(['-1', RETENTION.views, RETENTION.taps])
 })

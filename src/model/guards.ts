@@ -80,7 +80,7 @@ export const GUARDS = {
   },
   'wider-copy': {
     name: 'wider-copy',
-    refuses: 'a copy that a client could read which may not read the original',
+    refuses: 'restoring records for a client that may not read the original',
     force: 'yes',
   },
   PRODUCERS: {

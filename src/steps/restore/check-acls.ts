@@ -21,7 +21,10 @@ import { deleteFenceAcls, NO_NAMES, probePrincipals } from './raise-fence.ts'
 
 const FORCEABLE = { force: FORCE_AS_CHANGE }
 
-/** Returns the guard that refuses a copy which anybody but kdr's login could read, and not the original. */
+/**
+ * Returns the guard that refuses a copy which anybody but kdr's login could read, and not the original. A deleted topic
+ * that `--to-time` brings back counts as a copy, also under its own name.
+ */
 export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
   defineGuard({
     name: 'wider-copy',
@@ -31,7 +34,7 @@ export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
       if (!planned?.copy || !restoresData(restore)) return null
       const keys = getAccessPart(now, 'acls')
       if (!keys.known) {
-        const because = `kdr cannot see who could read the copy, because ACLs could not be read: ${keys.why}`
+        const because = `kdr cannot see who could read the restored records, because ACLs could not be read: ${keys.why}`
         return buildRefusal('wider-copy', because, [], 'give kdr Describe on the cluster', {
           ...FORCEABLE,
           lacksData: true,
@@ -59,7 +62,7 @@ export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
         const mayBeOpen = live('TOPIC', topic).length === 0 && mayAllowEveryone(now) !== false
         return mayBeOpen && `kdr cannot see whether ${ALLOW_EVERYONE_KEY} opens the original to all`
       })
-      const because = `clients that no ACL lets read the original could read the copy, through ${acls}`
+      const because = `clients that no ACL lets read the original could read the restored records, through ${acls}`
       return buildRefusal(
         'wider-copy',
         [because, ...unique(compact(doubts))].join('; '),

@@ -3,11 +3,12 @@
 // node bench/protect-bytes.mjs, with the environment from bench/store.mjs
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { openS3Store } from '../src/adapters/s3/open-s3.ts'
 import { createArchiveEncrypter, createArchiveKeyring } from '../src/backup/format/encryption.ts'
 import { createProtectTasks } from '../src/backup/protect/protector.ts'
 import { days, hours, minutes } from '../src/units.ts'
+import { generateX25519Key } from '../test/helpers/age-key.ts'
 import { makeBatch, makeFakePartition } from '../test/helpers/fake-cluster.ts'
 import { ProtectProcess } from '../test/helpers/protect-process.ts'
 
@@ -22,7 +23,7 @@ const put = async (...given) => {
   return stored
 }
 
-const identity = await generateIdentity()
+const identity = await generateX25519Key()
 const model = new ProtectProcess({ keepDays: 30 })
 const { setup, status } = model.restart({
   encryption: await createArchiveEncrypter({ recipients: [await identityToRecipient(identity)], passphrase: null }),

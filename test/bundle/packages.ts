@@ -7,13 +7,14 @@ import { createServer, type RequestListener, type Server } from 'node:http'
 import type { Server as SocketServer } from 'node:net'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { expect, onTestFinished } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
 import { createArchiveEncrypter } from '../../src/backup/format/encryption.ts'
 import { BATCH_FIELD_OFFSET } from '../../src/model/batches/batch.ts'
 import { CODEC_ZSTD, compressRecords } from '../../src/model/batches/compression.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
+import { generateX25519Key } from '../helpers/age-key.ts'
 import { makeStoredRecord } from '../helpers/batches.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
 import type { KdrRunner } from '../helpers/kdr.ts'
@@ -218,7 +219,7 @@ const checkAzureContainer = async (kdr: BundledKdr): Promise<void> => {
 }
 
 const checkDecryption = async (kdr: BundledKdr): Promise<void> => {
-  const identity = await generateIdentity()
+  const identity = await generateX25519Key()
   await writeSampleBackup(kdr, 'encrypted', {
     sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(identity)], passphrase: null }),
   })

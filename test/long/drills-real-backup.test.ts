@@ -6,13 +6,14 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeF
 import { type AddressInfo, createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { readProcessTable } from '../../src/adapters/process/process-table.ts'
 import type { BackupDrillReport } from '../../src/drill/backup/report.ts'
 import { errorMessage } from '../../src/errors.ts'
 import { withLabKafka } from '../../src/lab/fault-targets.ts'
 import type { LabStatus } from '../../src/model/lab.ts'
+import { generateX25519Key } from '../helpers/age-key.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
 import { type BackupHarness, openBackupHarness } from '../real/backup-harness.ts'
 import { getSandboxLabs, type KdrSandbox, openLabClients } from '../real/harness.ts'
@@ -94,7 +95,7 @@ beforeAll(async () => {
   await harness.upWithCorpus('source')
   brokers = ((await harness.sandbox.json(['lab', 'status', '--name', 'source'])) as LabStatus).bootstrap.split(',')
 
-  const identity = await generateX25519Identity()
+  const identity = await generateX25519Key()
   writeFileSync(inHome('key.txt'), identity, { mode: 0o600 })
   const pager = await countConnectionsAt(0)
   const step = { effect: 'notify', labs: true, command: ['touch', inHome('own-step')] }

@@ -4,9 +4,10 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { GetObjectCommand, ListObjectsV2Command } from '@aws-sdk/client-s3'
-import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { findLab } from '../../src/lab/labs.ts'
+import { generateX25519Key } from '../helpers/age-key.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
 import { S3_ENVIRONMENT, type S3Server, startS3Server } from '../lab/s3.ts'
 import { waitForFullIsr } from '../lab/test-lab.ts'
@@ -23,7 +24,7 @@ let s3: S3Server
 let identity: string
 
 beforeAll(async () => {
-  ;[lab, s3, identity] = await Promise.all([startProcessLab('team', '4'), startS3Server(), generateX25519Identity()])
+  ;[lab, s3, identity] = await Promise.all([startProcessLab('team', '4'), startS3Server(), generateX25519Key()])
   await s3.bucket('team')
 })
 afterAll(() => Promise.all([stopProcessLab(lab), s3?.stop()]))

@@ -47,6 +47,7 @@ export interface ArchiveKeyring {
 const toBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
 const isRecipient = (text: string): boolean => /^age1[a-z0-9]+$/.test(text)
+const isPostQuantum = (recipient: string): boolean => recipient.startsWith('age1pq1')
 
 export const badKeyError = (what: string, hint: string): KdrError => usageError(what, hint, 'bad-key')
 
@@ -72,10 +73,18 @@ export const createArchiveEncrypter = async (to: {
     }
   }
 
+  // A file is only as safe as its weakest key, so age refuses a post-quantum key beside an ordinary one.
+  const hasPostQuantum = to.recipients.some(isPostQuantum)
+  if (hasPostQuantum && !to.recipients.every(isPostQuantum))
+    throw badKeyError(
+      'the encryption recipients mix post-quantum keys with others',
+      'use only keys that begin with age1pq1, or none of them',
+    )
+
   const keys: { readonly path: string; readonly content: Buffer }[] = []
   if (to.passphrase !== null) {
     if (to.passphrase === '') throw badKeyError('the encryption passphrase is empty', 'set a passphrase')
-    const identity = await age.generateX25519Identity()
+    const identity = await (hasPostQuantum ? age.generateHybridIdentity() : age.generateX25519Identity())
     publicKeys.push(await age.identityToRecipient(identity))
     const wrapper = new age.Encrypter()
     wrapper.setPassphrase(to.passphrase)

@@ -3,9 +3,10 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { afterAll, beforeAll, expect } from 'vitest'
 import { parseAllDocuments, stringify } from 'yaml'
+import { generateX25519Key } from '../../helpers/age-key.ts'
 import { openAdminClient, readShippedManifest, writeAccountKubeconfig } from '../../kubernetes/service-accounts.ts'
 import { areAllInSync, createSandbox } from '../../real/harness.ts'
 import { expectExit, grantRecovery, parseEvents } from '../../real/kdr-run.ts'
@@ -61,7 +62,7 @@ const bindRecoveryRoles = (lab: StrimziLab): Promise<void> =>
   )
 
 const writeConfig = async (lab: StrimziLab, home: string, kubeconfig: string): Promise<string> => {
-  const [identity, identityFile] = [await generateIdentity(), path.join(home, 'identity.txt')]
+  const [identity, identityFile] = [await generateX25519Key(), path.join(home, 'identity.txt')]
   writeFileSync(identityFile, identity, { mode: 0o600 })
   const cluster = {
     platform: { kubernetes: { kubeconfig, namespace: lab.namespace } },

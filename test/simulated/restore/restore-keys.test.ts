@@ -1,9 +1,10 @@
 // A restore over a live topic, from a chain whose key was replaced after the full backup.
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
 import { createArchiveEncrypter, createArchiveKeyring } from '../../../src/backup/format/encryption.ts'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { generateX25519Key } from '../../helpers/age-key.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import {
   backUpSimulation,
@@ -14,7 +15,7 @@ import {
 } from '../restore-setup.ts'
 import type { Simulation } from '../simulation.ts'
 
-const [OLD, NEW] = [await generateIdentity(), await generateIdentity()]
+const [OLD, NEW] = [await generateX25519Key(), await generateX25519Key()]
 /** An older kdr continued a chain with other keys. This one does so only if it cannot tell them apart. */
 const encryptFor = async (identity: string) => ({
   ...(await createArchiveEncrypter({ recipients: [await identityToRecipient(identity)], passphrase: null })),

@@ -1,5 +1,5 @@
 // A backup holds the objects from which an operator builds the cluster, and no file of the store shows their secrets.
-import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { expect, it } from 'vitest'
 import { createBackup } from '../../../../src/backup/create/create-backup.ts'
 import type { CreateBackupOptions } from '../../../../src/backup/create/options.ts'
@@ -11,6 +11,7 @@ import { backUpShard } from '../../../../src/backup/shards/read-shard.ts'
 import { sealBackup } from '../../../../src/backup/shards/seal.ts'
 import { listStoredObjects, readWholeObject } from '../../../../src/backup/store/small-objects.ts'
 import type { SavedDeployment } from '../../../../src/model/rebuild.ts'
+import { generateX25519Key } from '../../../helpers/age-key.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { openSourceCluster } from '../../../simulated/restore-setup.ts'
@@ -30,7 +31,7 @@ const prepare = async (saved: SavedDeployment | null, encrypted = true) => {
     ports: { backup, kafka },
     clock,
   } = await openSourceCluster()
-  const identity = await generateX25519Identity()
+  const identity = await generateX25519Key()
   const recipients = [await identityToRecipient(identity)]
   const options: CreateBackupOptions = {
     type: 'auto',

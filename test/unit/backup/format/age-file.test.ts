@@ -3,17 +3,18 @@ import { spawnSync } from 'node:child_process'
 import { createCipheriv, hkdfSync, randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { Decrypter, generateHybridIdentity, generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { Decrypter, generateHybridIdentity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
 import { readAgeHeader } from '../../../../src/backup/format/age-file.ts'
 import { createArchiveEncrypter, createArchiveKeyring } from '../../../../src/backup/format/encryption.ts'
+import { generateX25519Key } from '../../../helpers/age-key.ts'
 import { createSuiteFolder } from '../../../helpers/temp-folder.ts'
 
 const CHUNK = 65_536
 const TAG = 16
 const SEALED = CHUNK + TAG
 
-const identity = await generateX25519Identity()
+const identity = await generateX25519Key()
 const encrypter = await createArchiveEncrypter({ recipients: [await identityToRecipient(identity)], passphrase: null })
 const keys = await (await createArchiveKeyring({ identities: [identity], passphrases: [] })).unlock(null)
 const folder = createSuiteFolder('age')
@@ -70,7 +71,7 @@ describe.skipIf(spawnSync('age', ['--version']).error !== undefined)(
     })
 
     it('finds its own key among several recipients, as age does', async () => {
-      const recipients = await Promise.all([await generateX25519Identity(), identity].map(identityToRecipient))
+      const recipients = await Promise.all([await generateX25519Key(), identity].map(identityToRecipient))
       const file = await (await createArchiveEncrypter({ recipients, passphrase: null })).encrypt([Buffer.from('kdr')])
       expect([runAge('--decrypt', file), await decrypt(file)].map(String)).toEqual(['kdr', 'kdr'])
     })
@@ -129,10 +130,14 @@ it('encrypts many files concurrently, each with its own file key, ephemeral key 
   expect(decrypted.map((content, at) => content?.equals(contents[at]!))).toEqual(contents.map(() => true))
 })
 
-it('encrypts for a post-quantum key beside an X25519 key', async () => {
+it('encrypts for a post-quantum key beside a passphrase, but not beside an X25519 key', async () => {
   const hybrid = await generateHybridIdentity()
   const recipients = await Promise.all([hybrid, identity].map(identityToRecipient))
-  const file = await (await createArchiveEncrypter({ recipients, passphrase: null })).encrypt([Buffer.from('kdr')])
-  const hybridKeys = await (await createArchiveKeyring({ identities: [hybrid], passphrases: [] })).unlock(null)
-  expect([await decrypt(file), await hybridKeys.decrypt(file)].map(String)).toEqual(['kdr', 'kdr'])
+  await expect(createArchiveEncrypter({ recipients, passphrase: null })).rejects.toMatchObject({ code: 'bad-key' })
+
+  const both = await createArchiveEncrypter({ recipients: recipients.slice(0, 1), passphrase: 'horse' })
+  const file = await both.encrypt([Buffer.from('kdr')])
+  const keyring = await createArchiveKeyring({ identities: [hybrid], passphrases: [] })
+  for (const opened of [await keyring.unlock(null), await both.keyring?.unlock(both.keys[0]!.content)])
+    expect(String(await opened?.decrypt(Buffer.from(file)))).toBe('kdr')
 })

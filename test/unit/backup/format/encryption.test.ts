@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { generateHybridIdentity, generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { generateHybridIdentity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
 import { decompressJson } from '../../../../src/backup/format/compression.ts'
 import {
@@ -14,6 +14,7 @@ import {
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { verifyArchiveFiles } from '../../../../src/backup/read/verify-file.ts'
 import { parseConfig } from '../../../../src/config/parse.ts'
+import { generateX25519Key } from '../../../helpers/age-key.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { SAMPLE_METADATA, writeSampleArchive } from '../../../helpers/sample-archive.ts'
@@ -27,7 +28,7 @@ describe.each(['none', 'gzip'] as const)(
   'an archive encrypted for age recipients, with compression %s',
   (compression) => {
     it('opens with the identity of each recipient, and with no other key', async () => {
-      const keys = [await generateX25519Identity(), await generateX25519Identity()]
+      const keys = [await generateX25519Key(), await generateX25519Key()]
       const recipients = await Promise.all(keys.map((key) => identityToRecipient(key)))
       const store = createMemoryStore()
       const { manifest, sidecar } = await writeSampleArchive({
@@ -47,7 +48,7 @@ describe.each(['none', 'gzip'] as const)(
         )
         expect(await verifyArchiveFiles(store, NAME, opener, () => {}, NO_ABORT)).toEqual([])
       }
-      const other = await openerOf([await generateX25519Identity()])
+      const other = await openerOf([await generateX25519Key()])
       const archive = await openArchive(store, NAME, other, NO_ABORT)
       await expect(archive.metadata(NO_ABORT)).rejects.toMatchObject({ code: 'wrong-key', exit: 'wrongKey' })
       await expect(verifyArchiveFiles(store, NAME, other, () => {}, NO_ABORT)).rejects.toMatchObject({
@@ -81,7 +82,7 @@ describe('an archive encrypted with a passphrase', () => {
 
 describe('the metadata of an encrypted archive', () => {
   const writeEncrypted = async (metadata = SAMPLE_METADATA) => {
-    const [key, store] = [await generateX25519Identity(), createMemoryStore()]
+    const [key, store] = [await generateX25519Key(), createMemoryStore()]
     const sealer = await createArchiveEncrypter({ recipients: [await identityToRecipient(key)], passphrase: null })
     return { key, store, ...(await writeSampleArchive({ store, sealer, metadata })) }
   }
@@ -125,7 +126,7 @@ describe('encryption keys', () => {
   })
 
   it('rejects an invalid key without showing it in the error', async () => {
-    const secret = await generateX25519Identity()
+    const secret = await generateX25519Key()
     for (const recipient of [secret, 'age1nonsense', 'ssh-ed25519 AAAA']) {
       const error = await createArchiveEncrypter({ recipients: [recipient], passphrase: null }).then(
         () => null,

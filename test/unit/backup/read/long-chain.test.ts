@@ -110,7 +110,7 @@ it.each([
 })
 
 it('tries each set of keys once, and names the first archive that no key opens', async () => {
-  const [own, lost] = [await age.generateIdentity(), await age.generateIdentity()]
+  const [own, lost] = [await age.generateX25519Identity(), await age.generateX25519Identity()]
   const encryptFor = async (identity: string) =>
     (await createArchiveEncrypter({ recipients: [await age.identityToRecipient(identity)], passphrase: null }))!
   const [ours, theirs] = [await encryptFor(own), await encryptFor(lost)]

@@ -1,11 +1,12 @@
 // kdr drill complete-loss --backup-of and its schedule, as far as they get without a lab.
 import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { parseAllDocuments } from 'yaml'
 import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
 import { createArchiveEncrypter } from '../../../../src/backup/format/encryption.ts'
+import { generateX25519Key } from '../../../helpers/age-key.ts'
 import { findClosedAddress } from '../../../helpers/closed-address.ts'
 import { makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { createKdrRunner } from '../../../helpers/kdr.ts'
@@ -38,7 +39,7 @@ beforeAll(async () => {
   await backUp(await openSource('shared', 'staging-id', staging), '03:00:00')
   await backUp(await openSource('of-staging', 'staging-id', staging), '03:00:00')
 
-  const recipients = [await identityToRecipient(await generateX25519Identity())]
+  const recipients = [await identityToRecipient(await generateX25519Key())]
   const encrypted = await openSource('encrypted', 'secret-id', idle)
   encrypted.encryption = await createArchiveEncrypter({ recipients, passphrase: null })
   await backUp(encrypted, '01:00:00')

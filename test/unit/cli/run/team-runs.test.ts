@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { chmodSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { describe, expect, it, vi } from 'vitest'
 import { hasEndedElsewhere } from '../../../../src/cli/commands/backup/prune/in-use.ts'
 import type { Gate } from '../../../../src/engine/events.ts'
@@ -14,6 +14,7 @@ import { isSameCluster, type PlatformKind } from '../../../../src/model/node.ts'
 import type { OwnStep, OwnStepAnswer } from '../../../../src/model/own-steps.ts'
 import type { OwnStepExecutor } from '../../../../src/ports/services.ts'
 import { readRunSummary } from '../../../../src/report/history.ts'
+import { generateX25519Key } from '../../../helpers/age-key.ts'
 import { createRoom, makeLampRunbook, switchOn, verifyLight } from '../../../helpers/lamps.ts'
 import { createTeamFolder, createTeamMachine } from '../../../helpers/team.ts'
 
@@ -420,7 +421,7 @@ describe('user-defined steps in a run that a colleague takes over', () => {
 describe('the journals in the shared store', () => {
   it('are encrypted, so a machine with only the public key can write them and see the cluster lock, but cannot read them', async () => {
     const { folder, see, startWaiting, finish, listObjects } = setUp()
-    const identity = await generateX25519Identity()
+    const identity = await generateX25519Key()
     const recipients = [await identityToRecipient(identity)]
     const [ana, bob] = ['ana', 'bob'].map((user) => createTeamMachine(folder, user, { keys: { recipients } })) as [
       Machine,

@@ -3,11 +3,12 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
 import { createArchiveEncrypter } from '../../../../../src/backup/format/encryption.ts'
 import { BACKUP_STORE_LOCK_KEY } from '../../../../../src/backup/store/store-lock.ts'
+import { generateX25519Key } from '../../../../helpers/age-key.ts'
 import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
 import { NO_ABORT } from '../../../../helpers/no-abort.ts'
 import { writeSampleArchive } from '../../../../helpers/sample-archive.ts'
@@ -173,7 +174,7 @@ describe('kdr backup verify', () => {
   })
 
   it('warns that encrypted contents were not checked without a key, and exits with 22 for --level record', async () => {
-    const key = await generateX25519Identity()
+    const key = await generateX25519Key()
     const sealer = await createArchiveEncrypter({ recipients: [await identityToRecipient(key)], passphrase: null })
     await writeSampleArchive({
       store: openDirectoryStore({ path: folder }),

@@ -1,5 +1,5 @@
 // A backup that is written, but would not restore as it should, does not exit 0.
-import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { expect, it } from 'vitest'
 import { createArchiveEncrypter } from '../../../../../src/backup/format/encryption.ts'
 import {
@@ -9,6 +9,7 @@ import {
   toBackupResultJson,
 } from '../../../../../src/cli/commands/backup/create/setup.ts'
 import type { ChosenStore } from '../../../../../src/cli/wiring/backup-store.ts'
+import { generateX25519Key } from '../../../../helpers/age-key.ts'
 import { LosingCluster } from '../../../../helpers/losing-cluster.ts'
 
 it('exits 20 if the backup is not consistent', async () => {
@@ -18,7 +19,7 @@ it('exits 20 if the backup is not consistent', async () => {
 })
 
 it('exits 22 if a configured identity does not decrypt the backup', async () => {
-  const [key, otherKey] = [await generateX25519Identity(), await generateX25519Identity()]
+  const [key, otherKey] = [await generateX25519Key(), await generateX25519Key()]
   const encryption = await createArchiveEncrypter({ recipients: [await identityToRecipient(key)], passphrase: null })
   const created = await Object.assign(new LosingCluster(), { encryption }).backUp()
   const mark = (identity: string | null) =>

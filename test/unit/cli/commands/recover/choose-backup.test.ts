@@ -1,5 +1,5 @@
 // Chooses the backup for a lost cluster: the newest complete one, and never silently an older one.
-import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
 import type { BackupCriteria } from '../../../../../src/backup/choose/candidates.ts'
 import {
@@ -11,6 +11,7 @@ import { createArchiveEncrypter, createArchiveKeyring } from '../../../../../src
 import type { BackupManifest } from '../../../../../src/backup/format/manifest.ts'
 import { formatCandidateTable } from '../../../../../src/cli/output/candidates.ts'
 import { hours, minutes } from '../../../../../src/units.ts'
+import { generateX25519Key } from '../../../../helpers/age-key.ts'
 import { createMemoryStore, type MemoryStore } from '../../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../../helpers/no-abort.ts'
 import { type SampleArchiveOptions, writeSampleArchive } from '../../../../helpers/sample-archive.ts'
@@ -20,7 +21,7 @@ const FIRST = 'incremental_backup_20261123_041500'
 const SECOND = 'incremental_backup_20261123_051500'
 const NOW = Date.parse('2026-11-23T05:45:00Z')
 
-const KEY = await generateX25519Identity()
+const KEY = await generateX25519Key()
 
 const wanted: BackupCriteria = {
   name: null,

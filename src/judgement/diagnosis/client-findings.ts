@@ -191,7 +191,7 @@ const adviseOffsetReset = (
 /** Puts the better repair first for a group that a cut has left beyond the end: it reads fewer records twice. */
 const withLossRepair = (first: CommittedPosition, advice: string): Message =>
   classifyOffset(first) === 'beyond-end'
-    ? advise`If a recovery has reported a loss, use ${kdr('recover', 'offsets', '--after-loss')} instead of the following. ${advice}`
+    ? advise`If a recovery has reported a loss, run only ${kdr('recover', 'offsets', '--after-loss')}. Otherwise: ${advice}`
     : advice
 
 const describeOtherGroups = (names: readonly string[]): string =>

@@ -156,7 +156,7 @@ it('the commands of the getting-started guide protect a cluster, and then recove
     '-n kdr ': `-n ${OWN} `,
     'kdr-kafka': `kdr-${KAFKA}`,
     'shop/*': `${SHOP}/*`,
-    'registry.example/kdr:0.11.0': 'kdr.local/kdr:1',
+    'registry.example/kdr:0.12.0': 'kdr.local/kdr:1',
     // Only this variable tells the pods where the bucket is. They reach it by another address than this machine.
     AWS_REGION: `AWS_ENDPOINT_URL='${s3.endpoint}'\nAWS_REGION`,
     'kdr readiness install protect': `AWS_ENDPOINT_URL=${relay.endpoint} kdr readiness install protect`,

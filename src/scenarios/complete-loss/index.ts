@@ -152,7 +152,7 @@ export const completeLossScenario: DrilledScenario = {
     '--cluster prod --restore-purged',
     '--cluster prod --no-fence --connect-stopped --streams-state-empty',
     '--cluster prod --first payments --exclude-topic clicks',
-    '--cluster prod --in-cluster --workers 4 --image registry.example/kdr:0.11.0 --offsets mapped',
+    '--cluster prod --in-cluster --workers 4 --image registry.example/kdr:0.12.0 --offsets mapped',
     '--cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
   diagnosis: { rules: [onlyDisksLeftRule, keptVolumesRule, allDisksLostRule], applies: decideOnRebuild },

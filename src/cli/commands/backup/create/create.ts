@@ -42,7 +42,7 @@ export const spec = defineCommand({
     "kdr backup create --topic 'orders.*' --topic payments --rate 50MB",
     'kdr backup create --store s3://kafka-backups/prod --rack eu-central-1a',
     'kdr backup create --store s3://kafka-backups/prod --shard 1/4',
-    'kdr backup create --in-cluster --workers 4 --image registry.example/kdr:0.11.0',
+    'kdr backup create --in-cluster --workers 4 --image registry.example/kdr:0.12.0',
   ],
   formats: STREAMING_FORMATS,
 })

@@ -93,7 +93,7 @@ export const spec = defineCommand({
     'kdr backup restore latest all --cluster new --non-interactive --allow change --output json',
     "kdr backup restore latest all --cluster new --first 'payments*' --exclude-topic clicks",
     'kdr backup restore latest all --cluster new --shard 1/4',
-    'kdr backup restore latest all --cluster new --in-cluster --workers 4 --image registry.example/kdr:0.11.0',
+    'kdr backup restore latest all --cluster new --in-cluster --workers 4 --image registry.example/kdr:0.12.0',
   ],
   formats: STREAMING_FORMATS,
 })

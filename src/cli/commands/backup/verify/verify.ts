@@ -68,7 +68,7 @@ export const spec = defineCommand({
   examples: [
     'kdr backup verify latest',
     'kdr backup verify latest --level record --output json',
-    'kdr backup verify latest --in-cluster --workers 4 --image registry.example/kdr:0.11.0',
+    'kdr backup verify latest --in-cluster --workers 4 --image registry.example/kdr:0.12.0',
   ],
   formats: STREAMING_FORMATS,
 })

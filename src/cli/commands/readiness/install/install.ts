@@ -109,7 +109,7 @@ export const spec = defineCommand({
   },
   examples: [
     'kdr readiness install | kubectl apply -f -',
-    'kdr readiness install --image registry.example/kdr:0.11.0 --lab staging',
+    'kdr readiness install --image registry.example/kdr:0.12.0 --lab staging',
     'kdr readiness install protect --own-namespace kdr | kubectl apply -f -',
     'kdr readiness install roles --own-namespace kdr > deployment/kdr-roles.yaml',
     'kdr readiness install protect --for systemd | sudo sh',

@@ -265,7 +265,8 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
     })
 
     it('removes unfinished uploads once they are old enough', async (context) => {
-      if (subject.abandonUpload === undefined) return context.skip('the service discards them by itself')
+      if (subject.abandonUpload === undefined)
+        return context.skip('does not apply to a service that discards them by itself')
       await store.put('whole', toSource('whole'), signal)
       await subject.abandonUpload('half.tar.gz')
       expect(await listObjectNames(store)).toEqual(['whole'])

@@ -10,6 +10,7 @@ import { findLab } from '../../src/lab/labs.ts'
 import { startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import type { LabService, LabVersion } from '../../src/model/lab.ts'
+import { seconds } from '../../src/units.ts'
 import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 import { connectLabClients } from '../real/harness.ts'
 import { describeCoordinationContract } from './coordination.contract.ts'
@@ -52,10 +53,13 @@ const startProcessSubject = async (
   const lab = findLab(name, home)
   if (lab === null) throw new Error(`lab ${name} did not come up`)
   const clients = connectLabClients(openProcess(lab.stateFile), lab)
+  // Reads give up soon, so that a hung broker shows as silent. A write cannot be repeated, so it waits for a busy one.
+  const patient = connectLabClients(openProcess(lab.stateFile), lab, seconds(25))
+  const write = { ...clients.write, probe: patient.kafka }
   return {
-    subject: toClusterSubject(clients, KAFKA_RELEASES[kafka].mode, openLabFaults(lab.stateFile)),
+    subject: toClusterSubject({ ...clients, write }, KAFKA_RELEASES[kafka].mode, openLabFaults(lab.stateFile)),
     stateFile: lab.stateFile,
-    close: clients.close,
+    close: async () => void (await Promise.all([clients.close(), patient.close()])),
   }
 }
 

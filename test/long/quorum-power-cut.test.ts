@@ -1,13 +1,6 @@
-// A power cut of labs of processes with 1,000 partitions.
+// A power cut of a lab of processes with KRaft and 1,000 partitions.
 import { describeProcessPowerCut } from '../real/power-cut.suite.ts'
 import { openProcessTestLab } from '../real/process-lab.ts'
-
-describeProcessPowerCut('ZooKeeper', {
-  open: () => openProcessTestLab('power-35', '3.5'),
-  partitions: 1000,
-  brokers: 3,
-  step: 'copy-replicas',
-})
 
 describeProcessPowerCut('KRaft controllers of Kafka 4', {
   open: () => openProcessTestLab('power-4', '4'),

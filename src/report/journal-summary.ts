@@ -72,10 +72,23 @@ export const findActorOfJournalLine = (lines: readonly JournalLine[], line: Jour
   return last === undefined ? 'unknown' : `${last.actor.user}@${last.actor.host}`
 }
 
+/** The titles in each journal, by task id and key. A timeline asks for every line, so a journal is searched once. */
+const taskTitles = new WeakMap<readonly JournalLine[], { length: number; byId: Map<string, Map<string, string>> }>()
+
+const indexTaskTitles = (lines: readonly JournalLine[]) => {
+  const index = taskTitles.getOrInsertComputed(lines, () => ({ length: 0, byId: new Map() }))
+  // The journal of a running process grows.
+  for (const line of lines.slice(index.length))
+    if ('key' in line && line.title)
+      index.byId.getOrInsertComputed(line.step, () => new Map()).getOrInsert(line.key, line.title)
+  index.length = lines.length
+  return index.byId
+}
+
 /** Returns the title of a task, or undefined if an older kdr has not recorded it. */
 export const findTaskTitle = (lines: readonly JournalLine[], task: { readonly step: string; readonly key: string }) => {
-  const titled = lines.filter((line) => 'key' in line).filter(({ step, title }) => step === task.step && title)
-  const title = (titled.find(({ key }) => key === task.key) ?? titled[0])?.title
+  const byKey = indexTaskTitles(lines).get(task.step)
+  const title = byKey?.get(task.key) ?? byKey?.values().next().value
   return title && formatTaskTitle(title, task)
 }
 

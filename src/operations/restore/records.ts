@@ -22,7 +22,7 @@ import type { LocalState } from '../world.ts'
 
 const RESTORE_RECORDS_TIMEOUT_MS = seconds(15)
 
-/** Gets the error of a source that cannot be read. Unless it throws, kdr goes on without that source. */
+/** Is called with the error of each source that cannot be read. The other source is still used. */
 type UnreadHandler = (error: unknown) => void
 
 /** Reads the restore records of this machine and of the store. */

@@ -22,7 +22,7 @@ import type { LocalState } from '../world.ts'
 
 const RESTORE_RECORDS_TIMEOUT_MS = seconds(15)
 
-/** Is called with the error of each source that cannot be read. The other source is still used. */
+/** Is called with the error of each source that cannot be read. Unless it throws, the other source is still used. */
 type UnreadHandler = (error: unknown) => void
 
 /** Reads the restore records of this machine and of the store. */

@@ -109,10 +109,11 @@ export const chooseRestoreOptions = async (
 const chooseRetentionOptions = async (request: RestoreRequest, ports: OperationPorts): Promise<RestoreOptions> => {
   const [{ backup, choices }, chosen] = [request, ports.stores.choose(request.backup)]
   const takesAll = toBackupName(backup) === 'latest' && choices.topicPrefix === null
-  const unread: unknown[] = []
-  const { leftRetention } = takesAll ? await readPastRestoreOptions(ports, chosen, (error) => unread.push(error)) : {}
-  // The backup's retention may stand in only if no run has noted any: it would also end the operator's own hold.
-  if (leftRetention === undefined && unread.length > 0) throw unread[0]
+  // Notes that cannot be read may say that a retention was turned on since. Then it is off by the operator's own hold.
+  const refuse = (error: unknown) => {
+    throw error
+  }
+  const { leftRetention } = takesAll ? await readPastRestoreOptions(ports, chosen, refuse) : {}
   const withoutBackup = (error: KdrError): RestoreOptions => {
     if (leftRetention === undefined) throw error
     return { ...choices, store: chosen.where, name: 'latest' }

@@ -60,11 +60,14 @@ it('is a left change, and one command turns it on after several runs, a later ba
   expect(await findIssue()).toBeUndefined()
   expect((await kdr(`${turnOn} --accept-loss all`)).text).toContain('a run has left off')
 
-  // A machine that has no journals, and cannot read what the runs have noted in the store, leaves that hold alone too.
+  // A machine that cannot read what the runs have noted in the store leaves that hold alone too. The journals of the
+  // first machine say only that the retention was left off, and the third has no journals.
   const noted = join(commandLine.store, 'restored')
   renameSync(noted, `${commandLine.store}-restored`)
   symlinkSync(noted, noted)
-  const blind = await kdr(`${turnOn} --accept-loss all`, 'third')
-  expect(blind).toMatchObject({ code: 1, text: expect.stringContaining('restored') })
-  expect(await readRetention()).toEqual(['-1', RETENTION.views, RETENTION.taps])
+  for (const machine of [undefined, 'third']) {
+    const blind = await kdr(`${turnOn} --accept-loss all`, machine)
+    expect(await readRetention()).toEqual(['-1', RETENTION.views, RETENTION.taps])
+    expect(blind).toMatchObject({ code: 1, text: expect.stringContaining('restored') })
+  }
 })

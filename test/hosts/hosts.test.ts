@@ -1,10 +1,13 @@
 // The real binary on real hosts: Kafka under systemd, reached with ssh alone. This machine does not even resolve the
 // brokers' names.
+import { execFileSync } from 'node:child_process'
 import path from 'node:path'
+import { buffer } from 'node:stream/consumers'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { openHosts } from '../../src/adapters/hosts/open-hosts.ts'
 import { shellQuote } from '../../src/model/escaping.ts'
 import { expectExit, grantRecovery } from '../real/kdr-run.ts'
-import { waitUntil } from '../real/waiting.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
 import { useHostsCluster } from './hosts-cluster.ts'
 import { runOnHost } from './kafka-hosts.ts'
 
@@ -63,6 +66,15 @@ describe('a cluster under systemd', () => {
       'systemctl show kdr-protect -p NRestarts; systemctl stop kdr-protect; systemctl show kdr-protect -p Result',
     )
     expect(ended.trim().split('\n')).toEqual(['NRestarts=1', 'Result=success'])
+  })
+
+  it('archives the data of a running node over SSH', async () => {
+    const platform = openHosts({ cluster: 'prod', ssh: ['kafka-1'], units: [], settings: {} })
+    const node = (await platform.members(newDeadline())).find(({ roles }) => roles.includes('broker'))
+    const copies = await platform.archiveDataDirs(node?.name ?? '', newDeadline())
+    expect(copies).not.toEqual([])
+    for (const { tar } of copies)
+      expect(execFileSync('tar', ['-tz'], { input: await buffer(tar) }).toString()).toContain('meta.properties')
   })
 
   it('can be backed up over SSH', async () => {

@@ -8,6 +8,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { pipeToolInput } from '../../model/kafka-tools.ts'
 import { isKnownAs } from '../../model/known.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { archiveFolderByShell } from '../log-dir/archive-by-shell.ts'
 import { findKafkaLogsDir, readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { copyReplicasByShell } from '../log-dir/copy-replicas.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
@@ -25,18 +26,11 @@ import {
   sortMetadataDirFirst,
 } from '../nodes/environment.ts'
 import { createListenerChoice, type ListenerChoice } from '../nodes/listeners.ts'
-import {
-  addServerArgs,
-  archiveFoldersByTar,
-  refusedChangeError,
-  rejectUnsupported,
-  unknownNodeNameError,
-} from '../system/platforms.ts'
-import { getLastStderrLine } from '../system/programs.ts'
+import { addServerArgs, refusedChangeError, rejectUnsupported, unknownNodeNameError } from '../system/platforms.ts'
 import { checkHostAccess } from './access.ts'
 import { hostNodeChangedError, readUnitLog, startSystemdUnit, stopSystemdUnit } from './control.ts'
 import { type HostNode, listHostNodes, listHostPrecautions } from './nodes.ts'
-import { createHostsDialer, openSsh, startOverSsh } from './ssh.ts'
+import { createHostsDialer, openSsh } from './ssh.ts'
 import { findSettingsProblem, formatSettingsHint, toServiceName, type UnitSelection } from './units.ts'
 
 /**
@@ -228,12 +222,7 @@ export const openHosts = ({
     },
     archiveDataDirs: async (name, signal) => {
       const node = await find(name, signal)
-      const start = (args: readonly string[]) => startOverSsh(node.host, ['tar', ...args], signal)
-      return archiveFoldersByTar(
-        listDataPaths(node),
-        { start, where: ` on ${node.host}`, summarizeStderr: getLastStderrLine },
-        signal,
-      )
+      return listDataPaths(node).map((path) => ({ path, tar: archiveFolderByShell(shell(node.host, signal), path) }))
     },
     replicas: async (name, signal) => {
       const node = await find(name, signal)

@@ -5,13 +5,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import type { ReceiveBuffer } from '../../ports/platform.ts'
 import { MIB, type Millis } from '../../units.ts'
 import type { DiskShellOutput } from '../log-dir/shell.ts'
-import {
-  getLastStderrLine,
-  openProgramStream,
-  type RunningProgram,
-  runProgram,
-  startProgram,
-} from '../system/programs.ts'
+import { getLastStderrLine, openProgramStream, runProgram } from '../system/programs.ts'
 import { buildMultiplexOptions } from '../system/ssh-sharing.ts'
 import { canConnect, createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
 
@@ -57,11 +51,6 @@ const buildRootCall = (host: string, argv: readonly string[], input?: Buffer) =>
     args: buildSshArgs(host, input === undefined ? ['sh'] : ['sh', '-c', shellQuote(text)]),
     input: input ?? `${text}\n`,
   }
-}
-
-export const startOverSsh = (host: string, argv: readonly string[], signal: AbortSignal): Promise<RunningProgram> => {
-  const { args, input } = buildRootCall(host, argv)
-  return startProgram('ssh', args, { input, signal })
 }
 
 const runOverSsh = async (

@@ -1,5 +1,5 @@
 // Archives a folder through a shell. kdr builds the archive itself, because a node's image may have neither tar nor
-// gzip.
+// gzip, and GNU tar fails on a file that a running node appends to. Each file is copied up to its listed size.
 import { pipeline, Readable } from 'node:stream'
 import { createGzip } from 'node:zlib'
 import { inChunksBySize } from '../../collections.ts'
@@ -12,14 +12,18 @@ const EXEC_LIMITS = { bytes: 16 * MIB, files: 100 }
 
 /**
  * Prints the mode, owner, group, time, size and path of each file and folder below $1, following links. An unreadable
- * folder makes it fail, except for lost+found, which only root may enter.
+ * folder makes it fail, except for lost+found, which only root may enter. The stat of macOS has other options.
  */
 const LIST_SCRIPT = `
+if stat -Lc %s / > /dev/null 2>&1
+then describe() { stat -Lc '%f %u %g %Y %s %n' "$1"; }
+else describe() { stat -Lf '%Xp %u %g %m %z %N' "$1"; }
+fi
 walk() {
   [ -r "$1" ] && [ -x "$1" ] || { echo "cannot read $1" >&2; exit 1; }
   for f in "$1"/* "$1"/.[!.]*; do
     [ "$f" != ./lost+found ] && { [ -f "$f" ] || [ -d "$f" ]; } || continue
-    stat -Lc '%f %u %g %Y %s %n' "$f" || exit 1
+    describe "$f" || exit 1
     [ ! -d "$f" ] || walk "$f"
   done
 }

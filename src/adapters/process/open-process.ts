@@ -11,6 +11,7 @@ import {
   type PlatformWriter,
   type ReceiveBuffer,
 } from '../../ports/platform.ts'
+import { archiveFolderByShell } from '../log-dir/archive-by-shell.ts'
 import { findKafkaLogsDir, readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { copyReplicasByShell } from '../log-dir/copy-replicas.ts'
 import { moveAsideByShell, openLocalShell, readDataFilesByShell } from '../log-dir/data-files.ts'
@@ -20,8 +21,7 @@ import { installMetadataLog, listLocalMetadataDir, readMetadataLog } from '../lo
 import { readLogDirReplicas } from '../log-dir/replicas.ts'
 import { READ_PROBE_SECONDS, stalledDiskError } from '../log-dir/stalled-disk.ts'
 import { sortMetadataDirFirst } from '../nodes/environment.ts'
-import { archiveFoldersByTar, rejectUnsupported, unknownNodeNameError } from '../system/platforms.ts'
-import { startProgram } from '../system/programs.ts'
+import { rejectUnsupported, unknownNodeNameError } from '../system/platforms.ts'
 import { buildOnReadOptions } from '../system/streams.ts'
 import { holdProcessApplication, listProcessApplications, releaseProcessApplication } from './applications.ts'
 import { buildProcessCommands } from './commands.ts'
@@ -117,12 +117,8 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       return folder === undefined ? [] : readCleanerLogByShell(openLocalShell(signal), folder, tail)
     },
     archiveDataDirs: async (nodeName, signal) => {
-      const start = (args: readonly string[]) => startProgram('tar', args, { signal })
-      return archiveFoldersByTar(
-        await listDataDirs(nodeName, signal),
-        { start, where: '', summarizeStderr: (stderr) => stderr.trim() },
-        signal,
-      )
+      const paths = await listDataDirs(nodeName, signal)
+      return paths.map((path) => ({ path, tar: archiveFolderByShell(openLocalShell(signal), path) }))
     },
     replicas: async (nodeName, signal) => {
       const dirs = await Promise.all(

@@ -1,7 +1,6 @@
 // What the adapters for Docker, hosts and processes have in common: errors, exit codes, tool arguments and disks.
 
 import { constants } from 'node:os'
-import { basename, dirname } from 'node:path'
 import { compareNames } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError, usageError } from '../../errors.ts'
@@ -11,11 +10,10 @@ import { completeToolArgs } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { NodeExitStatus, NodeRole, NodeVolume } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
-import type { DataDirArchive, NodeRef } from '../../ports/platform.ts'
+import type { NodeRef } from '../../ports/platform.ts'
 import { KIB, type Millis, seconds } from '../../units.ts'
 import type { DataFolderSpace } from '../nodes/data-folders.ts'
 import { parseFileSystemId } from './file-system-id.ts'
-import type { RunningProgram } from './programs.ts'
 
 export const rejectUnsupported = (message: string): Promise<never> =>
   Promise.reject(new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' }))
@@ -139,35 +137,3 @@ export const parseDfSpace = (output: string, by: string): DataFolderSpace | null
     ...parseFileSystemId(output),
   }
 }
-
-interface TarRunner {
-  /** Starts tar with these arguments. It is not called until the archive is read. */
-  readonly start: (args: readonly string[]) => Promise<RunningProgram>
-  /** The text that follows the path in errors, such as ` on HOST`. */
-  readonly where: string
-  readonly summarizeStderr: (stderr: string) => string
-}
-
-async function* streamFolderArchive(
-  path: string,
-  { start, where, summarizeStderr }: TarRunner,
-  signal: AbortSignal,
-): AsyncGenerator<Uint8Array> {
-  const { child, exit } = await start(['-czf', '-', '-C', dirname(path), basename(path)])
-  for await (const chunk of child.stdout) yield chunk as Uint8Array
-  const { code, error, stderr } = await exit
-  signal.throwIfAborted()
-  if (code === 0) return
-  const why = error?.message ?? `tar ended with ${code}: ${summarizeStderr(stderr.slice(-1000))}`
-  throw new KdrError(`${path}${where} cannot be copied: ${why}`, { code: 'data-unreachable' })
-}
-
-/**
- * Returns a tar stream for each folder. A stream throws `data-unreachable` unless tar has read everything, which
- * includes the case that a file grew while tar read it.
- */
-export const archiveFoldersByTar = (
-  paths: readonly string[],
-  tar: TarRunner,
-  signal: AbortSignal,
-): readonly DataDirArchive[] => paths.map((path) => ({ path, tar: streamFolderArchive(path, tar, signal) }))

@@ -1,7 +1,7 @@
 // Which data folders of containers the adapter finds on one file system, on a real engine.
 import { expect, it, onTestFinished } from 'vitest'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
-import { newDeadline } from '../real/waiting.ts'
+import { newDeadline, waitForValue } from '../real/waiting.ts'
 import { makeShellEntrypoint, startShellProject } from './shell-project.ts'
 
 const PROJECT = 'kdr-file-systems-test'
@@ -36,10 +36,15 @@ it('finds volumes on the disk of the engine, and bind mounts of one folder, on o
   })
   onTestFinished(() => platform.close())
 
-  const members = await platform.members(newDeadline(60_000))
-  const ids = Object.keys(mounts).map(
-    (service) => members.find(({ name }) => name === `${PROJECT}-${service}-1`)?.volumes[0]?.fileSystem,
-  )
+  // On a busy machine, df may answer too late. The space is then unknown, and the next reading measures it.
+  const volumes = await waitForValue('the space of every volume', async () => {
+    const members = await platform.members(newDeadline(60_000))
+    const found = Object.keys(mounts).map(
+      (service) => members.find(({ name }) => name === `${PROJECT}-${service}-1`)?.volumes[0],
+    )
+    return found.every((volume) => volume?.usableBytes.known) && found
+  })
+  const ids = volumes.map((volume) => volume?.fileSystem)
   expect(ids).not.toContain(undefined)
   const [volume1, volume2, bind1, bind2, tmpfs1, tmpfs2] = ids
   expect([volume2, bind2]).toEqual([volume1, bind1])

@@ -189,7 +189,9 @@ const planGate = (args) => {
     'the tests of CI, which must have passed on this commit (.ci/run)',
     `${LONG_JOBS.length - jobs.length} other long files (npm run test:long), and the sweeps (npm run test:exhaustive)`,
   ]
-  return { ...planLongJobs(jobs), gate: jobs.map(({ file }) => file), skipsPassed: true, startsLabs: true, leftOut }
+  // The gate has one lab for each of two cores. Beside a third, brokers and kdr miss their timeouts on slow cores.
+  const stages = planLongJobs(jobs).stages.map((lanes) => lanes.filter((lane) => lane.some(({ lab }) => lab)))
+  return { isLong: true, stages, gate: jobs.map(({ file }) => file), skipsPassed: true, startsLabs: true, leftOut }
 }
 
 /** The files of `npm test` that take 2 s or more. A file that the list does not know yet counts as quick. */

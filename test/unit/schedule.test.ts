@@ -88,6 +88,10 @@ describe('the gate of a release', () => {
     expect(listFiles('all').filter((file) => files.includes(file))).toEqual([])
   })
 
+  it('runs two files at a time', () => {
+    expect(planTests(['release']).stages.flat()).toHaveLength(2)
+  })
+
   it('takes at most 75 min by the recorded durations', () => {
     expect(estimateMinutes(planTests(['release']).stages)).toBeLessThanOrEqual(75)
   })

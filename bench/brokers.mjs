@@ -192,6 +192,17 @@ const offsetFetch = (_, writer) => {
   )
 }
 
+/** The first broker coordinates every group. */
+const findCoordinator = (reader, writer) => {
+  reader.i8()
+  const groups = reader.array((each) => each.string())
+  writer
+    .i32(0)
+    .array(groups, (each, group) =>
+      each.string(group).i32(0).string('127.0.0.1').i32(ports[0]).i16(0).string(null).tags(),
+    )
+}
+
 /** Accepts every topic, but creates none. */
 const createTopics = (reader, writer) => {
   const names = reader.array((each) => {
@@ -259,6 +270,7 @@ const ANSWERS = {
   2: { version: 7, write: listOffsets },
   3: { version: 12, write: metadata },
   9: { version: 8, write: offsetFetch },
+  10: { version: 4, write: findCoordinator },
   16: {
     version: 4,
     write: (_, writer) =>
@@ -277,10 +289,15 @@ const ANSWERS = {
   60: { version: 0, write: (_, writer) => brokers(head(writer).string(CLUSTER).i32(0)).i32(0x7fffffff) },
 }
 const API_VERSIONS = 18
+/**
+ * A dry run of a restore demands these requests, but sends none: Produce, OffsetCommit, DeleteTopics, InitProducerId
+ * and IncrementalAlterConfigs.
+ */
+const ONLY_OFFERED = [0, 8, 20, 22, 44].map((key) => [key, 15])
 
 const versions = (version, writer) => {
   const offered = [...Object.entries(ANSWERS).map(([key, answer]) => [Number(key), answer.version]), [API_VERSIONS, 2]]
-  writer.i16(0).oldArray(offered, (each, [key, highest]) => each.i16(key).i16(0).i16(highest))
+  writer.i16(0).oldArray([...offered, ...ONLY_OFFERED], (each, [key, highest]) => each.i16(key).i16(0).i16(highest))
   if (version > 0) writer.i32(0)
 }
 

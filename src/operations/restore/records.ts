@@ -39,8 +39,12 @@ export const readRestoreRecords = async (
       : chosen
           .withoutOutageWait()
           .use((store) => listStoredRestoreRecords(store, clock.deadline(RESTORE_RECORDS_TIMEOUT_MS, signal)))
-  const read = [readLocal(), readStored()].map((each) => each.catch(unlessAborted(signal, onUnread)))
-  return omitReturnedRetention((await Promise.all(read)).flatMap((records) => records ?? []))
+  const skipSource = unlessAborted(signal, (error) => {
+    onUnread(error)
+    return []
+  })
+  const read = await Promise.all([readLocal().catch(skipSource), readStored().catch(skipSource)])
+  return omitReturnedRetention(read.flat())
 }
 
 /** Returns what past restores tell the next one. Of two runs that have left off one retention, the later one counts. */

@@ -562,6 +562,8 @@ export interface RebuildServices {
 interface ServiceSelection {
   /** The services that run now, for a backup. */
   listRunning(signal: AbortSignal): Promise<readonly string[]>
+  /** The folder from which the nodes were created, for a backup. null: no container says. */
+  readFolder(signal: AbortSignal): Promise<string | null>
   /** From now on, `applications` and `plan` count these services, whatever their profiles are. */
   useForRebuild(services: RebuildServices): void
   /** Predicts which applications a rebuild would start. It changes nothing, and throws like `RebuildReader.plan`. */

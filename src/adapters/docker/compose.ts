@@ -10,6 +10,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { MIB } from '../../units.ts'
 import { detectNodeRoles, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
+import { keepsClusterData } from '../system/platforms.ts'
 import { findProgram, type ProgramEnv, runProgram, runProgramOrThrow } from '../system/programs.ts'
 import { listProfileArgs, type ProfileServices, readAllProfiles } from './compose-profiles.ts'
 import type { DockerContainer } from './containers.ts'
@@ -214,6 +215,12 @@ export const parseComposeConfig = (project: string, text: string): readonly Comp
 const CONFIG_FILES_LABEL = 'com.docker.compose.project.config_files'
 const WORKING_DIR_LABEL = 'com.docker.compose.project.working_dir'
 const ENV_FILES_LABEL = 'com.docker.compose.project.environment_file'
+
+/** Returns the folder from which Compose has created the nodes, or else the project's other containers. */
+export const findLabelledFolder = (containers: readonly DockerContainer[]): string | null =>
+  [...containers.filter(keepsClusterData), ...containers]
+    .map(({ labels }) => labels[WORKING_DIR_LABEL])
+    .find(Boolean) ?? null
 
 /** The compose command with the options that name this project. */
 type ComposeCall = readonly string[]

@@ -185,6 +185,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       findObstacles: (otherFiles, signal) => findComposeObstacles(rebuildContext, otherFiles, signal),
       services: {
         listRunning: (signal) => listRunningServices(rebuildContext, signal),
+        readFolder: opened.readFolder,
         useForRebuild: opened.useForRebuild,
         forecast: (query, signal) => forecastComposeApplications(rebuildContext, settings, query, signal),
       },

@@ -13,7 +13,7 @@ import type { ProgramEnv } from '../system/programs.ts'
 import { type DiskWork, needsContainerError, withAbsentDisks } from './absent-volumes.ts'
 import { type DockerRebuild, listServices } from './applications.ts'
 import { findForeignServices, isBrokerService } from './clusters.ts'
-import { type ComposeClient, type ComposeService, openCompose } from './compose.ts'
+import { type ComposeClient, type ComposeService, findLabelledFolder, openCompose } from './compose.ts'
 import type { DockerContainer } from './containers.ts'
 import { recheckContainer } from './control.ts'
 import { withBrokerDisks } from './data-dirs.ts'
@@ -249,6 +249,8 @@ export const openComposeProject = (settings: DockerSettings) => {
     useForRebuild: selector.useForRebuild,
     createDialer: (bootstrap?: readonly string[]) =>
       createDockerDialer(engine, identifiedInventory, absentNames, bootstrap),
+    readFolder: async (signal: AbortSignal) =>
+      findLabelledFolder(await identify(await inventory.update(signal), signal)),
     listNodesToSave: async (signal: AbortSignal) => {
       await identify(await inventory.update(signal), signal)
       return identifier.listSeenNodes()

@@ -12,7 +12,10 @@ import type { ShareGroupBackup, TopicBackup } from '../format/manifest.ts'
 import { encodeMetadataLack, type MetadataReason } from '../format/stored-reasons.ts'
 import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 
-type MetadataPorts = Pick<CreateBackupPorts, 'backup' | 'kafka' | 'schemas' | 'deployment' | 'runningServices'>
+type MetadataPorts = Pick<
+  CreateBackupPorts,
+  'backup' | 'kafka' | 'schemas' | 'deployment' | 'runningServices' | 'projectFolder'
+>
 
 const readTopicOverridesInChunks = async (
   { backup }: MetadataPorts,
@@ -180,6 +183,7 @@ export const captureClusterMetadata = async (
       // complete.
       featureLevels: unlessEmpty(features.known ? features.value.levels : {}),
       runningServices: unlessEmpty((await ports.runningServices?.(signal)) ?? []),
+      projectFolder: (await ports.projectFolder?.(signal)) ?? undefined,
       deployment: (await ports.deployment?.(signal)) ?? undefined,
     }),
   }

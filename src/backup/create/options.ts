@@ -75,6 +75,8 @@ export interface CreateBackupPorts {
    * Lists the running services of the compose project. The list is empty on other platforms, or if kdr cannot see them.
    */
   readonly runningServices?: (signal: AbortSignal) => Promise<readonly string[]>
+  /** Returns the folder of the compose project, or null if it is not known. */
+  readonly projectFolder?: (signal: AbortSignal) => Promise<string | null>
   readonly store: BackupStore
   readonly clock: Clock
   /** The cache of a process that makes many backups. With it, kdr reads only what is new in the store. */

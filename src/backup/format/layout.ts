@@ -45,6 +45,7 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
   excludedTopics: 'metadata/excluded-topics.json',
   featureLevels: 'metadata/feature-levels.json',
   runningServices: 'metadata/running-services.json',
+  projectFolder: 'metadata/project-folder.json',
   deployment: 'metadata/deployment.json',
 }
 

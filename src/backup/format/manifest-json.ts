@@ -213,6 +213,7 @@ const metadataSchema = v.strictObject({
   ),
   featureLevels: v.exactOptional(v.record(v.string(), v.number())),
   runningServices: v.exactOptional(v.array(v.string())),
+  projectFolder: v.exactOptional(v.string()),
   deployment: v.exactOptional(
     v.strictObject({
       objects: v.array(v.strictObject({ kind: v.string(), name: v.string(), manifest: v.unknown() })),

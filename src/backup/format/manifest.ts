@@ -197,6 +197,8 @@ export interface BackupMetadata {
   readonly featureLevels?: Readonly<Record<string, number>>
   /** The services of the Docker Compose project that were running. The field is missing on other platforms. */
   readonly runningServices?: readonly string[]
+  /** The folder from which Compose had created the nodes. Whoever can write to the store can change it. */
+  readonly projectFolder?: string
   /** The Kubernetes resources of the cluster's operator. They include secrets if the archive is encrypted. */
   readonly deployment?: SavedDeployment
 }

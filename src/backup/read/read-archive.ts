@@ -197,6 +197,7 @@ const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set([
   'excludedTopics',
   'featureLevels',
   'runningServices',
+  'projectFolder',
   'deployment',
 ])
 

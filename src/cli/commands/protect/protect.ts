@@ -50,6 +50,7 @@ import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/worl
 import {
   buildCreateOptions,
   createDeploymentExporter,
+  createFolderReader,
   createSchemaExporter,
   createServiceLister,
   toBackupResultJson,
@@ -276,6 +277,7 @@ const protectWorld = async (
           schemas: createSchemaExporter(invocation, world),
           deployment: createDeploymentExporter(invocation, world, store, options),
           runningServices: createServiceLister(world),
+          projectFolder: createFolderReader(world),
           store,
           clock,
         },

@@ -154,6 +154,19 @@ export const createServiceLister = ({
   }
 }
 
+/** Returns a function that reads the folder of the compose project. After a failure, it gives its last answer. */
+export const createFolderReader = ({
+  ports: { platform, clock },
+  surveyTimeout,
+}: Pick<World, 'ports' | 'surveyTimeout'>): NonNullable<CreateBackupPorts['projectFolder']> => {
+  let folder: string | null = null
+  return async (signal) => {
+    const read = platform.rebuild?.services?.readFolder(clock.deadline(surveyTimeout, signal))
+    folder = (await read?.catch(unlessAborted(signal, () => null))) ?? folder
+    return folder
+  }
+}
+
 /** Builds the options of a backup from the flags and the configuration. */
 export const buildCreateOptions = async (
   { options, env }: Invocation<BackupSetupOptions>,
@@ -335,6 +348,7 @@ export const withBackupSetup = async (
       schemas: createSchemaExporter(invocation, world),
       deployment,
       runningServices: createServiceLister(world),
+      projectFolder: createFolderReader(world),
       store,
       clock,
     }

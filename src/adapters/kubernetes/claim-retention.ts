@@ -2,7 +2,7 @@
 // the pods that a scale-down removes (KEP-1847).
 import type { V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../errors.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { formatKeepClaimsArguments } from '../../model/stop-pods.ts'
 import type { KubeClient } from './client.ts'
 import { formatClientKubectl } from './kubectl-commands.ts'
 
@@ -15,10 +15,8 @@ export interface DesiredPodRange {
 export const deletesClaimsWhenScaled = ({ spec }: V1StatefulSet): boolean =>
   spec?.persistentVolumeClaimRetentionPolicy?.whenScaled === 'Delete' && (spec.volumeClaimTemplates ?? []).length > 0
 
-const RETAIN_PATCH = { spec: { persistentVolumeClaimRetentionPolicy: { whenScaled: 'Retain', whenDeleted: 'Retain' } } }
-
 export const formatRetainCommand = (client: KubeClient, name: string): string =>
-  formatClientKubectl(client, `patch statefulset ${shellQuote(name)} -p ${shellQuote(JSON.stringify(RETAIN_PATCH))}`)
+  formatClientKubectl(client, formatKeepClaimsArguments(name))
 
 /** Throws the refusal `deletes-claims` if scaling the StatefulSet to `desired` would delete volume claims. */
 export const refuseClaimDeletion = (client: KubeClient, statefulSet: V1StatefulSet, desired: DesiredPodRange): void => {

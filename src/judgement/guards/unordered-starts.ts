@@ -1,10 +1,13 @@
 // Guards a change after which Kubernetes starts waiting pods by itself, in an order that kdr cannot choose. Each of them
 // must be safe to start first. A disk that kdr has not read may be empty.
+
+import { compact } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/task.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { type ClusterNode, isVoter } from '../../model/node.ts'
-import type { Survey } from '../../model/survey.ts'
+import { adviseStoppingPods } from '../../model/stop-pods.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { hasQuorum } from '../brokers/status.ts'
 import { buildRefusal } from '../findings.ts'
 import type { ReplicaFacts } from '../loss/compare-replicas.ts'
@@ -17,9 +20,11 @@ interface WaitingPods {
   readonly waiting: readonly string[]
 }
 
-const adviseOrderedStart = (): Message =>
-  advise`do not create the objects while these pods wait. Scale their StatefulSet to 0, create the objects, then run
-    ${kdr('recover')}: it starts the nodes in a safe order`
+const adviseOrderedStart = (now: Survey, { waiting }: WaitingPods): Message => {
+  const pods = compact(waiting.map((name) => findNodeByName(now, name)))
+  return advise`do not create the objects while these pods wait. First ${adviseStoppingPods('them', now.target, pods)},
+    create the objects, then run ${kdr('recover')}: it starts the nodes in a safe order`
+}
 
 /** Refuses if the node's disk is empty or unread, and the node could lead a partition or make up a lost quorum. */
 export const checkWaitingDisk = (now: Survey, node: ClusterNode): readonly GuardRefusal[] => {
@@ -34,9 +39,10 @@ export const checkWaitingDisk = (now: Survey, node: ClusterNode): readonly Guard
 }
 
 /** The usual advice is to start another broker first, which nobody can do while all pods wait for the same object. */
-const withOrderedStartAdvice = <T>(guard: Guard<T>): Guard<T> => ({
+const withOrderedStartAdvice = <T extends WaitingPods>(guard: Guard<T>): Guard<T> => ({
   ...guard,
-  check: (now, target) => guard.check(now, target).map((refusal) => ({ ...refusal, instead: adviseOrderedStart() })),
+  check: (now, target) =>
+    guard.check(now, target).map((refusal) => ({ ...refusal, instead: adviseOrderedStart(now, target) })),
 })
 
 const waitingDisksGuard = <T extends WaitingPods>(): Guard<T> =>

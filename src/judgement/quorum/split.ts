@@ -15,6 +15,7 @@ import {
   listSplitOffServers,
   type ZooKeeperView,
 } from '../../model/quorum.ts'
+import { adviseStoppingPods } from '../../model/stop-pods.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
 import { getZooKeeperView } from '../survey-views.ts'
@@ -111,7 +112,7 @@ const adviseOnOddServer = (now: Survey, name: string, isStandalone: boolean): Me
   const mayJoin = node !== undefined && (!isStandalone || (countListedServers(node) ?? 0) > 1)
   // kdr cannot move the data while the node has a pod that Kubernetes keeps restarting.
   if (mayJoin && node.restartPolicy !== 'always') return null
-  const stop = node?.restartPolicy === 'always' ? `scale the StatefulSet so that ${name} does not run` : `stop ${name}`
+  const stop = node?.restartPolicy === 'always' ? adviseStoppingPods(name, now.target, [node], 'pods') : `stop ${name}`
   return advise`${mayJoin ? '' : `${SERVER_LIST_ADVICE} of ${name}. Then `}${stop}, move its version-2 aside, and run
     ${recoverZooKeeper()}. The leader then sends it all data again`
 }

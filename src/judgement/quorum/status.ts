@@ -1,13 +1,11 @@
 // Judges the metadata quorum (ZooKeeper or KRaft). `getQuorumStatus` says which nodes run, serve, and still have the
 // cluster's metadata on their disks. `classifyQuorumFailure` chooses the recovery that follows from that.
-import { compact, compareNames, unique } from '../../collections.ts'
+import { compact, compareNames } from '../../collections.ts'
 import type { TaskResolution } from '../../engine/task.ts'
-import { advise, adviseDoctor, adviseOnUnknown, type Message, shellLine } from '../../model/advice.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { advise, adviseDoctor, adviseOnUnknown, type Message } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, unknown } from '../../model/known.ts'
-import { formatKubectlAt } from '../../model/location.ts'
 import { type ClusterNode, listStrandedVolumes, type NodeState } from '../../model/node.ts'
 import {
   countMajority,
@@ -18,8 +16,8 @@ import {
   MAX_VOTER_SILENCE_MS,
   type ZooKeeperView,
 } from '../../model/quorum.ts'
+import { adviseStoppingPods } from '../../model/stop-pods.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
-import { getWorkloadName } from '../../survey/zookeeper.ts'
 import {
   type CheckOutcome,
   failCheck,
@@ -355,14 +353,9 @@ const classifyLostQuorum = ({
   }
 }
 
-const adviseEmptyingEnsemble = ({ target }: Survey, statefulSets: readonly string[]): Message => {
-  const commands = statefulSets.map((name) =>
-    formatKubectlAt(target, `scale statefulset ${shellQuote(name)} --replicas=0`),
-  )
-  const how = commands.length === 0 ? 'with the tools of its platform' : shellLine(commands.join(' && '))
-  return advise`stop ZooKeeper (${how}), move version-2 aside on each of its volumes so that the disk is empty,
-    then run this again`
-}
+const adviseEmptyingEnsemble = ({ target }: Survey, servers: readonly ClusterNode[]): Message =>
+  advise`${adviseStoppingPods('ZooKeeper', target, servers)}, move version-2 aside on each of its volumes so that the
+    disk is empty, then run this again`
 
 /**
  * Plans to replace the data of an ensemble that is not this cluster's. That is blocked if the platform restarts every
@@ -379,10 +372,9 @@ const classifyForeignEnsemble = (
   const broken = quorum.members.map((node): QuorumNode => ({ ...node, disk: 'blank' }))
   if (restartedByPlatform.length === 0)
     return { target: { kind: 'zookeeper', case: QUORUM_CASES.allDataLost, because, broken, foreign: own } }
-  const statefulSets = unique(compact(restartedByPlatform.map(getWorkloadName)))
   return {
     blocked: `${because}: ${joinTruncatedNames(quorum.members)} must not run while kdr replaces the data with a copy`,
-    hint: adviseEmptyingEnsemble(now, statefulSets),
+    hint: adviseEmptyingEnsemble(now, restartedByPlatform),
   }
 }
 

@@ -5,7 +5,7 @@
 //
 // A "set" is a StatefulSet.
 
-import { unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { nameManifestFile } from '../../engine/cut-off-sets.ts'
 import {
   act,
@@ -33,7 +33,6 @@ import { advise, kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
-import { formatKubectlAt } from '../../model/location.ts'
 import {
   type ClusterNode,
   getNodeStatefulSet,
@@ -42,6 +41,7 @@ import {
   parsePodOrdinal,
 } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
+import { adviseStoppingPods } from '../../model/stop-pods.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl } from '../../ports/platform.ts'
 import { projectNode, projectPodOrdering } from '../../survey/projection.ts'
@@ -231,9 +231,8 @@ const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> =>
     check: (now, target) =>
       listMissingPods(now, target).map((name) => {
         const losses = recordLossOnNodesGuard(disks.facts, () => [name]).check(now, target)
-        const instead =
-          `${formatKubectlAt(now.target, `scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0`)}, ` +
-          'then start the recovery again: kdr then starts one pod at a time'
+        const stop = adviseStoppingPods('its StatefulSet', now.target, compact([findNodeByName(now, name)]))
+        const instead = advise`${stop}, then start the recovery again: kdr then starts one pod at a time`
         const refusals = [
           ...checkNodesStartingTogether(now, [name]),
           ...prefixRefusals(`${name} would start at once`, losses),

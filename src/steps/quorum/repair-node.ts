@@ -38,13 +38,13 @@ import { awaitNodes } from '../../judgement/starts/outlook.ts'
 import { formatManualRepair } from '../../judgement/starts/pod-obstacles.ts'
 import { findLoggedDamage, getZooKeeperView, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, kdr, kdrNext, shellLine } from '../../model/advice.ts'
-import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { getNodeStatefulSet } from '../../model/node.ts'
+import { adviseStoppingPods } from '../../model/stop-pods.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
-import { formatKubectl, GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
+import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import { isProjected, projectQuorumNodeUp } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { formatRepairQuestion, getLastLogSignal } from '../brokers/start.ts'
@@ -260,7 +260,6 @@ const findEnsembleObstacle = (
   now: SurveyWith<'members'>,
   { failedQuorum }: QuorumTaskInputs,
   node: ClusterNode,
-  commands: PlatformCommands,
 ): TaskResolution<never> | null => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known) return { unknown: `the quorum could not be read: ${quorum.why}` }
@@ -279,11 +278,9 @@ const findEnsembleObstacle = (
   const ahead = listEmptyServersAhead(now, quorum.value, node.name)
   const statefulSet = getNodeStatefulSet(node)
   if (ahead.length === 0 || statefulSet === null) return null
-  const scaleDown = formatKubectl(commands, `scale statefulset ${shellQuote(statefulSet.name)} --replicas=0`)
-  const retain = statefulSet.deletesClaims.whenScaled ? 'set its whenScaled policy to Retain, ' : ''
   return {
     blocked: `${node.name} has the latest data, but StatefulSet ${statefulSet.name} would start the empty ${joinTruncated(ahead)} before it`,
-    hint: advise`${retain}stop the other servers with ${scaleDown}, then run ${kdr('recover', 'zookeeper')}`,
+    hint: advise`${adviseStoppingPods('the other servers', now.target, [node])}, then run ${kdr('recover', 'zookeeper')}`,
   }
 }
 
@@ -311,7 +308,7 @@ const resolveNodeStart = (
   if (listScaledAwayVoters(now).has(member)) return { nothing: describeVotelessNode(member) }
   if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(now, member) }
 
-  const obstacle = findEnsembleObstacle(now, inputs, observed.node, commands)
+  const obstacle = findEnsembleObstacle(now, inputs, observed.node)
   if (obstacle !== null) return obstacle
 
   const target = { ...toQuorumNodeTarget(now, inputs, null), question: findVoterRepairQuestion(now, observed.node) }

@@ -33,6 +33,7 @@ import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, known, mayStillCome, unknown, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, listBlockingPods, wasKilled } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
+import { adviseStoppingPods } from '../../model/stop-pods.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -237,9 +238,8 @@ const resolveCorruptData = (now: Survey, nodeInputs: QuorumNodeInputs): TaskReso
   if (node.restartPolicy === 'always' && !isKnownAs(node.uid, null))
     return {
       blocked: `${member} cannot read its data: ${line}`,
-      hint:
-        `scale its StatefulSet so that it does not run, move ${paths.join(' and ')} aside on its volume, ` +
-        'then start it: the leader sends all data again',
+      hint: advise`${adviseStoppingPods(member, now.target, [node], 'pods')}, move ${paths.join(' and ')} aside on its
+        volume, then start it: the leader sends all data again`,
     }
   return { target: { member, clusterId: target.clusterId, line } }
 }

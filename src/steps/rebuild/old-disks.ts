@@ -28,6 +28,7 @@ import { OLD_DISK_PREFIX } from '../../model/disks.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { isKnownAs, type Known, known, listKnownValues, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks, type NodeVolume } from '../../model/node.ts'
+import { adviseStoppingPods } from '../../model/stop-pods.ts'
 import type { Survey } from '../../model/survey.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
@@ -117,10 +118,11 @@ const findManualWork = ({ platform }: ReadWorld, now: SurveyWith<'members'>, bac
         the records that you want to keep, then replace its topics: ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}`
   const running = listUnstoppedNodes(now)
   if (running.length === 0) return null
-  const howToStop = nodes.some(({ restartPolicy }) => restartPolicy === 'always')
-    ? 'scale their StatefulSets to 0, and keep the volume claims'
-    : running.map((name) => platform.commands.stop(name, GRACEFUL_STOP_MS)).join('; ')
-  return advise`stop ${joinTruncated(running)} (${howToStop}), then run ${kdr('recover', 'complete-loss')}`
+  const what = joinTruncated(running)
+  const stop = nodes.some(({ restartPolicy }) => restartPolicy === 'always')
+    ? adviseStoppingPods(what, now.target, nodes)
+    : `stop ${what} (${running.map((name) => platform.commands.stop(name, GRACEFUL_STOP_MS)).join('; ')})`
+  return advise`${stop}, then run ${kdr('recover', 'complete-loss')}`
 }
 
 /**

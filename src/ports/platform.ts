@@ -37,7 +37,7 @@ import type {
   SavedDeployment,
   UnusedVolume,
 } from '../model/rebuild.ts'
-import type { RetainResult, VolumeDeletion } from '../model/volume-deletion.ts'
+import type { ClaimedVolume, RetainResult, VolumeDeletion } from '../model/volume-deletion.ts'
 import type { Instant, Millis } from '../units.ts'
 
 /**
@@ -291,10 +291,12 @@ export interface PlatformReader {
    */
   readonly findMissingServices?: (hosts: readonly string[], signal: AbortSignal) => Promise<readonly MissingObject[]>
   /**
-   * Whether the cluster's namespace or volume claims are being deleted; null: kdr sees no deletion. It does not wait for
-   * a node. Omitted if the platform has neither.
+   * Whether the cluster's namespace, volume claims or released volumes are being deleted; null: kdr sees no deletion. It
+   * does not wait for a node. Omitted if the platform has neither.
    */
   readonly volumeDeletion?: (signal: AbortSignal) => Promise<VolumeDeletion | null>
+  /** The volumes that have the backups, where the store is a folder on a volume claim. */
+  readonly backupVolumes?: (signal: AbortSignal) => Promise<readonly ClaimedVolume[]>
   close(): Promise<void>
 }
 

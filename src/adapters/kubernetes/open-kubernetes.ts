@@ -17,6 +17,7 @@ import type { ListenerChoice } from '../nodes/listeners.ts'
 import { type KubeListenerSource, openListenerSource } from './access/listener.ts'
 import type { ListenerRequest } from './access/request.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
+import { listBackupVolumes } from './disks/backup-claims.ts'
 import { growVolumeClaim } from './disks/claims.ts'
 import {
   copyPodData,
@@ -238,6 +239,7 @@ const createKubeReader = (
         : checkKubePermissions(client, need, signal, listener.current(), settings.applications),
     rebuild: rebuild.reader,
     volumeDeletion: (signal) => readVolumeDeletion(client, selectors, inspector, signal),
+    backupVolumes: (signal) => listBackupVolumes(client, signal),
   }
 }
 

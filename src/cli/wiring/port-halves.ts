@@ -44,6 +44,7 @@ export const pickPlatformReader = (
     'precautions',
     'findMissingServices',
     'volumeDeletion',
+    'backupVolumes',
     'close',
   ]),
   identity: async (signal) => ({ ...(await platform.identity(signal)), cluster }),

@@ -9,10 +9,11 @@ import { isKnownAs, type Known, mapKnown, valueForDisplay } from '../../model/kn
 import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import {
-  adviseAfterRetain,
   adviseOnDeletion,
+  adviseOnHeldClaims,
   adviseRetain,
   describeVolumeDeletion,
+  needsRetain,
 } from '../../model/volume-deletion.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
@@ -171,18 +172,18 @@ export const classifyByVolume: FailureRule = ({ survey: { volumeDeletion: deleti
   const terminating = node.volumes.find(({ backing }) => backing?.phase === 'Terminating')?.backing
   if (terminating !== undefined && terminating !== null && node.restartPolicy === 'always') {
     const because = `volume claim ${terminating.claim} is being deleted, so the next pod of the broker gets an empty volume`
-    const instead = terminating.reclaim === 'Retain' ? adviseAfterRetain({ namespace: null }) : adviseRetain()
+    const instead = terminating.reclaim === 'Retain' ? adviseOnHeldClaims(deletion?.stop) : adviseRetain()
     return buildFailure('volume', 'no', because, instead, node.state.by)
   }
 
   const released = node.volumes.find((volume) => isVolumeGone(volume) && volume.backing?.phase === 'Released')
   if (released?.backing != null) {
-    const { claim, volume } = released.backing
+    const { claim, volume, reclaim } = released.backing
     return buildFailure(
       'volume',
       'no',
       `volume claim ${claim} was deleted, but its volume ${volume} still exists`,
-      REBIND_ADVICE,
+      reclaim === 'Delete' && needsRetain(deletion) ? adviseRetain() : REBIND_ADVICE,
       released.state.by,
     )
   }

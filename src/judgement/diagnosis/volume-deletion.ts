@@ -8,6 +8,7 @@ import { type Diagnosis, type ProblemVerdict, type Survey, withDiagnosisReason }
 import {
   adviseOnDeletion,
   describeVolumeDeletion,
+  hasOnlyReleasedVolumes,
   needsRetain,
   type VolumeDeletion,
 } from '../../model/volume-deletion.ts'
@@ -47,7 +48,7 @@ export const putDeletionFirst = (diagnosis: Diagnosis, { volumeDeletion: deletio
   return {
     ...judged,
     volumeDeletion: deletion,
-    doNot: compact([needsRetain(deletion) && PODS_WARNING, ...judged.doNot]),
+    doNot: compact([needsRetain(deletion) && !hasOnlyReleasedVolumes(deletion) && PODS_WARNING, ...judged.doNot]),
     // `kdr recover` keeps the volumes before it starts any recovery.
     ...(needsRetain(deletion) && { next: PLAIN_RECOVER_WORDS }),
   }

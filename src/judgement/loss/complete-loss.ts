@@ -10,8 +10,10 @@ import { isFenceMarker } from '../../model/fence-acls.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, listKeptVolumeNames, type NodeVolume } from '../../model/node.ts'
 import type { UnusedVolume } from '../../model/rebuild.ts'
+import { adviseStoppingPods } from '../../model/stop-pods.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { listReporterTopics } from '../../model/tool-topics.ts'
+import { adviseRetain, listEndangeredVolumes } from '../../model/volume-deletion.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import {
@@ -133,12 +135,14 @@ const REBIND_ADVICE =
 
 /** On Kubernetes, a recovery binds all kept volumes. If no node is left, it needs the manifests to know whose they are. */
 const adviseOnUnusedVolume = (now: SurveyWith<'members'>, { name, claim, giveBack }: UnusedVolume): Message => {
+  if (now.volumeDeletion && listEndangeredVolumes(now.volumeDeletion).includes(name)) return adviseRetain()
   const nodes = listDataNodes(now)
   const hasNewClaim = ({ operator, volumes }: ClusterNode) =>
     !operator && volumes.some(({ backing }) => backing?.phase === 'Bound' && backing.claim === claim)
   if (nodes.some(hasNewClaim))
     return advise`volume claim ${claim ?? ''} has another volume by now. To go back to the old volumes, save what clients
-      have written since, scale the StatefulSets to 0, and delete their new volume claims. Then run ${kdr('recover')}`
+      have written since, ${adviseStoppingPods('the nodes', now.target, nodes)}, and delete their new volume claims. Then
+      run ${kdr('recover')}`
   if (nodes.flatMap(listKeptVolumeNames).includes(name))
     return advise`start the cluster on its volumes: ${kdr('recover')}`
   return nodes.length === 0 && now.target.platform === 'kubernetes'

@@ -357,21 +357,31 @@ const hasEphemeralData = ({ volumes: all }: ClusterNode): boolean =>
   all.some(({ backing, state }) => backing === null && isKnownAs(state, 'intact')) ||
   (all.length > 0 && all.every(({ backing }) => backing === null))
 
-/** Checks that the volumes outlast their claims. `kdr doctor` shows this too. Returns null if kdr sees no claim. */
-export const checkReclaimPolicy = (survey: Survey): CheckOutcome | null => {
+/**
+ * Checks that the volumes of the nodes and of the backups outlast their claims. `kdr doctor` shows this too. Returns null
+ * if kdr sees no claim.
+ */
+export const checkReclaimPolicy = ({
+  survey,
+  backupVolumes,
+}: Pick<ReadinessFacts, 'survey' | 'backupVolumes'>): CheckOutcome | null => {
   const nodes = listActiveDataNodes(survey)
   if (survey.target.platform !== 'kubernetes' || !nodes.known) return null
 
+  const ofBackups = backupVolumes?.known ? backupVolumes.value.filter(({ reclaim }) => reclaim === 'Delete') : []
   const reclaimed = listNodesWithVolume(nodes.value, ({ backing }) => backing?.reclaim === 'Delete')
-  if (reclaimed.length > 0) {
+  if (reclaimed.length + ofBackups.length > 0) {
+    const owners = compact([
+      reclaimed.length > 0 && joinTruncated(reclaimed),
+      ofBackups.length > 0 && `the backups (${ofBackups.map(({ claim }) => claim).join(', ')})`,
+    ])
     const evidence =
-      `the volumes of ${joinTruncated(reclaimed)} have the reclaim policy Delete: ` +
+      `the volumes of ${owners.join(' and of ')} have the reclaim policy Delete: ` +
       'if a claim or the namespace is deleted, so is the data'
-    const volumes = nodes.value
-      .flatMap((node) => node.volumes)
-      .flatMap(({ backing }) =>
-        backing?.reclaim === 'Delete' && backing.volume !== null ? shellQuote(backing.volume) : [],
-      )
+    const volumes = [
+      ...nodes.value.flatMap((node) => node.volumes).map(({ backing }) => backing),
+      ...ofBackups,
+    ].flatMap((each) => (each?.reclaim === 'Delete' && each.volume !== null ? shellQuote(each.volume) : []))
     const fix = 'set the reclaim policy of these volumes to Retain, and that of their StorageClass for new ones'
     return failCheck(evidence, fix, [formatKubectlAt(survey.target, formatRetainArguments(unique(volumes)))], 'medium')
   }
@@ -382,6 +392,8 @@ export const checkReclaimPolicy = (survey: Survey): CheckOutcome | null => {
     return unknownReadiness(`the reclaim policy of the volumes of ${joinTruncated(unreadable)}`, grant, 'medium')
 
   const kept = listNodesWithVolume(nodes.value, ({ backing }) => backing?.reclaim === 'Retain')
+  if (kept.length > 0 && backupVolumes?.known === false)
+    return unknownReadiness(`whether a volume with backups would be deleted: ${backupVolumes.why}`, null, 'medium')
   return passReadiness(toEvidence(kept.length, 'node'), 'the volumes outlast their claims and the namespace')
 }
 
@@ -422,7 +434,7 @@ const checkDataVolumes = (facts: ReadinessFacts): CheckOutcome | null => {
     return failWithRemedy(facts, 'claims', names, evidence, 'keep the volume claims')
   }
 
-  const reclaim = checkReclaimPolicy(facts.survey)
+  const reclaim = checkReclaimPolicy(facts)
   if (reclaim !== null && reclaim.result !== 'PASS') return reclaim
 
   const [unreadWorkload] = members.value.flatMap(({ workload, owner }) =>

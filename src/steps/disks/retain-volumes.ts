@@ -1,11 +1,14 @@
 // The task that keeps the volumes of claims that are being deleted. It takes no survey, and has no guard: a deletion
 // cannot be taken back, and Retain harms nothing.
+
+import { compact } from '../../collections.ts'
 import { perform, type Receipt, type Task } from '../../engine/task.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { isKnownFalse, toKnown } from '../../model/known.ts'
 import {
   describeVolumeDeletion,
+  hasOnlyReleasedVolumes,
   listEndangeredVolumes,
   type RetainResult,
   type VolumeDeletion,
@@ -14,16 +17,25 @@ import { plural, seconds } from '../../units.ts'
 
 const PERMISSION_TIMEOUT_MS = seconds(2)
 
-const adviseRetainByHand = ({ command }: VolumeDeletion): Message =>
-  advise`let an administrator run this now, before the pods have ended, and then repeat your command: ${shellLine(command ?? '')}`
+const adviseRetainByHand = (deletion: VolumeDeletion): Message =>
+  advise`let an administrator run this now${hasOnlyReleasedVolumes(deletion) ? '' : ', before the pods have ended'}, and
+    then repeat your command: ${shellLine(deletion.command ?? '')}`
 
-/** Says how many of the deletion's volumes are kept, and names those that are not. */
-export const describeRetained = ({ claims }: VolumeDeletion, { gone }: RetainResult): string => {
+/** Says how many of the deletion's volumes are kept, and names those that are not. Only one that will stay counts. */
+export const describeRetained = ({ claims }: VolumeDeletion, { gone, released = [] }: RetainResult): string => {
   const all = claims ?? []
-  const lost = all.filter(({ volume }) => gone.includes(volume)).map(({ claim }) => claim)
-  return lost.length === 0
-    ? `${plural(all.length, 'volume is', 'volumes are')} kept`
-    : `${all.length - lost.length} of ${plural(all.length, 'volume')} kept; Kubernetes had already released or deleted the volume of ${lost.join(', ')}`
+  const lost = all.filter(({ volume, isVolumeDeleted }) => gone.includes(volume) || isVolumeDeleted)
+  const unsure = all.filter((each) => released.includes(each.volume) && !lost.includes(each))
+  const kept = all.length - lost.length - unsure.length
+  if (kept === all.length) return `${plural(kept, 'volume is', 'volumes are')} kept`
+  return compact([
+    (kept > 0 || unsure.length === 0) && `${kept} of ${plural(all.length, 'volume')} kept`,
+    unsure.length > 0 &&
+      `${plural(unsure.length, 'released volume now has', 'released volumes now have')} the policy Retain, ` +
+        'but a deletion that was under way may still succeed',
+    lost.length > 0 &&
+      `Kubernetes has deleted, or is deleting, the volume of ${lost.map(({ claim }) => claim).join(', ')}`,
+  ]).join('; ')
 }
 
 export const retainDeletedVolumes = (deletion: VolumeDeletion, receipt: Receipt<RetainResult>): Task =>

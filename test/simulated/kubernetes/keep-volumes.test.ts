@@ -177,3 +177,24 @@ describe('claims that are being deleted under running pods', () => {
     expect(listPolicies()).toEqual(Array(2).fill(mayPatch ? 'Retain' : 'Delete'))
   })
 })
+
+describe('released volumes that are still to be deleted', () => {
+  it('get Retain, but are not called kept while their deletion may be under way', async () => {
+    const { kdr, platform, ports, write } = openCluster(null)
+    const claims = [{ claim: 'data-kafka-1', volume: 'pv-1', reclaim: 'Delete', isReleased: true }]
+    const deletion = { namespace: null, claims, command: 'kubectl patch pv pv-1 -p RETAIN' }
+    const retainVolumes = async (released: readonly string[]) => {
+      platform.isDeleting = false
+      return { gone: [], released }
+    }
+    Object.assign(ports.platform, { volumeDeletion: async () => (platform.isDeleting ? deletion : null) })
+    Object.assign(write.platform, { retainVolumes })
+
+    const diagnosis = JSON.parse((await kdr('diagnose -o json')).out)
+    expect(diagnosis).toMatchObject({ because: expect.stringContaining('delete 1 released volume'), next: NEXT })
+    const { text } = await kdr(`recover ${GRANT}`)
+    expect(text).toContain('1 released volume now has the policy Retain')
+    expect(text).not.toMatch(/(is|are) kept/)
+    expect(JSON.parse((await kdr('diagnose -o json')).out)).toMatchObject({ verdict: 'healthy' })
+  })
+})

@@ -1,8 +1,10 @@
-// Finds out whether the cluster's namespace or its volume claims are being deleted, and keeps their volumes. This is a
-// race against the grace period of the pods. kdr removes no finalizer here: those are what holds the claims meanwhile.
-import type { V1PersistentVolume, V1PersistentVolumeClaim } from '@kubernetes/client-node'
+// Lists the volumes that are in danger, and keeps them: those of a namespace or of claims that are being deleted, and
+// released ones that are still to be deleted. This is a race against the grace period of the pods, and against the
+// storage driver. kdr removes no finalizer here: those are what holds the claims meanwhile.
+import type { V1PersistentVolume, V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
 import { hasCode, onCode } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { planPodStop } from '../../../model/stop-pods.ts'
 import {
   type DeletedClaim,
   formatRetainArguments,
@@ -12,9 +14,11 @@ import {
   type VolumeDeletion,
 } from '../../../model/volume-deletion.ts'
 import type { KubeClient } from '../client.ts'
-import { formatClientKubectl } from '../kubectl-commands.ts'
+import { formatClientKubectl, getKubectlScope } from '../kubectl-commands.ts'
 import { patchKubeObject } from '../objects.ts'
 import type { PodInspector } from '../read/inspector.ts'
+import { getKeptClaimName, usesClaim } from '../read/missing-sets.ts'
+import { findPodManagingTool, getPodWorkload } from '../read/owners.ts'
 import {
   type ExpectedPod,
   getOrdinalRange,
@@ -26,7 +30,9 @@ import {
 } from '../read/roster.ts'
 import { type KubeSnapshot, takeKubeSnapshot } from '../read/snapshot.ts'
 import { readNamespace } from '../rebuild/namespaces.ts'
+import { isClusterWorkload } from '../rebuild/statefulsets.ts'
 import { findByName, listResources, listVisibleObjects } from '../resources.ts'
+import { isBackupClaim } from './backup-claims.ts'
 import { findVolumeKubeNode, listDataMounts } from './volumes.ts'
 
 /** Returns the one command that sets the reclaim policy of these volumes to Retain. Null stands for all claims' volumes. */
@@ -50,7 +56,8 @@ const hasNodeLabels = ({ metadata }: V1PersistentVolumeClaim, selectors: RoleSel
 /** Whether the pod of the claim was scaled away while others stay. Such a claim is deleted on purpose. */
 const isScaledAway = (name: string, { statefulSets }: KubeSnapshot, roster: readonly ExpectedPod[]): boolean => {
   const statefulSet = listVisibleObjects(statefulSets).find((each) => isStatefulSetClaim(each, name))
-  if (statefulSet === undefined) return roster.some(({ strimzi }) => strimzi) && !isMountedByNode(roster, name)
+  if (statefulSet === undefined)
+    return roster.some(({ strimzi, roles }) => strimzi && roles.includes('broker')) && !isMountedByNode(roster, name)
   const { first, replicas } = getOrdinalRange(statefulSet)
   const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
   return replicas > 0 && (ordinal < first || ordinal >= first + replicas)
@@ -61,11 +68,6 @@ const isOnLostKubeNode = (volume: V1PersistentVolume | undefined, snapshot: Kube
   const kubeNode = findVolumeKubeNode(volume, snapshot)
   return kubeNode !== null && snapshot.nodes.known && findByName(snapshot.nodes, kubeNode) === undefined
 }
-
-/** Whether nothing is left in the namespace that could show whose claim this is. */
-const hasUnknownOwner = (name: string, { pods, statefulSets }: KubeSnapshot): boolean =>
-  listVisibleObjects(statefulSets).length === 0 &&
-  !pods.some(({ spec }) => spec?.volumes?.some((each) => each.persistentVolumeClaim?.claimName === name))
 
 /** Without permission to list claims, the volumes show which ones exist. */
 const listClaimsOfVolumes = (volumes: readonly V1PersistentVolume[], namespace: string): V1PersistentVolumeClaim[] =>
@@ -83,34 +85,82 @@ interface DeletionFacts {
   readonly selectors: RoleSelectors
 }
 
+/** Whether the volume was released from a claim of this namespace, and Kubernetes has yet to delete it. */
+const awaitsReclaim = ({ spec, status }: V1PersistentVolume, namespace: string): boolean =>
+  spec?.claimRef?.namespace === namespace &&
+  spec.persistentVolumeReclaimPolicy !== 'Retain' &&
+  ['Released', 'Failed'].includes(status?.phase ?? '')
+
+/** Whether a claim that has gone, and its labels with it, was one of the cluster's nodes. Without a broker, any may be. */
+const wasClaimOfNode = (name: string, { namespace, snapshot, roster, selectors }: DeletionFacts): boolean => {
+  const declared = selectors
+    .readManifests()
+    .filter(({ kind, metadata }) => kind === 'StatefulSet' && metadata.namespace === namespace) as V1StatefulSet[]
+  const owner = [...listVisibleObjects(snapshot.statefulSets), ...declared].find((each) => usesClaim(each, name))
+  const hasBroker = roster.some(({ roles }) => roles.includes('broker'))
+  return isMountedByNode(roster, name) || (owner === undefined ? !hasBroker : isClusterWorkload(owner, selectors))
+}
+
+const toDeletedClaim = (claim: string, name: string, volume: V1PersistentVolume | undefined): DeletedClaim => ({
+  claim,
+  volume: name,
+  reclaim: volume?.spec?.persistentVolumeReclaimPolicy ?? null,
+  ...(volume !== undefined && isBeingDeleted(volume) && { isVolumeDeleted: true }),
+})
+
 /**
- * Lists the cluster's claims that are being deleted and still have a volume. In a namespace that is being deleted, that
- * holds for every claim, although Kubernetes deletes the pods first. Returns null if kdr can see no claim.
+ * Lists the volumes that are in danger, each with its claim. Returns null if kdr can see no claim.
+ *
+ * - In a namespace that is being deleted, that is the volume of every claim, although Kubernetes deletes the pods first.
+ * - Otherwise it is that of a deleted claim of a node or of the backups, unless the deletion is an ordinary one.
+ * - A released volume that is still to be deleted counts in the same way, unless its claim has another one by now.
  */
 export const listDeletedClaims = (facts: DeletionFacts): readonly DeletedClaim[] | null => {
   const { namespace, isNamespaceDeleted, snapshot, roster, selectors } = facts
   const { claims, volumes } = snapshot
   if (!claims.known && !volumes.known) return null
   const all = claims.known ? claims.value : listClaimsOfVolumes(listVisibleObjects(volumes), namespace)
+  const isOfBackups = (name: string) => isBackupClaim(name, snapshot.pods)
+  const isOrdinary = (name: string, volume: V1PersistentVolume | undefined) =>
+    (!isOfBackups(name) && isScaledAway(name, snapshot, roster)) || isOnLostKubeNode(volume, snapshot)
 
-  return all.flatMap((claim) => {
+  const bound = all.flatMap((claim) => {
     const [name, volumeName] = [getClaimName(claim), claim.spec?.volumeName]
     const volume = findByName(volumes, volumeName)
     if (!volumeName || claim.status?.phase === 'Lost' || (volumes.known && volume === undefined)) return []
-
-    const isOurs = isMountedByNode(roster, name) || hasNodeLabels(claim, selectors)
-    const counts = isNamespaceDeleted
-      ? isOurs || hasUnknownOwner(name, snapshot)
-      : isOurs && isBeingDeleted(claim) && !isScaledAway(name, snapshot, roster) && !isOnLostKubeNode(volume, snapshot)
-    return counts
-      ? [{ claim: name, volume: volumeName, reclaim: volume?.spec?.persistentVolumeReclaimPolicy ?? null }]
-      : []
+    const isOurs = isMountedByNode(roster, name) || hasNodeLabels(claim, selectors) || isOfBackups(name)
+    const counts = isNamespaceDeleted || (isOurs && isBeingDeleted(claim) && !isOrdinary(name, volume))
+    return counts ? [toDeletedClaim(name, volumeName, volume)] : []
   })
+
+  const released = listVisibleObjects(volumes).flatMap((volume): DeletedClaim[] => {
+    const name = getKeptClaimName(volume)
+    if (!awaitsReclaim(volume, namespace) || all.some((each) => getClaimName(each) === name && each.spec?.volumeName))
+      return []
+    const counts = (isNamespaceDeleted || isOfBackups(name) || wasClaimOfNode(name, facts)) && !isOrdinary(name, volume)
+    return counts ? [{ ...toDeletedClaim(name, volume.metadata?.name ?? '', volume), isReleased: true }] : []
+  })
+  return [...bound, ...released]
+}
+
+/** Plans the stop of the pods that hold these claims. Only for a StatefulSet does a recovery bind their volumes again. */
+const planHoldersStop = (client: KubeClient, claims: readonly DeletedClaim[], { snapshot, roster }: DeletionFacts) => {
+  const scope = getKubectlScope(client)
+  const holders = roster.filter((entry) =>
+    claims.some(({ claim, isReleased }) => !isReleased && isMountedByNode([entry], claim)),
+  )
+  if (holders.length === 0 || holders.some(({ statefulSet }) => statefulSet === null)) return {}
+  const pods = holders.map((entry) => ({
+    ...entry,
+    workload: getPodWorkload(entry, snapshot),
+    owner: findPodManagingTool(entry, snapshot, scope),
+  }))
+  return { stop: planPodStop({ location: scope }, pods) }
 }
 
 /**
- * Returns what is being deleted, or null if kdr sees no deletion. That usually takes two small requests. A namespace or
- * claims that kdr may not read show none.
+ * Returns what is being deleted, or null if kdr sees no deletion. That usually takes three requests. A namespace, claims
+ * or volumes that kdr may not read show none.
  */
 export const readVolumeDeletion = async (
   client: KubeClient,
@@ -126,7 +176,12 @@ export const readVolumeDeletion = async (
       onCode(false, 'forbidden'),
     ),
   ])
-  if (!isNamespaceDeleted && !hasDeletedClaim) return null
+  const hasReleasedVolume = () =>
+    listResources(client, 'persistentvolumes', signal).then(
+      (volumes) => volumes.some((each) => awaitsReclaim(each, namespace)),
+      onCode(false, 'forbidden'),
+    )
+  if (!isNamespaceDeleted && !hasDeletedClaim && !(await hasReleasedVolume())) return null
 
   const snapshot = await takeKubeSnapshot(client, signal)
   const labelled = listExpectedPods(snapshot, selectors)
@@ -136,34 +191,38 @@ export const readVolumeDeletion = async (
   const isComplete = hasRole('broker') && hasRole('zookeeper', 'controller')
   const roster = isComplete ? labelled : await inspector.readRoster(snapshot, selectors, signal)
 
-  const claims = listDeletedClaims({ namespace, isNamespaceDeleted, snapshot, roster, selectors })
+  const facts = { namespace, isNamespaceDeleted, snapshot, roster, selectors }
+  const claims = listDeletedClaims(facts)
   if (!isNamespaceDeleted && !claims?.length) return null
   const endangered = claims && listEndangeredVolumes({ claims })
   return {
     namespace: isNamespaceDeleted ? namespace : null,
     claims,
     command: endangered?.length === 0 ? null : formatRetainVolumesCommand(client, endangered),
+    ...(!isNamespaceDeleted && planHoldersStop(client, claims ?? [], facts)),
   }
 }
 
 /**
  * Sets the reclaim policy of all these volumes to Retain at once. A failure is thrown only after every volume has had
- * its turn. A volume is kept only if it was still bound: Kubernetes may be deleting a released one already.
+ * its turn. The storage driver reads the policy before each attempt to delete a released volume, but not during one.
  */
 export const retainVolumes = async (
   client: KubeClient,
   volumes: readonly string[],
   signal: AbortSignal,
 ): Promise<RetainResult> => {
-  const retain = async (name: string): Promise<boolean> => {
+  const retain = async (name: string) => {
     const object = { apiVersion: 'v1', kind: 'PersistentVolume', metadata: { name } }
     const patch = { type: 'merge-patch+json', body: RETAIN_VOLUME_PATCH } as const
-    const { status } = (await patchKubeObject(client, object, patch, signal, {})) as V1PersistentVolume
-    return status?.phase === 'Bound'
+    const volume = (await patchKubeObject(client, object, patch, signal, {})) as V1PersistentVolume
+    if (isBeingDeleted(volume)) return 'gone'
+    return volume.status?.phase === 'Bound' ? 'kept' : 'released'
   }
   const results = await Promise.allSettled(volumes.map(retain))
   for (const result of results)
     if (result.status === 'rejected' && !hasCode(result.reason, 'not-found')) throw result.reason
-  const isKept = (at: number) => results[at]?.status === 'fulfilled' && results[at].value
-  return { gone: volumes.filter((_, at) => !isKept(at)) }
+  const states = results.map((result) => (result.status === 'fulfilled' ? result.value : 'gone'))
+  const released = volumes.filter((_, at) => states[at] === 'released')
+  return { gone: volumes.filter((_, at) => states[at] === 'gone'), ...(released.length > 0 && { released }) }
 }

@@ -24,10 +24,10 @@ import type { KubeSnapshot } from './snapshot.ts'
 
 export const getKeptClaimName = ({ spec }: V1PersistentVolume): string => spec?.claimRef?.name ?? ''
 
-/** A released volume with the policy Delete is about to go, unless Kubernetes has failed to delete it. */
+/** Kubernetes keeps trying to delete a released volume with the policy Delete, also in the phase Failed. */
 const willStay = ({ metadata, spec, status }: V1PersistentVolume): boolean =>
   metadata?.deletionTimestamp === undefined &&
-  (spec?.persistentVolumeReclaimPolicy === 'Retain' || ['Available', 'Failed'].includes(status?.phase ?? ''))
+  (spec?.persistentVolumeReclaimPolicy === 'Retain' || status?.phase === 'Available')
 
 /** Lists the volumes whose `claimRef` names a claim of this namespace that does not exist. */
 export const listKeptVolumes = ({ claims, volumes }: KubeSnapshot, namespace: string): readonly V1PersistentVolume[] =>

@@ -341,7 +341,7 @@ export const checkClusterAccess = async (
     ...(await checkDeclaredLogin(world.ports.platform, signal)),
     ...(await checkPlatformAccess(world.ports.platform, signal)),
     ...(await checkOperatorVersion(world.ports.platform, survey, signal)),
-    ...checkVolumesOutlast(survey),
+    ...(await checkVolumesOutlast(world.ports.platform, survey, signal)),
     ...checkBrokersReachable(survey),
     checkQuorumVisible(survey),
     ...checkServicesVisible(survey),

@@ -7,6 +7,7 @@ import { joinTruncated } from '../../../judgement/findings.ts'
 import { checkReclaimPolicy } from '../../../judgement/readiness/platform.ts'
 import { joinAdvice, kdr } from '../../../model/advice.ts'
 import { toEvidence } from '../../../model/evidence.ts'
+import { toKnown } from '../../../model/known.ts'
 import type { OperatorSupport } from '../../../model/rebuild.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { AccessCheck, PlatformReader } from '../../../ports/platform.ts'
@@ -51,8 +52,14 @@ export const checkPlatformAccess = async (
     ) ?? []
 
 /** Shows the finding of `kdr readiness` about the reclaim policy. A recovery works without it. */
-export const checkVolumesOutlast = (survey: Survey): readonly DoctorFinding[] => {
-  const outcome = checkReclaimPolicy(survey)
+export const checkVolumesOutlast = async (
+  { backupVolumes: read }: Pick<PlatformReader, 'backupVolumes'>,
+  survey: Survey,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> => {
+  const backupVolumes =
+    read === undefined || !survey.members.known ? null : await toKnown(read(signal), 'platform', signal)
+  const outcome = checkReclaimPolicy({ survey, backupVolumes })
   if (outcome === null) return []
   const { result, detail, fix, commands = [] } = outcome
   const advice = fix ? joinAdvice(compact([fix, ...commands]), ':\n') : null

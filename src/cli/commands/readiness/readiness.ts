@@ -286,7 +286,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
   const diagnosisPorts = openDiagnosisPorts(invocation)
 
   const brokerIds = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
-  const { precautions } = ports.platform
+  const { precautions, backupVolumes } = ports.platform
   const { servers } = ports.kafka
   const [found, ofPlatform, configs, serverFacts, backups, drills, pair, rebuildLogin] = await Promise.all([
     diagnose({ world, survey, signal, skipsClients: true, needsStore: true }, diagnosisPorts),
@@ -313,6 +313,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     store: found.store,
     commands: ports.platform.commands,
     precautions: ofPlatform,
+    backupVolumes: backupVolumes === undefined ? null : await readWithTimeout('platform', backupVolumes),
     // If the request has failed as a whole, each broker's settings are unknown for that reason.
     settings: configs.known ? configs.value : new Map(brokerIds.map((id) => [id, configs])),
     servers: serverFacts,

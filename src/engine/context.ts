@@ -227,6 +227,7 @@ export const createReadWorld = (
   rto: deps.scenario.objectives.rto,
   stallTimeout: DEFAULT_STALL_TIMEOUT_MS,
   selection: deps.selection,
+  forced: deps.force,
   interruptSignal: deps.interrupt.signal,
   survey: async (aspects?: readonly SurveyAspect[]) => {
     const toRead = aspects ?? [...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])]

@@ -3,7 +3,7 @@
 
 import type { TopicRestorePlan } from '../backup/restore/plan.ts'
 import { isSharedPrincipal } from '../model/acl-advice.ts'
-import { type AclLookup, ANY_USER, indexAcls } from '../model/acls.ts'
+import { type AclLookup, ANY_USER, CLOSING_PRINCIPAL, indexAcls, narrowAcl } from '../model/acls.ts'
 import { type AclBinding, toAclKey } from '../model/contents.ts'
 
 interface AclFacts {
@@ -33,13 +33,6 @@ interface TopicAcls {
 
 const isDeny = ({ permission }: AclBinding): boolean => permission === 'DENY'
 
-/** Returns the ACL for this topic alone. A prefix or a wildcard would also change the access to other topics. */
-export const narrowAcl = (acl: AclBinding, topic: string): AclBinding => ({
-  ...acl,
-  resourceName: topic,
-  patternType: 'LITERAL',
-})
-
 /** Any ACL closes a topic. Without a login of its own, kdr takes one for a principal that cannot log in. */
 const buildClosingAcl = (topic: string, login: string | null): AclBinding => ({
   resourceType: 'TOPIC',
@@ -48,7 +41,7 @@ const buildClosingAcl = (topic: string, login: string | null): AclBinding => ({
   host: '*',
   operation: 'ALL',
   ...(login === null || isSharedPrincipal(login)
-    ? { principal: 'KdrClosed:nobody', permission: 'DENY' }
+    ? { principal: CLOSING_PRINCIPAL, permission: 'DENY' }
     : { principal: login, permission: 'ALLOW' }),
 })
 

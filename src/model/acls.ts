@@ -4,6 +4,16 @@ import type { AclBinding } from './contents.ts'
 
 export const ANY_USER = 'User:*'
 
+/** No client can log in as this principal. kdr denies it a topic only to give that topic an ACL. */
+export const CLOSING_PRINCIPAL = 'KdrClosed:nobody'
+
+/** Returns the ACL for this topic alone. A prefix or a wildcard would also change the access to other topics. */
+export const narrowAcl = (acl: AclBinding, topic: string): AclBinding => ({
+  ...acl,
+  resourceName: topic,
+  patternType: 'LITERAL',
+})
+
 export type AclLookup = (resourceType: string, name: string) => readonly AclBinding[]
 
 /** Lists all prefixes of a name, from its first letter to the whole name. */

@@ -145,6 +145,8 @@ export interface ReadWorld
    * a file, an error or a finding (see `spellCommands`).
    */
   readonly selection?: CommandSelection | undefined
+  /** The guards that --force names, for a plan that leaves out what one of them would refuse. */
+  readonly forced?: readonly string[]
   /** The run's target time, against which it forecasts long work. */
   readonly rto?: Millis
   /** How long the run waits for a missed answer. */

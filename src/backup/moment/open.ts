@@ -9,7 +9,6 @@ import type { BackupMetadata, TopicBackup } from '../format/manifest.ts'
 import { decodeMetadataLack, EXCLUDED_REASON, type MetadataPart } from '../format/stored-reasons.ts'
 import { listStoredPartitions, type StoredPartition } from '../read/stored-partitions.ts'
 import { listTopicsLeftOutOfBackup } from '../read/topic-selection.ts'
-import { readFormerAcls } from '../restore/former-acls.ts'
 import type { BorrowedPart, RestoreArchive, RestoreChain, RestoreOptions, RestoreSources } from '../restore/options.ts'
 import { createTopicMatcher, selectTopicsToRestore } from '../restore/select-topics.ts'
 import { type CompletedMetadata, omitMetadataLacks, postponeCompaction, readCompletedMetadata } from './borrow.ts'
@@ -240,7 +239,7 @@ export const openStateAtMoment = async (
   return {
     ...rewind.report,
     ...borrowing,
-    formerAcls: await readFormerAcls(deleted, signal),
+    formerLives: deleted,
     moment: { ...moment, differences: [...moment.differences, ...accessChanges] },
     archives: withMetadata(isUnchanged ? views : await viewArchives(index, records, signal), metadata, {
       topics_count: topics.length,

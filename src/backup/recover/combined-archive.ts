@@ -225,6 +225,8 @@ const listGroupsBeforeCut = (
 export interface CombinedTopic {
   readonly archive: RestoreArchive
   readonly borrowing: Borrowing
+  /** The last archive of each deleted topic whose records come back. */
+  readonly deletedLives: readonly RestoreArchive[]
   readonly summary: CombineSummary
 }
 
@@ -333,6 +335,11 @@ export const combineTopic = async (
       [combined],
     ),
     borrowing: (moment === null ? original : (untrimmedBase ?? continuation))?.borrowing ?? {},
+    // An unfinished load had no readers of its own.
+    deletedLives: [
+      sources.original,
+      ...sources.appended.filter(({ id, interrupted }) => !interrupted && !request.withheld?.includes(id ?? '')),
+    ].flatMap(({ backup }) => topics.get(backup?.name ?? '')?.archive ?? []),
     summary: {
       notes: moment?.notes ?? [],
       restored,

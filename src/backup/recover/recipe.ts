@@ -65,6 +65,10 @@ export const listSourceBackups = (sources: TopicSources): readonly string[] => {
   ])
 }
 
+/** Returns the last backup with the records of the topic that is brought back, if that was deleted. */
+export const findOriginalBackup = (sources: TopicSources): string | undefined =>
+  toBackupNames(sources, listRecipeBackupNames([sources.original])).at(-1)
+
 /** Lists every backup and load that the recovery opens, also for the settings and the groups alone. */
 export const listPartNames = ({ base, purged, continuation, original, appended }: TopicSources): readonly string[] => [
   ...(purged?.searched ?? listRecipeBackupNames([base])),

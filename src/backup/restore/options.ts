@@ -5,7 +5,6 @@
 // The source is the cluster that was backed up, and the target is the one that the restore writes to.
 
 import { advise, kdr, type Message } from '../../model/advice.ts'
-import type { AclBinding } from '../../model/contents.ts'
 import { formatRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue } from '../../model/restore-flags.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
@@ -287,10 +286,10 @@ export interface RestoreChain {
     readonly differences: readonly NotRestoredItem[]
   }
   /**
-   * For a topic with records of a deleted topic, the ACLs of each life in that life's last backup. They often go
-   * with the topic, so the newest ACLs do not say who might read these records.
+   * For a topic with records of a deleted topic, the last archive with each life of its name. ACLs often go with their
+   * topic, so the newest ones do not say who might read these records.
    */
-  readonly formerAcls?: ReadonlyMap<string, readonly (readonly AclBinding[])[]>
+  readonly formerLives?: readonly { readonly topic: string; readonly archive: RestoreArchive }[]
   readonly borrowed?: readonly BorrowedPart[]
   /** The topics whose settings are from another time than their records, so that they must delete none unasked. */
   readonly unprovenSettings?: ReadonlySet<string>

@@ -106,6 +106,15 @@ export interface EarlierLoads {
 
 export const NO_EARLIER_LOADS: EarlierLoads = { otherChoice: [], leftovers: [], unknownOrigin: [] }
 
+/** The commands that get the records of a refused topic, and give no client more access. */
+export type WayOn = readonly { readonly text: string; readonly command: Message }[]
+
+export interface RefusedTopic {
+  readonly topic: string
+  readonly why: string
+  readonly steps: WayOn
+}
+
 export interface RestorePlan {
   readonly earlier: EarlierLoads
   readonly topics: readonly TopicRestorePlan[]
@@ -117,6 +126,8 @@ export interface RestorePlan {
   readonly beyond: readonly (ExpiringRecords & { readonly topic: string })[]
   /** Null unless the restore leaves out records that Kafka had deleted. */
   readonly leftOut: LeftOutRecords | null
+  /** The topics that the guard `wider-copy` has taken out of the plan, by their target names. */
+  readonly refused: readonly RefusedTopic[]
   readonly records: number
   /** The size of one copy, as stored. */
   readonly bytes: number
@@ -667,6 +678,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       partitions,
       beyond: [],
       leftOut: null,
+      refused: [],
       records: sumBy(partitions, ({ records }) => records),
       bytes: sumBy(partitionFacts, ({ stored }) => stored.bytes),
       reporterTopics: [],

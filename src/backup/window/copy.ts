@@ -11,7 +11,6 @@ import { maxOffset, minOffset } from '../format/offsets.ts'
 import { indexArchivePartitions, readStoredSegment } from '../read/stored-partitions.ts'
 import { buildCombinedArchive, type CombinedPartition } from '../recover/combined-manifest.ts'
 import { type CombinedSegment, describeSegment } from '../recover/route-records.ts'
-import { readFormerAcls } from '../restore/former-acls.ts'
 import type { PrecheckRequest, RestoreArchive, RestoreChain, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, selectTopicsToRestore } from '../restore/select-topics.ts'
 import { describeWindowLacks } from './lacks.ts'
@@ -206,7 +205,7 @@ export const buildWindowCopy = async (
   return {
     ...state,
     ...createWindowPrecheck(named, archives),
-    formerAcls: await readFormerAcls(listWindowLives(chosen, stored), signal),
+    formerLives: listWindowLives(chosen, stored),
     archives: [{ ...archive, manifest: { ...archive.manifest, left_out: leftOut } }],
     gaps: gaps.map((gap) => ({ ...gap, topics: gap.topics.filter((topic) => rows.has(topic)) })),
     moment: { missing: [...unopened, ...missing], afterLastBackup: null, differences: notes },

@@ -20,7 +20,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import type { RecoveryStoreOpener } from '../../steps/data-context.ts'
 import { reportRegistryState } from '../../steps/registry/report-state.ts'
 import { saveRegistryMemory } from '../../steps/registry/save-memory.ts'
-import { refuseWiderCopy, tryAclsOnKdr } from '../../steps/restore/check-acls.ts'
+import { tryAclsOnKdr } from '../../steps/restore/check-acls.ts'
 import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
 import { createRestoreComparison } from '../../steps/restore/comparison.ts'
@@ -53,7 +53,7 @@ import {
 } from '../../steps/restore/schemas.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../../steps/restore/shards/coordinator.ts'
 import { forEachFirstStage, planStages } from '../../steps/restore/stages.ts'
-import { planTopicAcls } from '../../steps/restore/topic-acls.ts'
+import { createRefusalFinder, decideTopicAcls, isWholeRestore } from '../../steps/restore/topic-acls.ts'
 import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../../steps/restore/topics-without-records.ts'
@@ -61,6 +61,7 @@ import { tryTarget } from '../../steps/restore/trial.ts'
 import { restoreUnknownConfigs } from '../../steps/restore/unknown-configs.ts'
 import { protectUnknownRecords } from '../../steps/restore/unknown-records.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
+import { refuseWiderCopy } from '../../steps/restore/wider-access.ts'
 import { LOOK, VERIFY } from '../shared/phases.ts'
 import { NO_SCENARIO_SOURCES } from '../shared/scenario.ts'
 
@@ -141,10 +142,15 @@ const wireRestore = (
     options,
     open,
     chosen: chosenBackup,
-    plan: checkRestoreTarget(options, open, trial),
+    plan: checkRestoreTarget(
+      options,
+      open,
+      trial,
+      createRefusalFinder({ options, open, chosen: chosenBackup, openStore }),
+    ),
     ...omitUndefined({ sharing }),
   }
-  const acls = planTopicAcls(planned)
+  const acls = isWholeRestore(planned) ? undefined : decideTopicAcls({ ...planned, openStore })
   // The inputs that the following tasks share.
   const restore = { ...planned, acls }
 

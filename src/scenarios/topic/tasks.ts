@@ -2,7 +2,7 @@
 // Their "backup" is made in memory, from the old records of each topic and those that it has now.
 
 import { listLifeLines } from '../../backup/recover/describe-lives.ts'
-import { describeRecoveryOrigin } from '../../backup/recover/recipe.ts'
+import { describeRecoveryOrigin, findOriginalBackup } from '../../backup/recover/recipe.ts'
 import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { createReceipt } from '../../engine/task.ts'
@@ -42,12 +42,13 @@ import { deriveDecision, listPlannedTopics, narrowPlan } from '../../steps/resto
 import { listReplaceObstacles, type ReplaceResult, type SaveResult } from '../../steps/restore/replace-topic.ts'
 import { planSchemaIdSkip } from '../../steps/restore/schema-ids.ts'
 import { checkSchemasOfRestore } from '../../steps/restore/schemas.ts'
-import { decideTopicAcls } from '../../steps/restore/topic-acls.ts'
+import { createRefusalFinder, decideTopicAcls } from '../../steps/restore/topic-acls.ts'
 import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics } from '../../steps/restore/topics.ts'
 import { tryTarget } from '../../steps/restore/trial.ts'
 import { restoreUnknownConfigs } from '../../steps/restore/unknown-configs.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
+import { refuseWiderCopy } from '../../steps/restore/wider-access.ts'
 import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 
 export type TopicTasks = ReturnType<ReturnType<typeof wireTopic>>
@@ -92,7 +93,12 @@ const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['ope
     combiner.openChain(world, combined.value(), data.toTime, signal)
   const chosen = chooseBackupChain(options, open)
   const trial = tryTarget({ options, open, chosen })
-  const whole = planTopicRestore(combined.value, { options, open }, trial)
+  const findBackup = (topic: string) => {
+    const sources = combined.value().find((each) => each.topic === topic)?.sources
+    return { name: (sources && findOriginalBackup(sources)) ?? options.name, toTime: data.toTime }
+  }
+  const aclSources = { options, open, chosen, openStore, findBackup }
+  const whole = planTopicRestore(combined.value, { options, open }, trial, createRefusalFinder(aclSources))
 
   const listObstacles = (): readonly TopicObstacle[] => [
     ...(incidents.valueOrNull()?.obstacles ?? []),
@@ -124,7 +130,7 @@ const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['ope
     saveResult,
     replaceResult,
     planned: { options, open, chosen, plan },
-    restore: { ...restore, acls: decideTopicAcls(restore) },
+    restore: { ...restore, acls: decideTopicAcls({ ...aclSources, plan: restore.plan }) },
     watched,
     taken,
     written,
@@ -132,6 +138,7 @@ const planRecovery = (data: DataRecoveryOptions, openStore: ScenarioSources['ope
     listTopics,
     listWritten,
     listObstacles,
+    listRefused: () => whole.value().refused.map(({ topic }) => topic),
     listIntact: () => [
       ...incidents.value().intact,
       ...listTaken().filter((name) => !taken.value().obstacles.some(({ topic }) => topic === name)),
@@ -147,10 +154,11 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
     const { incidents, records, trial, planned, restore, watched, listTopics, listWritten } = recovery
     const clients = findRunningClients(restore)
     // The tasks that get `guarded` refuse while clients use the topics.
-    const protection = { guards: [refuseRunningClients(restore, clients)] }
+    const protection = { guards: [refuseRunningClients(restore, clients), refuseWiderCopy(restore)] }
     const guarded = { ...restore, protection }
     // Once the old topics are gone, a producer must not stop the load of the others.
-    const loading = { ...restore, ...watched, protection: { guards: [refuseRunningClients(watched, clients)] } }
+    const guards = [refuseRunningClients(watched, clients), refuseWiderCopy(restore)]
+    const loading = { ...restore, ...watched, protection: { guards } }
     const stop = stopForWrittenTopics(data, listWritten, recovery)
     // Groups are not fenced, because they may also read other topics.
     const listFenced = () => ({

@@ -141,6 +141,9 @@ export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
       ...joinBorrowings(all.map(({ borrowing }) => borrowing)),
       archives: [await joinCombinedArchives(archives, signal)],
       lossy: null,
+      formerLives: topics.flatMap(
+        ({ topic }, at) => all[at]?.deletedLives.map((archive) => ({ topic, archive })) ?? [],
+      ),
     }
     chains.set(topics, chain)
     return chain

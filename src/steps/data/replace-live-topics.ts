@@ -26,7 +26,7 @@ import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatExactUtcTime, hours, type Instant, minutes, plural, seconds } from '../../units.ts'
 import type { RecoveryStoreOpener, TopicObstacle } from '../data-context.ts'
-import { getAccessPart, type RestoreContext } from '../restore/context.ts'
+import { getAccessPart, type RefusalFinder, type RestoreContext } from '../restore/context.ts'
 import { countOffsets, findLiveTopic } from '../restore/live-topic.ts'
 import { migrateRestorePlan, resolveRestorePlan } from '../restore/plan.ts'
 import {
@@ -110,6 +110,7 @@ export const planTopicRestore = (
   listTopics: () => readonly TopicIncident[],
   { options, open }: Pick<RestoreContext, 'options' | 'open'>,
   trial: TargetTrial,
+  findWider: RefusalFinder,
 ) =>
   decide<TopicsPlan>({
     id: 'plan-topic',
@@ -139,8 +140,11 @@ export const planTopicRestore = (
       // If the cluster refuses only some of the topics, plan the others.
       const whole = await plan(all)
       const refused = all.length > 1 ? await findObstacles(whole) : []
-      const obstacles = refused.length < all.length ? refused : []
-      const planned = obstacles.length === 0 ? whole : await plan(omitObstructed(all, obstacles))
+      const unfit = refused.length < all.length ? refused : []
+      const fitting = unfit.length === 0 ? whole : await plan(omitObstructed(all, unfit))
+      const wider = 'target' in fitting ? await findWider(world, fitting.target) : []
+      const obstacles = [...unfit, ...wider.map(({ topic, why }) => ({ topic, why }))]
+      const planned = wider.length === 0 ? fitting : await plan(omitObstructed(all, obstacles))
       if (!('target' in planned)) return planned
 
       const topics = planned.target.topics.map((each) => {
@@ -148,8 +152,9 @@ export const planTopicRestore = (
         return live ? { ...each, was: 'replace' as const, replaces: live.shape.id } : each
       })
       const notes = [...obstacles.map(describeTopicObstacle), ...planned.target.notes]
-      return { target: { ...planned.target, topics, notes, obstacles } }
+      return { target: { ...planned.target, topics, notes, obstacles, refused: wider } }
     },
+    followUps: ({ refused }) => refused.flatMap(({ steps }) => steps),
     migrate: (journalled) => ({ obstacles: [], ...migrateRestorePlan(journalled) }),
     summary: ({ partitions, records, notes }) =>
       joinAdvice([`${plural(partitions.length, 'partition')}, ${plural(records, 'record')}`, ...notes], '; '),

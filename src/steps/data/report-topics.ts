@@ -90,7 +90,21 @@ export interface RecoveryProgress {
   /** The topics that are still part of the run. */
   readonly listTopics: () => readonly RecoveredTopic[]
   readonly listObstacles: () => readonly TopicObstacle[]
+  /** The topics that a guard has refused. The same command would not recover them either. */
+  readonly listRefused?: () => readonly string[]
   readonly listIntact: () => readonly string[]
+}
+
+const listObstacleShortfalls = (
+  options: DataRecoveryOptions,
+  obstacles: readonly TopicObstacle[],
+  refused: readonly string[],
+) => {
+  const retried = obstacles.flatMap(({ topic }) => (refused.includes(topic) ? [] : topic))
+  return obstacles.map((obstacle) => ({
+    ...shortfall('not-restored', describeTopicObstacle(obstacle)),
+    ...(retried.length > 0 && { repair: formatRecovery(options, retried) }),
+  }))
 }
 
 export const reportTopicRecovery = (options: DataRecoveryOptions, progress: RecoveryProgress): Task =>
@@ -117,13 +131,7 @@ export const reportTopicRecovery = (options: DataRecoveryOptions, progress: Reco
     },
     migrate: migrateTopicsReport,
     shortfalls: (_, { notRecovered }) => [
-      ...notRecovered.map((obstacle) => ({
-        ...shortfall('not-restored', describeTopicObstacle(obstacle)),
-        repair: formatRecovery(
-          options,
-          notRecovered.map(({ topic }) => topic),
-        ),
-      })),
+      ...listObstacleShortfalls(options, notRecovered, progress.listRefused?.() ?? []),
       ...progress.listTopics().flatMap((each) => [...listTopicShortfalls(each), ...listCountedLosses(each)]),
     ],
     summary: ({ topics }) => {

@@ -201,6 +201,7 @@ export const createRestoreComparison = (
       opened: new Set(world.listOpened().flatMap(({ topics }) => topics)),
       findOpener: createOpenerFinder(world, now),
       withheldAcls: new Set(restore.acls?.value().withheld),
+      areAclsUnchecked: restore.acls?.value().isUnchecked,
       undeclared: (await forecastRestoredAccess(restore, world))?.removed ?? [],
     }
   }

@@ -21,6 +21,7 @@ import {
   type PartitionRestorePlan,
   type RestorePlan,
   type TopicRestorePlan,
+  type WayOn,
 } from '../../backup/restore/plan.ts'
 import { listRestoreTargetNames } from '../../backup/restore/select-topics.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
@@ -90,14 +91,23 @@ export interface AclPlan {
   readonly mayGrant: boolean
   /** The note to show if kdr could not read the cluster's ACLs, or null. */
   readonly unread: string | null
+  /** Whether a deleted topic comes back although kdr could not compare its old and new readers. */
+  readonly isUnchecked: boolean
   /** What the guard `wider-copy` needs. It is null if that has nothing to check, or kdr 0.11.0 has begun the run. */
   readonly copy: {
     readonly login: string | null
     /** The originals that no longer exist, and the ACLs of the backup for reading them. */
     readonly gone: readonly string[]
     readonly backedUp: readonly string[]
+    /** The restored topics that only an ACL keeps from being open to all, unlike their deleted originals. */
+    readonly guarded: readonly string[]
+    /** How to go on with each original that the guard refuses. */
+    readonly advice: readonly { readonly topic: string; readonly steps: WayOn }[]
   } | null
 }
+
+/** Lists the topics that a plan must leave out, because new clients could read them (see topic-acls.ts). */
+export type RefusalFinder = (world: ReadWorld, plan: RestorePlan) => Promise<RestorePlan['refused']>
 
 /** Everything that a task of a restore needs to know. Each stage has its own context, with its part of the plan. */
 export interface RestoreContext {

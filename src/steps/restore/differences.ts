@@ -44,6 +44,8 @@ export interface RestoreFacts extends RestoreOrder {
   readonly findOpener: (topic: string) => RestoreRun | undefined
   /** The keys of the ALLOW ACLs that kdr leaves out, because they may have been revoked. */
   readonly withheldAcls: ReadonlySet<string>
+  /** Whether the run has already warned that it cannot check the ACLs of the topics. */
+  readonly areAclsUnchecked?: boolean | undefined
   /** The access that a Kubernetes operator removes. The report of the restore says how to keep it. */
   readonly undeclared: readonly ClientAccess[]
 }
@@ -84,6 +86,10 @@ const coversSetting = (plan: RestorePlan, { topic, key, value }: MissingOfKind<'
     (refused) => refused.topic === topic && refused.key === key && refused.value === value,
   )
 
+/** Whether the plan has announced that it does not touch this topic. */
+const isLeftAlone = ({ earlier, refused }: RestorePlan, topic: string): boolean =>
+  earlier.otherChoice.includes(topic) || refused.some((each) => each.topic === topic)
+
 /** Returns the test for whether a difference in a topic is explained. */
 const createTopicRule = (facts: RestoreFacts, expected: ExpectedState, found: Inventory) => {
   const { plan, opened, now, findOpener } = facts
@@ -92,7 +98,7 @@ const createTopicRule = (facts: RestoreFacts, expected: ExpectedState, found: In
   return (item: TopicItem): boolean => {
     const { topic } = item
     const [isPlanned, live] = [indexTopicPlans(plan).has(topic), found.topics.get(topic)]
-    if (plan.earlier.otherChoice.includes(topic)) return true
+    if (isLeftAlone(plan, topic)) return true
     // Its owners may have deleted or recreated an open topic.
     const isOpen = isPlanned && opened.has(topic)
     if (live === undefined) return isOpen
@@ -124,9 +130,7 @@ const createGroupRule = ({ groups, opened, plan, findOpener }: RestoreFacts) => 
       indexTopicPlans(plan).has(row.topic)
         ? opened.has(row.topic) && committed.get(row) === true
         : findOpener(row.topic)?.opened.groups.includes(group)
-    return (
-      reported.has(group) || offsets.every((row) => isDeletedSince(row) || plan.earlier.otherChoice.includes(row.topic))
-    )
+    return reported.has(group) || offsets.every((row) => isDeletedSince(row) || isLeftAlone(plan, row.topic))
   }
 }
 
@@ -186,10 +190,11 @@ export const findRestoreDifferences = (facts: RestoreFacts) => {
     ]),
   )
   const [isTopicExplained, isGroupExplained] = [createTopicRule(facts, expected, found), createGroupRule(facts)]
+  const refused = new Set(facts.plan.refused.map(({ topic }) => topic))
   const isExplained = (item: MissingItem): boolean => {
     switch (item.kind) {
       case 'acl':
-        return undeclaredKeys.has(toAclKey(item.acl))
+        return undeclaredKeys.has(toAclKey(item.acl)) || refused.has(item.acl.resourceName)
       case 'quota':
         return isQuotaAmong(item.quota, undeclaredKeys)
       case 'user':
@@ -217,7 +222,7 @@ export const findRestoreDifferences = (facts: RestoreFacts) => {
   return {
     items: Map.groupBy(missing, classify),
     uncompared: Map.groupBy(unread, ({ kind }) =>
-      classifyKind(facts, expected, kind, metadata.acls.some(expected.isAclOwed)),
+      classifyKind(facts, expected, kind, !facts.areAclsUnchecked && metadata.acls.some(expected.isAclOwed)),
     ),
     loaded: expected.loaded,
   }

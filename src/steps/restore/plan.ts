@@ -43,6 +43,7 @@ import {
   type ChosenBackup,
   findDeclaredTopic,
   indexStoredPartitions,
+  type RefusalFinder,
   type RestoreContext,
   restoresData,
   surveyWithDefaults,
@@ -336,7 +337,7 @@ export const resolveRestorePlan = async (
   options: RestoreOptions,
   open: RestoreContext['open'],
   target: RestoreTarget,
-  { isForecast = false } = {},
+  { isForecast = false, refused = [] }: { readonly isForecast?: boolean } & Partial<Pick<RestorePlan, 'refused'>> = {},
 ): Promise<TaskResolution<RestorePlan>> => {
   // `getRebuiltContents` is null for a restore into an existing cluster.
   const getRebuiltContents = typeof target === 'function' ? target : null
@@ -360,7 +361,8 @@ export const resolveRestorePlan = async (
   const reporterTopics = listReporterTopics(now.members)
   const selection = selectTopicsToRestore(metadata.topics, options, reporterTopics)
   // `deferred` has the topics that --exclude-topic leaves for a later restore.
-  const { topics: chosen, deferred, notRestored } = selection
+  const { deferred, notRestored } = selection
+  const chosen = selection.topics.filter(({ name }) => !refused.some(({ topic }) => topic === name))
   const excluded = listExcludedRecords(metadata, options, contents)
   const selectionRefusal = refuseTopicSelection(options, chain, metadata, selection)
   if (selectionRefusal !== null) return selectionRefusal
@@ -479,6 +481,7 @@ export const resolveRestorePlan = async (
   const leftOut = findLeftOutRecords(options, chain, metadata, planned.plan)
   const { earlierTopics = [], otherBackups = [] } = options
   const notes = compact([
+    ...refused.map(({ topic, why }) => `not restored: ${topic}: ${why}`),
     ...consistency.notRestored.map(({ what, why }) => advise`not restored: ${what}: ${why}`),
     excluded.length > 0 && `left out on purpose: ${joinTruncated(excluded.map(({ what }) => what))}`,
     ...listTopicOperatorWarnings(now, backedUpTopics),
@@ -511,6 +514,7 @@ export const resolveRestorePlan = async (
       earlier,
       beyond: expiry.beyond,
       leftOut,
+      refused,
       notRestored: [...notRestored, ...excluded, ...planned.plan.notRestored],
       reporterTopics,
       notes,
@@ -526,6 +530,7 @@ export const migrateRestorePlan = ({ topics, ...journalled }: Readonly<Record<st
   earlier: NO_EARLIER_LOADS,
   beyond: [],
   leftOut: null,
+  refused: [],
   reporterTopics: [],
   diskWarning: null,
   producer: 'unassigned',
@@ -540,6 +545,7 @@ export const checkRestoreTarget = (
   options: RestoreOptions,
   open: RestoreContext['open'],
   target: RestoreTarget,
+  findRefused?: RefusalFinder,
 ): Decision<RestorePlan> =>
   decide<RestorePlan>({
     id: 'check-target',
@@ -549,13 +555,18 @@ export const checkRestoreTarget = (
     aspects: ['contents'],
     budget: { expected: minutes(1), deadline: hours(12) },
     resolve: async (world) => {
-      const planned = await resolveRestorePlan(world, options, open, target)
+      const whole = await resolveRestorePlan(world, options, open, target)
+      const refused = ('target' in whole && (await findRefused?.(world, whole.target))) || []
+      const planned = refused.length === 0 ? whole : await resolveRestorePlan(world, options, open, target, { refused })
       if ('target' in planned)
         await precheckReplacedTopics(world, await open(world, world.clock.deadline(hours(12))), options, planned.target)
       return planned
     },
     shortfalls: (_, { earlier }) => listEarlierLoadShortfalls(earlier),
-    followUps: ({ earlier }) => listEarlierLoadFollowUps(options, earlier),
+    followUps: ({ earlier, refused }) => [
+      ...listEarlierLoadFollowUps(options, earlier),
+      ...refused.flatMap(({ steps }) => steps),
+    ],
     migrate: migrateRestorePlan,
     preview: ({ topics }, commands) => ({
       sentence:

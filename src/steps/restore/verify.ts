@@ -426,6 +426,12 @@ export const reportRestore = (
       const expired = countExpiredRecords(plan.partitions)
       const expiring = await findExpiring(restore, world, now, signal)
 
+      // The recovery of topics has a report of its own for these.
+      const refused = (restore.options.isTopicRecovery ? [] : plan.refused).map(({ topic, why }) => ({
+        what: `topic ${topic}`,
+        why,
+      }))
+
       const shortfalls = compact([
         // In a complete loss, the operator has already accepted the loss of all records that the backup lacks.
         status === 'incomplete' &&
@@ -440,6 +446,7 @@ export const reportRestore = (
         ...listLeftOutShortfalls(restore.options, plan.leftOut),
         groupsBehind.length > 0 &&
           shortfall('not-restored', `not restored: the offsets of ${joinTruncated(groupsBehind)}`),
+        ...refused.map(({ what, why }) => shortfall('not-restored', `not restored: ${what}: ${why}`)),
         ...[...undone, ...shareGroups, ...settings.lost, ...(restore.options.earlierTopics ?? [])].map(({ what }) =>
           shortfall('not-restored', `not restored: ${what}`),
         ),
@@ -467,6 +474,7 @@ export const reportRestore = (
         undone: undone.length,
         notRestored: [
           ...undone,
+          ...refused,
           ...expiring.notRestored,
           ...(await listOmittedResources(restore, world, metadata, signal)),
           ...operatorChanges.changed,

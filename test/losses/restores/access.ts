@@ -72,12 +72,16 @@ export class StoryAccess {
     const acl = parseAcl(
       `${permission} ${cluster.pick(CLIENTS.slice(0, 2))} ${cluster.pick(['READ', 'ALL'])} TOPIC ${name}`,
     )
-    addSimAcls(state.security.acls, [acl])
+    this.add(acl)
+  }
+
+  add(acl: AclBinding): void {
+    addSimAcls(this.#story.state.security.acls ?? new Map(), [acl])
     this.#granted.add(toAclKey(acl))
     this.#story.tell('grant', describeAcl(acl))
   }
 
-  #remove(kind: string, acls: readonly AclBinding[]): void {
+  remove(kind: string, acls: readonly AclBinding[]): void {
     for (const acl of acls) {
       this.#story.state.security.acls?.delete(toAclKey(acl))
       this.#granted.delete(toAclKey(acl))
@@ -87,12 +91,12 @@ export class StoryAccess {
 
   revoke(): void {
     const allows = this.acls.filter((acl) => acl.permission === 'ALLOW' && this.#granted.has(toAclKey(acl)))
-    if (allows.length > 0) this.#remove('revocation', [this.#story.cluster.pick(allows)])
+    if (allows.length > 0) this.remove('revocation', [this.#story.cluster.pick(allows)])
   }
 
   /** Some tools delete a topic together with the ACLs that name it. */
   removeAclsOf(topic: string): void {
-    this.#remove(
+    this.remove(
       'ACL deleted with its topic',
       this.acls.filter(({ resourceName }) => resourceName === topic),
     )

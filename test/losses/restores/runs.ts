@@ -5,6 +5,7 @@ import { hours, minutes, seconds } from '../../../src/units.ts'
 import { type CommandResult, GRANTS } from '../typed-story.ts'
 import { COPY_PREFIX } from './access.ts'
 import { LASTING_TOPIC, listValues, PARTITION_COUNTS, type RestoreStage, TOPICS } from './stage.ts'
+import { findOldAcls, forceNewGrants } from './teardowns.ts'
 
 /** Exit 9 is a missed target of time or loss. */
 const RECOVERED = [0, 9]
@@ -77,6 +78,7 @@ const copyTopic = async (
   // kdr cannot tell a revoked ACL from one that was deleted with its topic, so the remaining ACLs count too.
   if (isGone && access.acls.some(({ resourceName }) => resourceName !== '*' && topic.startsWith(resourceName)))
     admitted.push(access.listAdmitted(topic))
+  if (isGone) admitted.push(access.listAdmitted(topic, findOldAcls(stage, topic).deciding))
   // A window may have records of each deleted topic of this name, whose last backed-up ACLs count too.
   const lives = new Map(stage.backups.map((backup) => [backup.topicIds.get(topic), backup.acls]))
   lives.delete(undefined)
@@ -151,8 +153,9 @@ export const copyAtTime = (stage: RestoreStage): Promise<void> =>
 export const restoreTopics = async (stage: RestoreStage): Promise<void> => {
   const topics = drawTopics(stage)
   const readers = await deleteTopics(stage, topics)
+  const force = forceNewGrants(stage, topics)
   await maybeWaitLong(stage)
-  const result = await restoreNewest(stage, topics, topics.map((topic) => ` --topic ${topic}`).join(''))
+  const result = await restoreNewest(stage, topics, topics.map((topic) => ` --topic ${topic}`).join('') + force)
   stage.tell('restore of some topics', stage.cluster.describeLogs())
   for (const topic of topics) {
     stage.judgeReaders(topic, readers.get(topic) ?? [])
@@ -212,6 +215,7 @@ export const recoverTopics = async (stage: RestoreStage): Promise<void> => {
   const { access, cluster, consumers } = stage
   const topics = drawTopics(stage)
   const readers = await deleteTopics(stage, topics)
+  const force = forceNewGrants(stage, topics)
   const { at, retained } = stage.newest
   // With an authorizer, the fence would keep the producer out.
   const written = !access.hasAuthorizer && cluster.isDrawn(0.5) ? cluster.pick(topics) : undefined
@@ -227,7 +231,7 @@ export const recoverTopics = async (stage: RestoreStage): Promise<void> => {
 
   const wanted = new Map(topics.map((topic) => [topic, [...listValues(retained, topic), ...stage.readValues(topic)]]))
   stage.saved.push(...stage.cluster.readAll().filter(({ topic }) => recreated.includes(topic)))
-  const line = `recover topic ${topics.join(' ')} ${GRANTS}`
+  const line = `recover topic ${topics.join(' ')}${force} ${GRANTS}`
   const runs = written ? await recoverBesideProducer(stage, line, written, wanted) : [await stage.run(line, RECOVERED)]
   stage.tell('recovery', cluster.describeLogs())
   for (const [topic, values] of wanted) {

@@ -4,6 +4,7 @@ import { minutes } from '../../../src/units.ts'
 import type { CommandLine } from '../typed-story.ts'
 import { copyAtTime, copyNewest, copyWindow, recoverTopics, restoreCluster, restoreTopics } from './runs.ts'
 import { LASTING_TOPIC, PARTITION_COUNTS, RestoreStage, TOPICS } from './stage.ts'
+import { tearDownTopic } from './teardowns.ts'
 
 class RestoreStory extends RestoreStage {
   async #live(): Promise<void> {
@@ -41,6 +42,7 @@ class RestoreStory extends RestoreStage {
         [5, recoverTopics],
       ])(this)
     }
+    if (access.hasAuthorizer && TOPICS.every((topic) => this.state.topics.has(topic))) await tearDownTopic(this)
   }
 }
 

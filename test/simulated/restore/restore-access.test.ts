@@ -249,7 +249,7 @@ describe('a restore of some topics under their own names', () => {
   })
 
   it.each([[['orders']], [[]]])('brings back lost DENY ACLs before only the data of %j', async (topics) => {
-    const { cluster, restore } = await stage({ backedUp, isDeleted: true })
+    const { cluster, restore } = await stage({ backedUp: [...backedUp, 'ALLOW * READ *'], isDeleted: true })
     expect((await restore({ what: 'metadata' })).exit).toBe('ok')
     setAcls(cluster, [toAcl('ALLOW * READ *')])
     const { exit, added, changes } = await restore({ what: 'data', topics })

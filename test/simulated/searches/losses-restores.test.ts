@@ -7,6 +7,7 @@ import { playStoryFamily } from '../../losses/seeds.ts'
  * One producer stops all topics in story 25. A client reads a copy that it must not in story 26, and gets an ALLOW in
  * story 29. The window of story 27 is wrong, and `kdr readiness` omits the suspended retention of story 67.
  * Story 1155 fails if a recovery joins a topic of a whole restore to its source, whose records were erased since.
+ * With kdr 0.12.0, a topic comes back to a new reader after the teardown in stories 4 and 26.
  * The other stories add the remaining kinds of steps.
  * Story 7076 fails if a window lets a reader of a deleted topic read the records of a later one.
  * The window of story 7143 has records that only a saved copy has.
@@ -18,6 +19,7 @@ playStoryFamily({
   play: playRestoreStory,
   sample: SAMPLE,
   kinds: [
+    'ACL deleted before its topic',
     'ACL deleted with its topic',
     'authorizer',
     'copy',
@@ -31,12 +33,15 @@ playStoryFamily({
     'recovery',
     'recreation',
     'refused copy',
+    'refused return',
     'restart at latest',
     'restore of erased records',
     'restore of some topics',
     'restore to a time',
     'retention left off',
     'retrying producer',
+    'return after a teardown',
+    'reused name',
     'revocation',
     'whole restore',
     'window',

@@ -6,12 +6,14 @@
 // - `now` is a survey of the target, and `now.pair.source` is that of the source. A `side` is either survey. `from` and
 //   `to` have the names of the source and the target.
 // - Messages and the configuration call the write block the fence.
+
 import { unique } from '../collections.ts'
 import { listWriters } from '../model/acls.ts'
 import { type AclBinding, type GroupContents, type TopicContents, toAclKey } from '../model/contents.ts'
 import { valueOrSafeChoice } from '../model/known.ts'
 import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../model/pair/mirror.ts'
 import type { PairRecord, WriteBlock } from '../model/pair/pair.ts'
+import { BLOCKING_SIZE_LIMIT, SIZE_LIMIT_KEY } from '../model/size-block.ts'
 import type { PairView, Survey } from '../model/survey.ts'
 import { areBrokersHeldDown } from '../survey/pair/observe-pair.ts'
 import { listUnsupported, type MirrorUse } from './mirror-support.ts'
@@ -127,9 +129,6 @@ export const isSourceServing = (now: Survey): boolean => {
 
 // The next part is about the failover's write block. It uses PREFIXED ACLs, because MirrorMaker would copy LITERAL ones
 // to the other cluster and block writes there too.
-
-export const SIZE_LIMIT_KEY = 'max.message.bytes'
-export const BLOCKING_SIZE_LIMIT = '0'
 
 /** Lists the DENY ACLs that block writes to these topics. The list is empty if the write block does not use ACLs. */
 export const listWriteBlockAcls = (writeBlock: WriteBlock, topics: readonly string[]): readonly AclBinding[] =>

@@ -20,8 +20,10 @@ export interface TopicContents {
   readonly id?: string | null
   readonly partitions: readonly Known<OffsetExtent>[]
   readonly replicationFactor: number
-  /** The settings of the topic itself. */
+  /** The settings of the topic itself, without the block that kdr sets for a deletion. */
   readonly overrides: Known<ReadonlyMap<string, string | null>>
+  /** Set while the topic has that block: the changes that lift it. */
+  readonly unblock?: Readonly<Record<string, string | null>>
 }
 
 /**

@@ -9,7 +9,7 @@ import type { ClientQuota } from './contents.ts'
 import type { PairRunKind } from './pair/pair.ts'
 
 /** Changes of settings, by key. A value of null removes the setting. */
-type SettingChanges = Readonly<Record<string, string | null>>
+export type SettingChanges = Readonly<Record<string, string | null>>
 
 /** For each kind of change, what an item has apart from its name. */
 interface ItemDetails {
@@ -17,6 +17,8 @@ interface ItemDetails {
   'deleted-sets': { readonly file: string }
   /** Topics that a restore has deleted in order to replace them. */
   'deleted-topics': unknown
+  /** Topics that refuse writes, because kdr was about to delete them. */
+  'blocked-topics': unknown
   'stopped-nodes': unknown
   /** `replicas` is the number of instances to start again. */
   'stopped-applications': { readonly replicas: number }
@@ -64,6 +66,7 @@ interface ItemDetails {
 export const LEFT_KINDS = [
   'deleted-sets',
   'deleted-topics',
+  'blocked-topics',
   'stopped-nodes',
   'stopped-applications',
   'write-block',

@@ -106,7 +106,7 @@ export interface ReadWorld
    */
   readonly kafka: Pick<
     KafkaReader,
-    'endOfEpoch' | 'offsets' | 'fetch' | 'capabilities' | 'partialMetadata' | 'configs' | 'ping'
+    'endOfEpoch' | 'offsets' | 'fetch' | 'capabilities' | 'partialMetadata' | 'configs' | 'ping' | 'producers'
   >
   /** The diagnosis of a survey, from the same table as `kdr diagnose`. Pure. */
   readonly diagnose: (now: Survey) => Diagnosis

@@ -3,8 +3,8 @@
 
 import { partitionByMurmur2 } from '../backup/recover/route-records.ts'
 import { inChunksBySize } from '../collections.ts'
-import { SIZE_LIMIT_KEY } from '../judgement/pair.ts'
 import { PAIR_RECORD_TOPIC } from '../model/pair/pair.ts'
+import { SIZE_LIMIT_KEY } from '../model/size-block.ts'
 import type { RecordInput } from '../ports/kafka.ts'
 import { retry } from '../ports/retry.ts'
 import type { WriteWorld } from '../ports/world.ts'

@@ -1,5 +1,6 @@
 // Reads the contents of a cluster for a restore or a verification: topics with their settings and offsets, ACLs and
 // quotas as keys that can be compared, and how far the consumer groups have read.
+
 import { inChunks, sumBy } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import {
@@ -19,6 +20,7 @@ import {
 } from '../model/contents.ts'
 import { type Known, known, mapKnown, unknown, valueOrSafeChoice } from '../model/known.ts'
 import { PartitionMap } from '../model/partitions.ts'
+import { findBlockLift, omitSizeBlock, SIZE_LIMIT_KEY } from '../model/size-block.ts'
 import type { CommittedOffset, KafkaReader, TopicPartition } from '../ports/kafka.ts'
 import type { GroupOffsets, TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -93,11 +95,14 @@ export const readClusterContents = async (
   let firstExtentIndex = 0
 
   for (const { name, id, partitions } of topics) {
+    const settings = overrides.get(name) ?? unknown<never>('no answer', 'DescribeConfigs')
+    const lift = settings.known ? findBlockLift(settings.value) : null
     contents.set(name, {
       id,
       partitions: extents.slice(firstExtentIndex, firstExtentIndex + partitions.length),
       replicationFactor: partitions[0]?.replicas.length ?? 0,
-      overrides: overrides.get(name) ?? unknown('no answer', 'DescribeConfigs'),
+      overrides: mapKnown(settings, omitSizeBlock),
+      ...(lift !== null && SIZE_LIMIT_KEY in lift && { unblock: lift }),
     })
     firstExtentIndex += partitions.length
   }

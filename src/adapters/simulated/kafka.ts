@@ -336,14 +336,20 @@ const describeConfigs = async (
 }
 
 /** Answers for the unclean election setting only: the simulated nodes differ in no other. */
-const describeTopicOnNode = (cluster: SimCluster, endpoint: string, name: string): ConfigValues => {
+const describeTopicOnNode = (
+  cluster: SimCluster,
+  endpoint: string,
+  name: string,
+  keys: readonly string[],
+): ConfigValues => {
   const broker = cluster.brokers.find((node) => getAdvertisedAddress(node) === endpoint && cluster.isUp(node.id))
   const controllers = cluster.mode === 'kraft' ? cluster.ensemble.nodes : []
   const node = broker ?? controllers.find((each) => each.address === endpoint && isActiveInQuorum(each))
   if (node === undefined) throw new KdrError(`connect ECONNREFUSED ${endpoint}`, { code: 'broker-refused' })
   const topic = cluster.topics.get(name)
   if (topic === undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot describe ${name}`)
-  return new Map([[UNCLEAN_ELECTION_KEY, String(isUncleanAllowed(cluster, topic, node))]])
+  const values = new Map([...topic.configs, [UNCLEAN_ELECTION_KEY, String(isUncleanAllowed(cluster, topic, node))]])
+  return new Map([...values].filter(([key]) => keys.includes(key)))
 }
 
 const findConfigs = (cluster: SimCluster, type: string, name: string) =>
@@ -433,8 +439,8 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
     callBroker('kafka.configs', signal, () =>
       requestEach(names, (name) => describeConfigs(cluster, type, name, keys, signal)),
     ),
-  topicConfigsOnNode: (endpoint, topic, _keys, signal) =>
-    call('kafka.topicConfigsOnNode', signal, () => describeTopicOnNode(cluster, endpoint, topic), 0),
+  topicConfigsOnNode: (endpoint, topic, keys, signal) =>
+    call('kafka.topicConfigsOnNode', signal, () => describeTopicOnNode(cluster, endpoint, topic, keys), 0),
   producers: (partitions, signal) =>
     call('kafka.producers', signal, () =>
       Promise.all(partitions.map((at) => describeSimProducers(cluster, at, signal))),
@@ -515,6 +521,7 @@ export const produceSimRecords = async (
   }
   if (!cluster.isUp(partition.leader) || leader?.misadvertised === true || leader?.refusing !== undefined)
     throw new KdrError(`${what}: broker ${partition.leader} refused the connection`, { code: 'broker-refused' })
+  if (partition.topic.configs.get('max.message.bytes') === '0') throw simKafkaError('MESSAGE_TOO_LARGE', what)
 
   const pending = appendToLeader(cluster, partition, inputs)
   const status = await waitForAppend(cluster, pending, signal)

@@ -1,11 +1,13 @@
 // Reads what a backup keeps beside records and groups: topics and their settings, ACLs, quotas, users, the settings of
 // brokers, groups and client metrics, share groups, tokens, and schemas.
 // Each part that kdr cannot read makes the backup incomplete, with a reason.
+
 import { inChunks, omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
 import { listFenceMarkerNames, omitFenceAcls } from '../../model/fence-acls.ts'
 import { type Known, unknown, valueOrSafeChoice } from '../../model/known.ts'
+import { BLOCK_MARKER_KEYS, omitSizeBlock } from '../../model/size-block.ts'
 import type { ConfigValues } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import type { ShareGroupBackup, TopicBackup } from '../format/manifest.ts'
@@ -46,9 +48,12 @@ const toTopicBackup = (
     internal,
     partitions: partitions.length,
     replicationFactor: Math.max(...partitions.map(({ replicas }) => replicas.length)),
-    configs: configs?.known === true ? Object.fromEntries(configs.value) : null,
+    configs: configs?.known === true ? Object.fromEntries(omitSizeBlock(configs.value)) : null,
   }
 }
+
+const INHERITED_AND_MARKER_KEYS = unique([...Object.keys(INHERITED_TOPIC_CONFIGS), ...BLOCK_MARKER_KEYS])
+const NO_ANSWER = unknown<never>('no answer', 'DescribeConfigs')
 
 /**
  * Reads the broker defaults that topics inherit. All topics inherit the same values, so for each setting kdr asks the
@@ -58,24 +63,28 @@ const toTopicBackup = (
 const readInheritedSettings = async (
   { kafka }: MetadataPorts,
   topics: readonly TopicBackup[],
+  overrides: ReadonlyMap<string, Known<ConfigValues>>,
   incomplete: string[],
   signal: AbortSignal,
 ): Promise<Readonly<Record<string, string>>> => {
   const heirs = Object.keys(INHERITED_TOPIC_CONFIGS).flatMap((key) => {
-    const heir = topics.find(({ configs }) => configs !== null && !(key in configs))
+    const heir = topics.find(
+      ({ name }) => valueOrSafeChoice(overrides.get(name) ?? NO_ANSWER, null)?.has(key) === false,
+    )
     return heir === undefined ? [] : [{ key, topic: heir.name }]
   })
   if (heirs.length === 0) return {}
 
   const answers = await kafka
-    .configs('topic', unique(heirs.map(({ topic }) => topic)), Object.keys(INHERITED_TOPIC_CONFIGS), signal)
+    .configs('topic', unique(heirs.map(({ topic }) => topic)), INHERITED_AND_MARKER_KEYS, signal)
     .catch(unlessAborted(signal, errorMessage))
   const values: Record<string, string> = {}
   const problems = new Set<string>()
   for (const { key, topic } of heirs) {
     const answer = typeof answers === 'string' ? unknown(answers, 'DescribeConfigs') : answers.get(topic)
     if (answer?.known !== true) problems.add(encodeMetadataLack('inheritedSettings', answer?.why ?? 'no answer', topic))
-    const value = answer?.known === true ? answer.value.get(key) : null
+    // The topic may have been blocked since its own settings were read.
+    const value = answer?.known === true ? omitSizeBlock(answer.value).get(key) : null
     if (typeof value === 'string') values[key] = value
   }
 
@@ -173,7 +182,7 @@ export const captureClusterMetadata = async (
     schemas,
     ...omitUndefined({
       inheritedSettings: unlessEmpty(
-        await readInheritedSettings(ports, [...described, ...excludedTopics], incomplete, signal),
+        await readInheritedSettings(ports, [...described, ...excludedTopics], overrides, incomplete, signal),
       ),
       shareGroups: unlessEmpty(shareGroups),
       clientSettings: unlessEmpty(valuesOrReport('clientSettings', clientSettings)),

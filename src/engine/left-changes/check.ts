@@ -13,6 +13,7 @@ import {
   listLeftItems,
   type TemporaryChange,
 } from '../../model/left-changes.ts'
+import { BLOCKING_SIZE_LIMIT, SIZE_LIMIT_KEY } from '../../model/size-block.ts'
 import type { PairView, Survey, SurveyAspect } from '../../model/survey.ts'
 
 /** Whether an item is still there. A plain boolean is a known answer. */
@@ -37,6 +38,10 @@ const testOverrides = (
     const topic = topics.get(name)
     return topic === undefined ? ifKnown(complete, () => false) : ifKnown(topic.overrides, test)
   })
+
+/** Returns the changes that lift the block of a deletion, if the topic is seen to have one. */
+export const findUnblock = ({ contents }: Survey, name: string) =>
+  contents.known ? contents.value.topics.get(name)?.unblock : undefined
 
 /** Finds a StatefulSet through its pods. It is null if every pod is known to have another owner. */
 const findSet = ({ members }: Survey, name: string) => {
@@ -112,6 +117,13 @@ const CHECKS: { readonly [Kind in LeftKind]: KindCheck<Kind> } = {
       ({ partitions }) =>
       ({ name }) =>
         ifKnown(partitions, (table) => table.topic(name) === undefined),
+  },
+  'blocked-topics': {
+    aspects: ['contents'],
+    createTest:
+      (now) =>
+      ({ name }) =>
+        testOverrides(now, name, () => findUnblock(now, name) !== undefined),
   },
   'loading-topics': {
     aspects: ['partitions', 'restore-signs'],
@@ -235,7 +247,7 @@ const CHECKS: { readonly [Kind in LeftKind]: KindCheck<Kind> } = {
       if (writeBlock.kind !== 'acl')
         return ({ name }) =>
           writeBlock.kind === 'size' &&
-          testOverrides(now, name, (overrides) => overrides.get('max.message.bytes') === '0')
+          testOverrides(now, name, (overrides) => overrides.get(SIZE_LIMIT_KEY) === BLOCKING_SIZE_LIMIT)
       const denied = mapKnown(now.rights.known ? now.rights.value.acls : now.rights, (keys) => {
         const acls = [...keys]
           .map(parseAclKey)

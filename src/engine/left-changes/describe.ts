@@ -20,7 +20,7 @@ import type { Survey } from '../../model/survey.ts'
 import { describeOpenedNames } from '../../model/verdict.ts'
 import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
-import { findRaisedBackoff } from './check.ts'
+import { findRaisedBackoff, findUnblock } from './check.ts'
 
 type Commands = Pick<PlatformCommands, 'kafka' | 'cli'>
 const NO_COMMANDS: Commands = { kafka: () => '' }
@@ -80,6 +80,14 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
       what: `${names} ${are} deleted, and not restored yet`,
       undo: 'To restore',
       commands: openRun ? [kdr('runs', 'resume', openRun)] : items.map(({ name }) => kdr('recover', 'topic', name)),
+    }),
+    'blocked-topics': ({ items }, context) => ({
+      what: `${context.names} ${context.are} closed to producers: kdr has set max.message.bytes=0 for a deletion`,
+      undo: context.openRun ? 'A resume ends that. To allow writes now' : 'To allow writes',
+      commands: items.flatMap(({ name }) => {
+        const lift = context.survey && findUnblock(context.survey, name)
+        return lift ? [alterTopic(context, name, lift)] : []
+      }),
     }),
     'stopped-nodes': (_, { names, are }) => ({
       what: `${names} ${are} still stopped`,

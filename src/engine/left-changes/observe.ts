@@ -35,7 +35,7 @@ export const observeLeftChanges = async (
     if (survey !== null && aspects.every((aspect) => fresh.includes(aspect))) return survey
     const listNames = (kind: TemporaryChange['kind']) => listLeftItems(group, kind).map(({ name }) => name)
     const query = { applications: listNames('stopped-applications'), deployment: [] }
-    const topics = [...listNames('loading-topics'), ...listNames('suspended-retention')]
+    const topics = (['loading-topics', 'suspended-retention', 'blocked-topics'] as const).flatMap(listNames)
     return raceAbort(observe(aspects, survey, signal, query, topics.length > 0 ? topics : null), signal)
   }
   const describe = async (group: readonly TemporaryChange[]) => {

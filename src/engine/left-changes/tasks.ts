@@ -159,7 +159,10 @@ const suspendRetention: Rule<Topics> = (ledger, { topics }) => {
 }
 
 const addTopics =
-  (kind: 'deleted-topics' | 'unmanaged-topics' | 'unclean-election-off' | 'write-block', side?: Side): Rule<Topics> =>
+  (
+    kind: 'deleted-topics' | 'blocked-topics' | 'unmanaged-topics' | 'unclean-election-off' | 'write-block',
+    side?: Side,
+  ): Rule<Topics> =>
   (ledger, { topics }) =>
     ledger.add(kind, toItems(topics), side)
 
@@ -175,6 +178,7 @@ const toTopics = (target: Replaced): Topics => ('topic' in target ? { topics: [t
 
 const replaceTopics: Rule<Topics> = (ledger, target) => {
   addTopics('deleted-topics')(ledger, target)
+  addTopics('blocked-topics')(ledger, target)
   enterLoadModeRule(ledger, target)
 }
 
@@ -326,8 +330,14 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   'create-topics': { begun: enterLoadModeRule, done: removeTopics('deleted-topics') },
   ...forTasks(['replace-topic', 'written-replace-topics'], {
     begun: (ledger, target: Replaced) => replaceTopics(ledger, toTopics(target)),
-    done: (ledger, target: Replaced) => removeTopics('deleted-topics')(ledger, toTopics(target)),
+    done: (ledger, target: Replaced) => removeTopics('deleted-topics', 'blocked-topics')(ledger, toTopics(target)),
   }),
+  'abandon-delete-topics': {
+    begun: (ledger, { topics }: { topics: readonly { readonly topic: string }[] }) =>
+      ledger.add('blocked-topics', toItems(topics.map(({ topic }) => topic))),
+    done: (ledger) => ledger.remove('blocked-topics', 'all'),
+  },
+  'unblock-topics': { done: removeTopics('blocked-topics') },
   ...forTasks(inStages('enter-load-mode'), { begun: enterLoadModeRule }),
   // A run that continues the load of an earlier one finds the topics in load mode, and takes them over.
   ...forTasks(inStages('preserve-offsets', 'load-data'), {

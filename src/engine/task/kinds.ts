@@ -82,6 +82,7 @@ export interface PerformSpec<T, Result>
   extends SpecBasics<T>,
     TaskEffect<T>,
     TaskConfirmation<T>,
+    Pick<NodeEffect<T>, 'undo'>,
     Omit<TaskReports<T>, 'coverage'> {
   readonly preview: PreviewSpec<T>
   /** Does the work, and returns plain data about it, which is called the receipt. The journal keeps the receipt. */

@@ -5,23 +5,22 @@
 //
 // No task relies on the result of an earlier one. Each reads the cluster and the store, so a resume may begin anywhere.
 
-import { compact, joinTruncated, unique } from '../../collections.ts'
+import { compact, inChunks, joinTruncated, unique } from '../../collections.ts'
 import { type Guard, inspect, perform, type Task } from '../../engine/task.ts'
-import { KdrError } from '../../errors.ts'
+import { hasCode, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { advise, asNext, kdr, type Message } from '../../model/advice.ts'
 import type { Survey } from '../../model/survey.ts'
 import { phraseTopicDeletion } from '../../model/typed-answers.ts'
-import { mapConcurrently } from '../../ports/async.ts'
-import type { WriteWorld } from '../../ports/world.ts'
 import { PROJECTED_SOURCE, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
+import { type BlockedDeletion, describeLateWrites, type TopicErrors, WriteBlocker } from '../restore/block-writes.ts'
 import {
   countUnsaved,
-  deleteTopicsById,
+  deleteSavedTopics,
   projectDeletion,
-  readExtentsBeforeDeletion,
+  REPLACED_TOPICS_PER_REQUEST,
   saveCopy,
 } from '../restore/replace-topic.ts'
 import {
@@ -47,7 +46,6 @@ interface Deletion {
 
 const BUDGET = { expected: minutes(1), deadline: STORE_READ_TIMEOUT_MS }
 const REQUIRE_DELETED_ID = 'abandon-require-deleted'
-const PARALLEL_DELETIONS = 8
 
 const joinDeletedTopicNames = (topics: readonly { readonly topic: string }[]): string =>
   joinTruncated(listTopicNames(topics), 10)
@@ -146,14 +144,12 @@ const assumeSaved = ({ contents }: Survey, each: DeletableTopic): DeletableTopic
   return { ...each, ends: extents.map((extent) => (extent.known ? extent.value.end : 0n)) }
 }
 
-/** Deletes one topic. Returns false if it has got a record since the guards ran, and therefore stays. */
-const deleteIfSaved = async (world: WriteWorld, target: DeletableTopic, signal: AbortSignal): Promise<boolean> => {
-  const live = await readExtentsBeforeDeletion(world, target.topic, signal)
-  if (live === null || live.id !== target.id) return true
-  if (countUnsaved(live, target.ends) > 0) return false
-  await deleteTopicsById(world, [target], signal)
-  return true
-}
+type BlockedTarget = Deletion & Pick<BlockedDeletion, 'unblocked'> & { readonly staying: readonly string[] }
+
+const toBlockedDeletion = ({ topics, unblocked }: BlockedTarget): BlockedDeletion => ({
+  unfenced: listTopicNames(topics.filter(({ unfenced }) => unfenced !== null)),
+  unblocked,
+})
 
 const describeDeletion = (
   { chosen, fence }: AbandonedRestore,
@@ -172,9 +168,7 @@ const describeDeletion = (
     ),
     'Kafka also deletes the offsets that groups have in these topics',
     fence.obstacle === null && 'the DENY ACLs stay until the next rebuild has restored the topics',
-    open.length > 0 &&
-      `you confirm that the producers of ${joinDeletedTopicNames(open)} are stopped (${open[0]?.unfenced}): ` +
-        'a record that arrives during the deletion is lost',
+    open.length > 0 && `no fence keeps producers out of ${joinDeletedTopicNames(open)}: ${open[0]?.unfenced}`,
   ])
 }
 
@@ -183,13 +177,15 @@ const describeStayingTopics = (topics: readonly RestoredTopic[]): readonly strin
     reason === null ? [] : `these topics stay, because ${REASONS_TO_STAY[reason]}: ${joinDeletedTopicNames(same)}`,
   )
 
-const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producersStopped: boolean): Task =>
-  perform<Deletion & { readonly staying: readonly string[] }, number>({
+const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producersStopped: boolean): Task => {
+  const blocker = new WriteBlocker()
+  return perform<BlockedTarget, number>({
     id: 'abandon-delete-topics',
     title: 'Delete the topics of the unfinished restore',
     brief: true,
     why: 'A restore with other choices needs empty topics. It would otherwise mix its records with these.',
     effect: 'delete',
+    undo: blocker.undo,
     recheckOnResume: true,
     aspects: TOPIC_ASPECTS,
     guards: [noProducersGuard(restore), savedGuard(restore)],
@@ -204,28 +200,41 @@ const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producers
       const all = findRestoredTopics(restore, now)
       if (!('target' in all)) return all
       const topics = found.target.map((each) => assumeSaved(now, each))
-      return { target: { topics, staying: describeStayingTopics(all.target.present) } }
+      const unblocked = await blocker.listUnblocked(world, listTopicNames(topics))
+      return { target: { topics, unblocked, staying: describeStayingTopics(all.target.present) } }
     },
-    preview: ({ topics, staying }, commands) => ({
-      sentence: `delete ${plural(topics.length, 'topic')}: ${joinDeletedTopicNames(topics)}`,
-      changes: [...describeDeletion(restore, topics), ...staying],
-      commands: topics.slice(0, 5).map(({ topic }) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
+    preview: (target, commands) => ({
+      sentence: `delete ${plural(target.topics.length, 'topic')}: ${joinDeletedTopicNames(target.topics)}`,
+      changes: [
+        ...describeDeletion(restore, target.topics),
+        ...describeLateWrites(toBlockedDeletion(target)),
+        ...target.staying,
+      ],
+      commands: target.topics
+        .slice(0, 5)
+        .map(({ topic }) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
     }),
-    act: async (world, { topics }, signal) => {
-      const grown: string[] = []
+    act: async (world, target, signal) => {
+      const [deletion, errors]: [BlockedDeletion, TopicErrors] = [toBlockedDeletion(target), new Map()]
       let done = 0
-      await mapConcurrently(topics, PARALLEL_DELETIONS, async (each) => {
-        if (await deleteIfSaved(world, each, signal)) done += 1
-        else grown.push(each.topic)
-        world.reportProgress({ detail: 'deleting', measure: { done, total: topics.length, unit: 'topics' } })
-      })
-      if (grown.length === 0) return done
-      const hint = adviseStoppingProducers(restore, grown)
-      throw new KdrError(describeUnsavedTopics(grown), { code: 'records-unsaved', exit: 'stopped', hint })
+      for (const chunk of inChunks(target.topics, REPLACED_TOPICS_PER_REQUEST)) {
+        await deleteSavedTopics(world, chunk, { blocker, deletion, errors, deletesRecreated: false }, signal)
+        done += chunk.length
+        world.reportProgress({ detail: 'deleting', measure: { done, total: target.topics.length, unit: 'topics' } })
+      }
+      blocker.finish(deletion)
+      if (errors.size === 0) return done
+      const unread = [...errors.values()].find((error) => !hasCode(error, 'records-unsaved'))
+      const hint = adviseStoppingProducers(restore, [...errors.keys()])
+      throw (
+        unread ??
+        new KdrError(describeUnsavedTopics([...errors.keys()]), { code: 'records-unsaved', exit: 'stopped', hint })
+      )
     },
     expect: (now, { topics }) => projectDeletion(now, listTopicNames(topics)),
     summary: (count) => `${plural(count, 'topic')} deleted`,
   })
+}
 
 const requireTopicsDeleted = (restore: AbandonedRestore): Task =>
   inspect<null>({

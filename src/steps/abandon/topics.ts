@@ -18,6 +18,7 @@ import type { FollowUp } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { MAX_INSTANT, minutes, parseInstant, plural, seconds } from '../../units.ts'
 import { skipSchemaIds } from '../registry/skip-ids.ts'
+import { liftLeftBlocks } from '../restore/block-writes.ts'
 import { findTopicOverrides } from '../restore/context.ts'
 import { manageKeptTopics } from '../restore/declared-topics.ts'
 import { toFoundTopic } from '../restore/earlier-restores.ts'
@@ -259,6 +260,7 @@ export const buildTopicTasks = (
   const quotas = listLeftItems(run.changes, 'postponed-quotas').map(({ quota }) => quota)
   const tasks = compact([
     isChanged && sharing !== undefined && (shards > 1 || pods !== undefined) && stopWorkers(restore, sharing),
+    isChanged && liftLeftBlocks(),
     isChanged &&
       choice === 'delete' && [...listDeletionTasks(restore, sources, producersStopped), resetUnloadedTopics(restore)],
     (isChanged || restore.fence.topics.length > 0) && choice === 'keep' && keepTopics(restore),

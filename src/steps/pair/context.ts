@@ -12,18 +12,17 @@ import { isWriteTask, type Task, type TaskResolution } from '../../engine/task.t
 import { KdrError, unlessAborted } from '../../errors.ts'
 import { rightPairGuard } from '../../judgement/guards/pair.ts'
 import {
-  BLOCKING_SIZE_LIMIT,
   explainUnreadSide,
   findClusterId,
   getPair,
   getPairRecord,
   hasSwitched,
   listTopicsOf,
-  SIZE_LIMIT_KEY,
 } from '../../judgement/pair.ts'
 import type { Known } from '../../model/known.ts'
 import { mayStillCome } from '../../model/known.ts'
 import { PAIR_RECORD_TOPIC, type PairRecord, type PairRunKind, type PairSettings } from '../../model/pair/pair.ts'
+import { BLOCKING_SIZE_LIMIT, SIZE_LIMIT_KEY } from '../../model/size-block.ts'
 import type { PairView, Survey, SurveyAspect } from '../../model/survey.ts'
 import { callWithin, createSharedSignal } from '../../ports/async.ts'
 import type { RecordInput } from '../../ports/kafka.ts'

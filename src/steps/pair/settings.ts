@@ -16,7 +16,6 @@ import { act, type Task, waitFor } from '../../engine/task.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
-  BLOCKING_SIZE_LIMIT,
   explainUnreadSettings,
   findClusterId,
   getPair,
@@ -24,13 +23,13 @@ import {
   listMovedTopics,
   listTopicsOf,
   listWriteBlockAcls,
-  SIZE_LIMIT_KEY,
 } from '../../judgement/pair.ts'
 import { advise, joinAdvice, kdr } from '../../model/advice.ts'
 import { type AccessForecast, type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import type { SchemaRecord } from '../../model/schemas/records.ts'
+import { BLOCKING_SIZE_LIMIT, SIZE_LIMIT_KEY } from '../../model/size-block.ts'
 import type { Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'

@@ -16,7 +16,6 @@ import { act, type Guard, type Task, type TaskProgress } from '../../engine/task
 import { KdrError, onCode } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
-  BLOCKING_SIZE_LIMIT,
   divideDenials,
   explainUnreadSettings,
   explainUnseenWriteBlock,
@@ -30,7 +29,6 @@ import {
   listTopicsToOpen,
   listWriteBlockAcls,
   listWriteBlockedTopics,
-  SIZE_LIMIT_KEY,
 } from '../../judgement/pair.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { toAclKey } from '../../model/contents.ts'
@@ -41,6 +39,7 @@ import { mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import { getNodeStatefulSet } from '../../model/node.ts'
 import type { WriteBlock } from '../../model/pair/pair.ts'
+import { BLOCKING_SIZE_LIMIT, SIZE_LIMIT_KEY } from '../../model/size-block.ts'
 import type { Survey } from '../../model/survey.ts'
 import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import type { PairSideWriter, WriteWorld } from '../../ports/world.ts'

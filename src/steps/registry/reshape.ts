@@ -18,6 +18,7 @@ import { known } from '../../model/known.ts'
 import { PartitionTable } from '../../model/partitions.ts'
 import { describeSchemaVersion } from '../../model/schema-registry.ts'
 import { replaySchemaRecords, toSchemaKey } from '../../model/schemas/records.ts'
+import { omitSizeBlock } from '../../model/size-block.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { KafkaRecord } from '../../ports/kafka.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
@@ -192,7 +193,9 @@ const resolveReplacement = async (
 
   const overrides = rows.length === 0 ? undefined : (await world.backup.topicOverrides([topic], signal)).get(topic)
   if (overrides?.known === false) return { unknown: `the settings of ${topic} could not be read: ${overrides.why}` }
-  const kept = [...(overrides?.value ?? [])].flatMap(([key, value]) => (value === null ? [] : [[key, value] as const]))
+  const kept = [...omitSizeBlock(overrides?.value ?? new Map())].flatMap(([key, value]) =>
+    value === null ? [] : [[key, value] as const],
+  )
   const replicationFactor = Math.max(rows[0]?.replicas.length ?? 0, Math.min(3, now.brokers.value.length))
   return {
     target: { topic, partitions: rows.length, replicationFactor, configs: { ...Object.fromEntries(kept), ...COMPACT } },

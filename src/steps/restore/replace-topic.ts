@@ -2,28 +2,31 @@
 // `kdr recover topic` (replace-live-topics.ts) and a rebuild (restore/replace-written.ts) are built from these tasks:
 // 1. `saveTopicsInOneCopy` backs up the live topics. That backup is called the "saved copy".
 // 2. `replaceSavedTopics` deletes and recreates each topic, but only if the saved copy still has all its records.
+//    It blocks writes before that last comparison (block-writes.ts).
 //
 // A topic that cannot be saved or replaced is left as it is, and the others go on.
+
 import { createBackup } from '../../backup/create/create-backup.ts'
 import type { BackupEventListener, CreateBackupOptions } from '../../backup/create/options.ts'
 import { maxOffset } from '../../backup/format/offsets.ts'
 import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/chain-ids.ts'
-import { compact, inChunks, joinTruncated, sumBy } from '../../collections.ts'
+import { inChunks, joinTruncated, sumBy } from '../../collections.ts'
 import { act, type Guard, perform, type Receipt, type Task, type TaskResolution } from '../../engine/task.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import type { GroupContents } from '../../model/contents.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
-import { listKnownValues, mapKnown } from '../../model/known.ts'
+import { mapKnown } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { phraseTopicDeletion } from '../../model/typed-answers.ts'
-import { isStillBeingDeleted } from '../../ports/kafka-backup.ts'
+import { isStillBeingDeleted, type TopicMetadata } from '../../ports/kafka-backup.ts'
 import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { asProjected, projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import type { RecoveryStoreOpener, TopicObstacle } from '../data-context.ts'
+import { type BlockedDeletion, describeLateWrites, type TopicErrors, WriteBlocker } from './block-writes.ts'
 import { protectTask, type RestoreContext, requireReadableChain } from './context.ts'
 import { describeLateCommits, getLateCommits, type LateCommit, listLateCommitFollowUps } from './late-commits.ts'
 import { countOffsets, findLiveTopic, isInLoadMode, type LiveTopic } from './live-topic.ts'
@@ -187,7 +190,7 @@ export const isReplaced = (now: Survey, { topic, id }: Pick<ReplacedTopic, 'topi
  * Deletes topics, and waits until their ids are gone. Waiting for their names to disappear would not work, because a
  * client can recreate a topic at once.
  */
-export const deleteTopicsById = async (
+const deleteTopicsById = async (
   world: WriteWorld,
   topics: readonly Pick<ReplacedTopic, 'topic' | 'id'>[],
   signal: AbortSignal,
@@ -210,22 +213,57 @@ export const deleteTopicsById = async (
   }
 }
 
-/** Reads the id and the offset ranges of those topics that exist. A topic has null if its offsets cannot be read. */
-const readTopicExtents = async ({ backup, kafka }: WriteWorld, names: readonly string[], signal: AbortSignal) => {
-  const { topics } = await backup.topics(names, signal)
+/**
+ * Reads where the leaders' logs end. That is beyond the high watermark while a follower lacks a record, which a producer
+ * with acks=1 already takes for stored. Older Kafkas and restricted logins answer only the second request.
+ */
+const readLogEnds = async ({ kafka }: WriteWorld, topics: readonly TopicMetadata[], signal: AbortSignal) => {
+  const ends = new PartitionMap<bigint>()
+  const rows = topics.flatMap(({ name, partitions }) => partitions.map((row) => ({ ...row, topic: name })))
+  for (const [broker, led] of Map.groupBy(rows, ({ leader }) => leader))
+    for (const answer of broker < 0 ? [] : await kafka.offsets({ kind: 'local-end', broker }, led, signal))
+      if (answer.offset.known) ends.set(answer, answer.offset.value)
+  const unread = rows.flatMap(({ leaderEpoch: epoch, ...at }) =>
+    ends.get(at) !== undefined || epoch === null ? [] : { ...at, epoch },
+  )
+  for (const answer of unread.length === 0 ? [] : await kafka.endOfEpoch(unread, signal))
+    if (answer.endOffset.known && answer.endOffset.value >= 0n) ends.set(answer, answer.endOffset.value)
+  return ends
+}
+
+/**
+ * Reads the id and the offset ranges of those topics that exist. A topic has null if its offsets cannot be read. The
+ * ranges of the `blocked` topics reach to the ends of their logs.
+ */
+const readTopicExtents = async (
+  world: WriteWorld,
+  names: readonly string[],
+  blocked: ReadonlySet<string>,
+  signal: AbortSignal,
+) => {
+  const { topics } = await world.backup.topics(names, signal)
   const partitions = topics.flatMap(({ name, partitions: own }) =>
     own.map((_, partition) => ({ topic: name, partition })),
   )
-  const read = async (kind: 'log-start' | 'high-watermark') =>
-    Map.groupBy(partitions.length === 0 ? [] : await kafka.offsets({ kind }, partitions, signal), ({ topic }) => topic)
-  const answers = [await read('log-start'), await read('high-watermark')]
+  const read = async (kind: 'log-start' | 'high-watermark') => {
+    const answers = partitions.length === 0 ? [] : await world.kafka.offsets({ kind }, partitions, signal)
+    return new PartitionMap(answers.flatMap((at) => (at.offset.known ? [[at, at.offset.value] as const] : [])))
+  }
+  const [starts, watermarks] = [await read('log-start'), await read('high-watermark')]
+  const logEnds = await readLogEnds(
+    world,
+    topics.filter(({ name }) => blocked.has(name)),
+    signal,
+  )
   return new Map(
-    topics.map(({ name, id, partitions: { length } }) => {
-      const [starts = [], ends = []] = answers.map((all) =>
-        listKnownValues(all.get(name)?.map(({ offset }) => offset) ?? []),
-      )
-      const extents = ends.map((end, partition) => ({ start: starts[partition] ?? 0n, end }))
-      return [name, length > 0 && starts.length === length && ends.length === length ? { id, extents } : null] as const
+    topics.map(({ name: topic, id, partitions: own }) => {
+      const extents = own.flatMap((_, partition) => {
+        const sources = [starts, watermarks, blocked.has(topic) ? logEnds : watermarks]
+        const [start, watermark, end] = sources.map((offsets) => offsets.get({ topic, partition }))
+        if (start === undefined || watermark === undefined || end === undefined) return []
+        return { start, end: maxOffset(watermark, end) }
+      })
+      return [topic, own.length > 0 && extents.length === own.length ? { id, extents } : null] as const
     }),
   )
 }
@@ -233,51 +271,69 @@ const readTopicExtents = async ({ backup, kafka }: WriteWorld, names: readonly s
 const EXTENTS_RETRY = { every: seconds(1), timeout: seconds(20) }
 
 /** Reads directly from the brokers, because the end offsets in a survey of many topics may already be outdated. */
-const pollTopicExtents = (world: WriteWorld, names: readonly string[], signal: AbortSignal) => {
+const pollTopicExtents = (
+  world: WriteWorld,
+  names: readonly string[],
+  signal: AbortSignal,
+  blocked: ReadonlySet<string> = new Set(),
+) => {
   const when = (error: unknown) => error instanceof KdrError
   const read = () =>
-    retry(world.clock, () => readTopicExtents(world, names, signal), { ...EXTENTS_RETRY, when, signal })
+    retry(world.clock, () => readTopicExtents(world, names, blocked, signal), { ...EXTENTS_RETRY, when, signal })
   return poll(world.clock, read, { ...EXTENTS_RETRY, until: (all) => ![...all.values()].includes(null), signal })
 }
 
 const unreadOffsetsError = (topic: string): KdrError =>
-  new KdrError(`the offsets of ${topic} could not be read`, { code: 'records-unsaved', hint: kdr('diagnose') })
+  new KdrError(`the offsets of ${topic} could not be read`, { code: 'not-seen', hint: kdr('diagnose') })
 
-/** Returns null if the topic does not exist. Throws `records-unsaved` if its offsets cannot be read. */
+/** Returns null if the topic does not exist. Throws `not-seen` if its offsets cannot be read. */
 export const readExtentsBeforeDeletion = async (world: WriteWorld, topic: string, signal: AbortSignal) => {
   const live = (await pollTopicExtents(world, [topic], signal)).get(topic)
   if (live === null) throw unreadOffsetsError(topic)
   return live ?? null
 }
 
-/** The errors of the topics that are left out, by name. */
-type TopicErrors = Map<string, KdrError>
+/** The state of one action that deletes saved topics. */
+interface SavedDeletion {
+  readonly blocker: WriteBlocker
+  readonly deletion: BlockedDeletion
+  /** Gets the topics that stay. */
+  readonly errors: TopicErrors
+  /** Whether a topic with another id is deleted too, provided that it is empty. Otherwise it is left alone. */
+  readonly deletesRecreated: boolean
+}
 
 /** Deletes those of the topics whose records are all saved. */
-const deleteSavedTopics = async (
+export const deleteSavedTopics = async (
   world: WriteWorld,
   topics: readonly ReplacedTopic[],
-  errors: TopicErrors,
+  { blocker, deletion, errors, deletesRecreated }: SavedDeletion,
   signal: AbortSignal,
 ): Promise<void> => {
-  // Read the offsets again. The safety checks have watched for producers for over a second, so their offsets are old.
-  const found = await pollTopicExtents(
-    world,
-    topics.map(({ topic }) => topic),
-    signal,
-  )
-  const deletable = topics.flatMap(({ topic, id, ends }) => {
-    const live = found.get(topic)
-    if (live === null) errors.set(topic, unreadOffsetsError(topic))
-    if (!live) return []
-    // A topic with another id was created since, so none of its records is saved.
-    const unsaved = countUnsaved(live, live.id === id ? ends : [])
-    if (unsaved === 0) return [{ topic, id: live.id }]
-    const why = describeRecordsNotInCopy(topic, unsaved)
-    errors.set(topic, new KdrError(why, { code: 'records-unsaved', hint: runAgainHint(topic) }))
-    return []
-  })
-  if (deletable.length > 0) await deleteTopicsById(world, deletable, signal)
+  const compare = async (names: readonly string[], blocked?: ReadonlySet<string>) => {
+    const found = names.length === 0 ? null : await pollTopicExtents(world, names, signal, blocked)
+    const saved = topics.flatMap(({ topic, id, ends }) => {
+      const live = found?.get(topic)
+      if (live === null) errors.set(topic, unreadOffsetsError(topic))
+      if (!live || (live.id !== id && !deletesRecreated)) return []
+      // A topic with another id was created since, so none of its records is saved.
+      const unsaved = countUnsaved(live, live.id === id ? ends : [])
+      if (unsaved === 0) return [{ topic, id: live.id }]
+      const why = describeRecordsNotInCopy(topic, unsaved)
+      errors.set(topic, new KdrError(why, { code: 'records-unsaved', hint: runAgainHint(topic) }))
+      return []
+    })
+    return { existing: [...(found?.keys() ?? [])], saved, names: saved.map(({ topic }) => topic) }
+  }
+
+  // Compare before the block too, so that a topic which stays anyway refuses no write.
+  const { existing, names: wanted } = await compare(topics.map(({ topic }) => topic))
+  const remove = async (ready: readonly string[], blocked: ReadonlySet<string>) => {
+    const { saved, names } = await compare(ready, blocked)
+    if (saved.length > 0) await deleteTopicsById(world, saved, signal)
+    return names
+  }
+  await blocker.deleteBlocked(world, { names: existing, wanted, deletion, errors }, remove, signal)
 }
 
 /** Creates the topics, ready for their records. Returns those that a client has created first. */
@@ -314,13 +370,14 @@ const recreateTopics = async (
   world: WriteWorld,
   restore: RestoreContext,
   topics: readonly ReplacedTopic[],
-  errors: TopicErrors,
+  state: SavedDeletion,
   signal: AbortSignal,
 ): Promise<void> => {
+  const { errors } = state
   let left = topics
   for (let attempt = 1; attempt <= MAX_REPLACE_ATTEMPTS && left.length > 0; attempt += 1) {
     if (attempt > 1) await world.clock.sleep(seconds(1), signal)
-    await deleteSavedTopics(world, left, errors, signal)
+    await deleteSavedTopics(world, left, state, signal)
     const deleted = left.flatMap(({ topic }) => (errors.has(topic) ? [] : [topic]))
     // The next attempt deletes the topics of clients too, if they are still empty.
     const taken = await createDeletedTopics(world, restore, deleted, errors, signal)
@@ -334,8 +391,8 @@ const recreateTopics = async (
   }
 }
 
-/** Larger requests would lengthen the time between the last check of a topic and its deletion. */
-const REPLACED_TOPICS_PER_REQUEST = 100
+/** Larger requests would lengthen the time for which a topic refuses writes. */
+export const REPLACED_TOPICS_PER_REQUEST = 100
 
 /** The result of the replacement. kdr 0.4.0 journalled only the number of replaced topics. */
 export type ReplaceResult = number | { readonly replaced: number; readonly obstacles: readonly TopicObstacle[] }
@@ -343,11 +400,9 @@ export type ReplaceResult = number | { readonly replaced: number; readonly obsta
 export const listReplaceObstacles = ({ value }: Receipt<ReplaceResult>): readonly TopicObstacle[] =>
   typeof value === 'object' ? value.obstacles : []
 
-export interface Replacement extends TopicList {
+export interface Replacement extends TopicList, BlockedDeletion {
   /** The listed topics that do not exist, so that kdr only creates them. */
   readonly missing: readonly string[]
-  /** The listed topics that a producer could still write to. */
-  readonly unfenced: readonly string[]
   readonly late: readonly LateCommit[]
 }
 
@@ -377,12 +432,14 @@ interface ReplaceSpec extends Pick<Task, 'id' | 'title'> {
 export const replaceSavedTopics = (spec: ReplaceSpec): Task => {
   const { restore, guards = [], listSaved, isKeptOut, refine, describe, hasOtherWork, ...fields } = spec
   const { receipt } = spec
+  const blocker = new WriteBlocker()
   const selectSaved = (topics: readonly string[]) => listSaved().filter(({ topic }) => topics.includes(topic))
   return act<Replacement>({
     ...fields,
     brief: true,
     why: 'Records keep their order only in an empty topic. kdr deletes a topic only if the saved copy has all its records.',
     effect: 'delete',
+    undo: blocker.undo,
     aspects: LIVE_TOPIC_ASPECTS,
     ...protectTask(restore, ...guards),
     budget: { expected: seconds(10), deadline: minutes(15) },
@@ -393,33 +450,30 @@ export const replaceSavedTopics = (spec: ReplaceSpec): Task => {
       const topics = listSaved().flatMap((saved) => (isReplaced(now, saved) ? [] : [saved.topic]))
       if (topics.length === 0) return { nothing: 'kdr has already created the topics' }
       const missing = topics.filter((topic) => now.contents.known && !now.contents.value.topics.has(topic))
-      const target = { topics, missing, unfenced: topics.filter((topic) => !isKeptOut(now, topic)), late: [] }
+      const unfenced = topics.filter((topic) => !isKeptOut(now, topic))
+      const target = { topics, missing, unfenced, unblocked: await blocker.listUnblocked(world, topics), late: [] }
       return refine?.(world, target) ?? { target }
     },
     followUps: (target) => listLateCommitFollowUps(getLateCommits(target)),
     preview: (target, commands) => {
       const [{ topics }, { changes, suffix = '' }] = [listDeleted(target), describe(target)]
-      const { unfenced, late } = target
       return {
         sentence: `delete ${joinTruncated(topics, 10)} and create ${topics.length === 1 ? 'it' : 'them'} again${suffix}`,
-        changes: compact([
-          ...changes,
-          ...describeLateCommits(late),
-          unfenced.length > 0 &&
-            `you confirm that the producers of ${joinTruncated(unfenced, 10)} are stopped: a record that arrives during the deletion is lost`,
-        ]),
+        changes: [...changes, ...describeLateCommits(target.late), ...describeLateWrites(target)],
         commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
       }
     },
-    act: async (world, { topics }, signal) => {
+    act: async (world, deletion, signal) => {
+      const { topics } = deletion
       receipt.value = undefined
       const errors: TopicErrors = new Map()
       let done = 0
       for (const chunk of inChunks(selectSaved(topics), REPLACED_TOPICS_PER_REQUEST)) {
-        await recreateTopics(world, restore, chunk, errors, signal)
+        await recreateTopics(world, restore, chunk, { blocker, deletion, errors, deletesRecreated: true }, signal)
         done += chunk.length
         world.reportProgress({ detail: 'replacing', measure: { done, total: topics.length, unit: 'topics' } })
       }
+      blocker.finish(deletion)
       const [first] = errors.values()
       if (first !== undefined && !hasOtherWork([...errors.keys()])) throw first
       const obstacles = Array.from(errors, ([topic, error]) => ({ topic, why: errorMessage(error) }))

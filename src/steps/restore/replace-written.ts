@@ -289,7 +289,7 @@ export const replaceWrittenTopics = ({ isKeptOut, isConnect, combined, replaceme
     hasOtherWork: () => true,
     needsConfirmation: ({ unfenced }) => unfenced.length > 0,
     listSaved: () => replacement.value().topics,
-    describe: ({ topics }) => ({
+    describe: ({ topics, unblocked }) => ({
       changes: compact([
         !topics.every(isConnect) &&
           (replacement.value().withheld.length === 0
@@ -297,7 +297,7 @@ export const replaceWrittenTopics = ({ isKeptOut, isConnect, combined, replaceme
             : 'kdr loads the records of the backup; saved records that another restore may have written stay in the store'),
         topics.some(isConnect) &&
           `${joinTruncated(topics.filter(isConnect))} gets only the positions of the backup; the newer ones stay in the store`,
-        topics.some(isConnect) &&
+        unblocked.some(({ topic }) => isConnect(topic)) &&
           `kdr takes the Connect workers for stopped: a record that arrives in ${joinTruncated(topics.filter(isConnect))} during the deletion is lost`,
       ]),
     }),

@@ -13,6 +13,7 @@ import {
   UNLIMITED_RETENTION,
 } from '../../backup/restore/topic-configs.ts'
 import { pick, sumBy } from '../../collections.ts'
+import { findUnblock } from '../../engine/left-changes/check.ts'
 import { act, type Task, type TaskProgress } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -140,7 +141,9 @@ const collectConfigChanges = (
 
 const computeConfigChanges = (now: Survey, plan: TopicRestorePlan, { desired, removable }: TopicConfigTaskSpec) => {
   const current = findTopicOverrides(now, plan.target)
-  return current === null ? null : diffTopicConfigs(current, desired(plan, now), removable(plan))
+  if (current === null) return null
+  // A run that was cut off before it could delete the topic has left its block.
+  return { ...findUnblock(now, plan.target), ...diffTopicConfigs(current, desired(plan, now), removable(plan)) }
 }
 
 const CONFIG_ASPECTS = ['contents', 'declarations'] as const

@@ -3,6 +3,7 @@
 //
 // In this file, the "source" is the active cluster, which the mirror (MirrorMaker 2) reads, and the "target" is the
 // other one. The pair's "record" is the state that kdr keeps on both clusters about failovers.
+
 import { compact, unique } from '../../collections.ts'
 import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { omitFenceAcls } from '../../model/fence-acls.ts'
@@ -14,8 +15,9 @@ import { isToolTopic } from '../../model/tool-topics.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import { getMirrorDirection, type MirrorDirection, type PairPorts, type PairSide } from '../../ports/pair.ts'
+import { getMirrorDirection, type MirrorDirection, type PairPorts } from '../../ports/pair.ts'
 import { poll } from '../../ports/retry.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { formatDuration, type Instant, type Millis, seconds } from '../../units.ts'
 import { pickNewestRecord, readPairRecord } from '../pair/record.ts'
 import { CLOCK_SLACK_MS } from './anchors.ts'
@@ -197,7 +199,7 @@ const findStalledPartitions = async (
 
 /** Lists those of these topics that have a transactional producer. A leader remembers a producer for a day. */
 export const readTransactionalTopics = async (
-  { backup, kafka }: PairSide['ports'],
+  { backup, kafka }: Pick<ReadWorld, 'backup' | 'kafka'>,
   names: readonly string[],
   signal: AbortSignal,
 ): Promise<readonly string[]> => {

@@ -392,7 +392,7 @@ describe('the resume of a run from which a later run has taken a topic', () => {
 })
 
 describe('the fence of a topic recovery', () => {
-  const CONFIRMATION = /you confirm that the producers of audit, orders, payments are stopped/
+  const CONFIRMATION = /the producers of audit, orders, payments must be stopped/
 
   it('denies clients every topic before the deletion, and is listed as left if the run stops', async () => {
     const mall = await openDeleted([APP_ACL])

@@ -12,7 +12,7 @@ const OWN = { 'max.message.bytes': '5000000' }
 const ALL = ['old-1', 'old-2', 'new-1']
 const preload = path.join(import.meta.dirname, '..', 'real', 'before-deletion.mjs')
 
-describe.each(['4', '3'] as const)('Kafka %s', (version) => {
+describe.each(['4', '3.5'] as const)('Kafka %s', (version) => {
   const sandbox = createSandbox()
   let clients: LabClients
 

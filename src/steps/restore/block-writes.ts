@@ -53,10 +53,10 @@ export const describeLateWrites = ({ unfenced, unblocked }: BlockedDeletion): re
   return Array.from(
     Map.groupBy(unfenced, (topic) => reasons.get(topic)),
     ([why, topics]) =>
-      why === undefined
-        ? `the producers of ${joinTruncated(topics, 10)} must be stopped: during the deletion, their writes get an error`
-        : `you confirm that the producers of ${joinTruncated(topics, 10)} are stopped: a record that arrives during ` +
-          `the deletion is lost. kdr cannot block writes, because ${why}`,
+      `you confirm that the producers of ${joinTruncated(topics, 10)} are stopped: ` +
+      (why === undefined
+        ? 'during the deletion, their writes get an error'
+        : `a record that arrives during the deletion is lost. kdr cannot block writes, because ${why}`),
   )
 }
 

@@ -180,7 +180,7 @@ describe('a rebuild with Kafka Connect workers that kdr does not control', () =>
     const client = onceAt('check-target', () => storePosition(loss.simulation, 200))
     const { exit, why, gates } = await loss.run({ client, backup: { connectStopped: true } })
     expect([exit, await readPositions(loss)], why).toEqual(['ok', ['100']])
-    expect(gates.flatMap(({ text }) => text).join()).toContain(`arrives in ${TOPIC} during the deletion is lost`)
+    expect(gates.flatMap(({ text }) => text).join()).not.toContain('during the deletion is lost')
   })
 
   it('asks at a terminal for the confirmation that the workers are stopped, and then needs no resume', async () => {

@@ -201,7 +201,7 @@ describe('--restore-purged', () => {
     expect(gates[0]?.text.slice(1)).toEqual([
       'kdr saves its 12 records first',
       'kdr loads 30 purged records, then all the saved ones',
-      'the producers of orders must be stopped: during the deletion, their writes get an error',
+      'you confirm that the producers of orders are stopped: during the deletion, their writes get an error',
     ])
     expect([[...shop.store.objects.keys()], await shop.listKeys()]).toEqual([files, sorted(NEW)])
   })

@@ -365,7 +365,8 @@ describe('the resume of a run from which a later run has taken a topic', () => {
         { ...OFFSETS, orders: 9 },
         [parseAcl(APP_ACL)],
       ])
-      expect(altered).toEqual(['audit', 'payments'])
+      // A topic that is still to be replaced is blocked first.
+      expect(altered).toEqual([...(killAfter === 'record-fence' ? ['payments'] : []), 'audit', 'payments'])
     },
   )
 
@@ -392,7 +393,7 @@ describe('the resume of a run from which a later run has taken a topic', () => {
 })
 
 describe('the fence of a topic recovery', () => {
-  const CONFIRMATION = /the producers of audit, orders, payments must be stopped/
+  const CONFIRMATION = /you confirm that the producers of audit, orders, payments are stopped/
 
   it('denies clients every topic before the deletion, and is listed as left if the run stops', async () => {
     const mall = await openDeleted([APP_ACL])

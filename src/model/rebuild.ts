@@ -168,7 +168,18 @@ export interface DeploymentChange {
   readonly diff: readonly string[]
 }
 
+/** The folder in which a compose project is rebuilt. */
+export interface DeploymentFolder {
+  readonly path: string
+  /** Set if the project may have run in another folder: what its operator must know from now on. */
+  readonly moved?: string
+  /** Why kdr does not use the usual folder, and the command that lets it. */
+  readonly advice?: Pick<FollowUp, 'text' | 'command'>
+}
+
 export interface DeploymentPlan {
+  /** Omitted on other platforms than Docker, and if the containers name the files. */
+  readonly folder?: DeploymentFolder
   /** The source: names of files, or `the start scripts of lab`. */
   readonly source: string
   /** The digest of everything that would be applied. */

@@ -556,6 +556,8 @@ export interface DeployRequest extends Pick<DeploymentPlan, 'digest'> {
 export interface RebuildServices {
   /** The services that ran at the backup. null: the backup does not say, because an older kdr made it. */
   readonly running: readonly string[] | null
+  /** The folder in which the project ran, as the backup says. It is not trusted. */
+  readonly folder?: string | null
   /** The applications that the configuration names. */
   readonly named: readonly string[]
 }

@@ -257,7 +257,9 @@ describe('the Docker adapter on a real compose project', () => {
     const lost = await member('named')
     expect([valueOrReason(lost.id), lost.id.by]).toEqual([2, `KAFKA_BROKER_ID of ${name}, as its container is gone`])
     expect(lost.volumes[0]).toMatchObject({ state: { value: 'gone' }, backing: { phase: 'Lost', volume: null } })
-    expect(platform.commands.start(name)).toBe(`docker compose -p ${PROJECT} up -d --no-deps --no-recreate named`)
+    expect(platform.commands.start(name)).toContain(
+      `-p ${PROJECT} --project-directory ${shells.folder} -f ${shells.file} up -d --no-deps --no-recreate named`,
+    )
 
     await platform.start({ name, uid: null }, newDeadline())
     await expect.poll(async () => valueOrReason((await member('named')).id), { timeout: 10_000 }).toBe(7)

@@ -32,7 +32,7 @@ const VOLUME_SOURCE = 'docker volume inspect'
 const FILES_SOURCE = 'docker compose config'
 
 const adviseCreatingContainers = ({ endpoint }: DockerEngine): string =>
-  `create the containers with ${formatDockerPrefix(endpoint)} compose up --no-start, then run this again`
+  `create the containers with ${formatDockerPrefix(endpoint)} compose up --no-start in the project's usual folder, then run this again`
 
 const explainMissingContainer = (engine: DockerEngine) =>
   unknown<never>(

@@ -242,14 +242,14 @@ const judgeDisk = (match: DiskMatch, isComplete: boolean): NodeVolume => {
  * has not read the Compose files. `ofNode` has the matches of that node, and `all` those of all nodes.
  */
 const describeDetached = async (
-  { formatCommands }: ComposeSnapshot,
+  { commands }: ComposeSnapshot,
   ofNode: readonly DiskMatch[],
   all: readonly DiskMatch[],
   isComplete: boolean,
 ): Promise<DetachedVolumes | null> => {
   const attachable = ofNode.filter((match) => mayBeAttached(match, isComplete))
-  const [service, commands] = [attachable[0]?.service, await formatCommands?.()]
-  if (service === undefined || commands === undefined) return null
+  const service = attachable[0]?.service
+  if (service === undefined) return null
 
   const chosen = attachable.map((match) => (isComplete ? findOnlyVolume(match, all) : null))
   const mounts = new Map(attachable.map(({ disk }, at) => [disk.anonymousMount ?? disk.path, chosen[at] ?? 'VOLUME']))

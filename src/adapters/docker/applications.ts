@@ -211,8 +211,11 @@ export interface DockerRebuild {
     signal: AbortSignal,
   ) => Promise<Pick<ComposeSnapshot, 'services' | 'dormant'>>
   readonly findContainer: (name: string, signal: AbortSignal) => Promise<DockerContainer | null>
-  /** Returns a Compose client for any project and files. Without files, it uses the project's own. */
-  readonly getCompose: (project: string, files: readonly string[]) => ComposeClient
+  /**
+   * Returns the cached Compose client for any project and files. Without files, it uses the project's own, in the
+   * project's usual folder. Named files are read where they are, unless `isPlaced`.
+   */
+  readonly getCompose: (project: string, files: readonly string[], isPlaced?: boolean) => ComposeClient
   /** Formats a docker command line for this engine. */
   readonly formatDocker: (...argv: readonly string[]) => string
 }

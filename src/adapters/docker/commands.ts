@@ -10,23 +10,13 @@ import { listServiceAddresses } from './nodes.ts'
 import { createDockerFormatter, type DockerSettings, type LastContainerList } from './project.ts'
 
 export const buildDockerCommands = (
-  { project, host, context, files }: DockerSettings,
+  { project, host, context }: DockerSettings,
   last: () => LastContainerList,
 ): PlatformCommands => {
   const formatDocker = createDockerFormatter({ host, context })
 
   const composeUp = (service: string) =>
-    formatDocker(
-      'compose',
-      '-p',
-      project,
-      ...files.flatMap((file) => ['-f', file]),
-      'up',
-      '-d',
-      '--no-deps',
-      '--no-recreate',
-      service,
-    )
+    `${last().snapshot?.commands.compose} up -d --no-deps --no-recreate ${shellQuote(service)}`
 
   const stop = (nodeName: string, grace: number) =>
     formatDocker('stop', '--time', String(toGraceSeconds(grace)), nodeName)

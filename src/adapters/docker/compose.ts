@@ -2,7 +2,8 @@
 // compose handles variables, profiles, several files and extensions correctly.
 
 import { existsSync, statSync } from 'node:fs'
-import { delimiter, isAbsolute, join, resolve } from 'node:path'
+import { devNull } from 'node:os'
+import { delimiter, dirname, isAbsolute, join, resolve } from 'node:path'
 import * as v from 'valibot'
 import { omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, KdrError, unlessAborted, usageError } from '../../errors.ts'
@@ -12,6 +13,7 @@ import { MIB } from '../../units.ts'
 import { detectNodeRoles, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
 import { keepsClusterData } from '../system/platforms.ts'
 import { findProgram, type ProgramEnv, runProgram, runProgramOrThrow } from '../system/programs.ts'
+import { DEFAULT_COMPOSE_FILES } from './compose-files.ts'
 import { listProfileArgs, type ProfileServices, readAllProfiles } from './compose-profiles.ts'
 import type { DockerContainer } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
@@ -53,6 +55,8 @@ export interface ComposeService extends Pick<DockerContainer, 'env' | 'roles' | 
   readonly image: string
   /** The path from which its image is built. Null if the image can be pulled, or its source is not on this machine. */
   readonly dockerfile: string | null
+  /** The folder from which its image is built, if it has a `dockerfile`. */
+  readonly buildContext: string | null
   readonly dependsOn: readonly ComposeDependency[]
   readonly externals: readonly ComposeExternal[]
   readonly restart: string
@@ -67,7 +71,11 @@ export interface ComposeService extends Pick<DockerContainer, 'env' | 'roles' | 
   /** The mount path, and the volume's name on the engine. */
   readonly volumes: readonly { readonly path: string; readonly volume: string; readonly external: boolean }[]
   /** The mounts that are not named volumes. `source` is the host's folder, or null for a volume without a name. */
-  readonly otherMounts: readonly { readonly path: string; readonly source: string | null }[]
+  readonly otherMounts: readonly {
+    readonly path: string
+    readonly source: string | null
+    readonly isReadOnly?: boolean
+  }[]
   /** The service's aliases and fixed address on each network, by the network's name in Docker. */
   readonly networks: ReadonlyMap<string, { readonly aliases: readonly string[]; readonly address: string | null }>
 }
@@ -108,7 +116,16 @@ const ServiceSchema = v.object({
   entrypoint: v.nullish(v.array(v.string())),
   command: v.nullish(v.array(v.string())),
   volumes: v.optional(
-    v.nullable(v.array(v.object({ type: v.string(), source: v.optional(v.string()), target: v.string() }))),
+    v.nullable(
+      v.array(
+        v.object({
+          type: v.string(),
+          source: v.optional(v.string()),
+          target: v.string(),
+          read_only: v.optional(v.boolean()),
+        }),
+      ),
+    ),
     [],
   ),
   networks: v.optional(v.nullable(v.record(v.string(), NetworkSchema)), {}),
@@ -174,7 +191,7 @@ export const parseComposeConfig = (project: string, text: string): readonly Comp
     })
     const otherMounts = (each.volumes ?? [])
       .filter(({ type, target }) => type !== 'tmpfs' && volumes.every(({ path }) => path !== target))
-      .map(({ source = null, target }) => ({ path: target, source }))
+      .map(({ source = null, target, read_only }) => ({ path: target, source, ...(read_only && { isReadOnly: true }) }))
       // `volumes_from` may mount another container's volumes at any path, which a mount at `/` stands for.
       .concat(each.volumes_from.map(() => ({ path: '/', source: null })))
 
@@ -197,6 +214,7 @@ export const parseComposeConfig = (project: string, text: string): readonly Comp
       // Compose gives this name to an image that it builds.
       image: each.image || `${project}-${service}`,
       dockerfile: findDockerfile(each),
+      buildContext: findDockerfile(each) && (each.build?.context ?? null),
       dependsOn: Object.entries(each.depends_on).map(([name, dependency]) => ({ service: name, ...dependency })),
       externals: listServiceExternals(model, each, volumes),
       restart: each.restart,
@@ -225,6 +243,7 @@ export const findLabelledFolder = (containers: readonly DockerContainer[]): stri
 /** The compose command with the options that name this project. */
 type ComposeCall = readonly string[]
 
+const CONFIG_SOURCE = 'docker compose config'
 /** The timeout for reading the Compose files. A busy machine can need this long. */
 const CONFIG_TIMEOUT_MS = 20_000
 /** The timeout for `docker compose up`, which may have to pull an image first. */
@@ -254,9 +273,6 @@ export const buildComposeEnv = (env: ProgramEnv, { host, certs }: DockerEndpoint
   return { ...rest, DOCKER_HOST: host, ...(certs === null ? {} : { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: certs }) }
 }
 
-/** The file names that Compose looks for, in its own order. */
-const DEFAULT_COMPOSE_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
-
 /** Returns the Compose files for a path: the file itself, or for a folder the files that Compose would use there. */
 export const resolveComposeFiles = (path: string): readonly string[] => {
   if (!existsSync(path) || !statSync(path).isDirectory()) return [path]
@@ -269,12 +285,22 @@ export const resolveComposeFiles = (path: string): readonly string[] => {
 const splitLabel = (label: string | undefined): readonly string[] =>
   (label ?? '').split(',').filter((file) => file !== '')
 
-/**
- * Returns the options that tell Compose its files. These are `files`, or else the files that Compose has recorded in
- * the containers' labels. Returns null unless all of them exist on this machine.
- */
-const buildFileArgs = (files: readonly string[], containers: readonly DockerContainer[]): readonly string[] | null => {
-  if (files.length > 0) return files.every((file) => existsSync(file)) ? files.flatMap((file) => ['-f', file]) : null
+/** Returns the options that tell Compose these files, and the folder at which their relative paths start. */
+const buildFileArgs = (files: readonly string[], folder: string, env: ProgramEnv): readonly string[] => {
+  const [own, named] = [dirname(files[0] ?? ''), files.flatMap((file) => ['-f', file])]
+  if (folder === own) return named
+  // Compose would fill the files with the variables of that folder's `.env`, which could change any command in them.
+  const variables = existsSync(join(own, '.env')) ? join(own, '.env') : existsSync(join(folder, '.env')) && devNull
+  return [
+    '--project-directory',
+    folder,
+    ...(variables && !env['COMPOSE_ENV_FILES'] ? ['--env-file', variables] : []),
+    ...named,
+  ]
+}
+
+/** Returns the options that Compose has recorded in the containers' labels, or null unless this machine has the files. */
+const buildLabelledArgs = (containers: readonly DockerContainer[]): readonly string[] | null => {
   const labels = containers.map((container) => container.labels).find((each) => each[CONFIG_FILES_LABEL])
   const labelled = splitLabel(labels?.[CONFIG_FILES_LABEL])
   if (labels === undefined || labelled.length === 0 || !labelled.every((file) => existsSync(file))) return null
@@ -287,12 +313,39 @@ const buildFileArgs = (files: readonly string[], containers: readonly DockerCont
   ]
 }
 
+export interface ProjectFolder {
+  /** The folder that Compose gets. */
+  readonly path: string
+  /** The folder of the deployment's files. */
+  readonly copy: string
+  /** The folder in which the project has run. null: not known. */
+  readonly usual: string | null
+  /** Why the usual folder is not used, and the command that mends that. Omitted if it is used, or not known. */
+  readonly problem?: { readonly why: string; readonly command: string | null }
+}
+
+export interface FolderQuery {
+  /** The deployment's Compose files. */
+  readonly files: readonly string[]
+  /** Reads the services of these files, with relative paths resolved in a folder. */
+  readonly readServices: (folder: string) => Promise<Known<readonly ComposeService[]>>
+}
+
+/** Decides in which folder the containers of named files are created. See project-folder.ts. */
+export interface ComposePlacement {
+  choose(query: FolderQuery, containers: readonly DockerContainer[]): Promise<ProjectFolder>
+  /** Called before Compose creates containers of these services. */
+  prepare(folder: ProjectFolder, services: readonly ComposeService[]): void
+}
+
 export interface ComposeClient {
+  /** Returns the folder of the project. null: the containers' labels name the files, or kdr cannot read any. */
+  locate(containers: readonly DockerContainer[], signal: AbortSignal): Promise<ProjectFolder | null>
   /**
    * Returns the Compose command with this project and its files, for printing. `docker` is the docker command with the
    * options for this engine.
    */
-  format(containers: readonly DockerContainer[], docker: string): Promise<string>
+  format(containers: readonly DockerContainer[], docker: string, signal: AbortSignal): Promise<string>
   /**
    * Returns the services of all profiles. The result is unknown if this machine lacks the files or the Compose command.
    * It is cached until a file changes.
@@ -310,28 +363,40 @@ export interface ComposeClient {
 /**
  * Opens a Compose client, which runs no command until a method is called. It uses the absolute paths in `files`, or
  * without any, the files that the containers' labels name. If those are not on this machine, it uses the files or
- * folders in `deployment`.
+ * folders in `deployment`. Without `placement`, relative paths in named files start at the folder of the first one.
  */
 export const openCompose = (
   project: string,
   { files, deployment }: Readonly<Record<'files' | 'deployment', readonly string[]>>,
   endpoint: DockerEndpoint,
   env: ProgramEnv,
+  placement?: ComposePlacement,
 ): ComposeClient => {
   let command: Promise<readonly string[] | null> | null = null
-  let cached: ({ readonly key: string } & ProfileServices<ComposeService>) | null = null
+  const cache = new Map<string, { readonly stamp: string } & ProfileServices<ComposeService>>()
 
   // Returns the Compose command for this project, or a string that says why there is none.
-  const resolveCall = async (containers: readonly DockerContainer[]): Promise<ComposeCall | string> => {
-    const fileArgs = buildFileArgs(files, containers) ?? buildFileArgs(deployment.flatMap(resolveComposeFiles), [])
-    if (fileArgs === null) {
+  const resolveCall = async (
+    containers: readonly DockerContainer[],
+    signal: AbortSignal,
+  ): Promise<{ readonly call: ComposeCall; readonly folder: ProjectFolder | null } | string> => {
+    const exist = (some: readonly string[]) => some.length > 0 && some.every((file) => existsSync(file))
+    const labelled = files.length === 0 ? buildLabelledArgs(containers) : null
+    const named = labelled !== null || exist(files) ? files : deployment.flatMap(resolveComposeFiles)
+    if (labelled === null && !exist(named)) {
       const missing = [...files, ...deployment].filter((file) => !existsSync(file))
       if (missing.length > 0) return `${missing.join(', ')} is not on this machine`
       return containers.length === 0 ? 'none was named' : "the project's compose files are not on this machine"
     }
     command ??= findComposeCommand(env)
     const argv = await command
-    return argv === null ? 'there is no compose command on this machine' : [...argv, '-p', project, ...fileArgs]
+    if (argv === null) return 'there is no compose command on this machine'
+    if (labelled !== null) return { call: [...argv, '-p', project, ...labelled], folder: null }
+
+    const callIn = (folder: string) => [...argv, '-p', project, ...buildFileArgs(named, folder, env)]
+    const query = { files: named, readServices: (folder: string) => readKnown(callIn(folder), signal) }
+    const folder = (await placement?.choose(query, containers)) ?? null
+    return { call: callIn(folder?.path ?? dirname(named[0] ?? '')), folder }
   }
 
   const runCompose = (
@@ -349,12 +414,36 @@ export const openCompose = (
     })
 
   const readCached = async (call: ComposeCall, signal: AbortSignal): Promise<ProfileServices<ComposeService>> => {
-    // The arguments that exist as paths are the Compose and env files. A change to one of them gives another key.
-    const key = JSON.stringify([call, call.filter((arg) => existsSync(arg)).map((file) => statSync(file).mtimeMs)])
+    // The arguments that exist as paths are the Compose and env files. A change to one of them gives another stamp.
+    const key = JSON.stringify(call)
+    const stamp = call
+      .filter((arg) => existsSync(arg))
+      .map((file) => statSync(file).mtimeMs)
+      .join()
+    const cached = cache.get(key)
+    if (cached?.stamp === stamp) return cached
     const run = (args: readonly string[]) => runCompose(call, args, CONFIG_TIMEOUT_MS, signal)
-    if (cached?.key !== key)
-      cached = { key, ...(await readAllProfiles(run, (text) => parseComposeConfig(project, text), signal)) }
-    return cached
+    const read = await readAllProfiles(run, (text) => parseComposeConfig(project, text), signal)
+    cache.set(key, { stamp, ...read })
+    return read
+  }
+
+  const readKnown = async (call: ComposeCall, signal: AbortSignal): Promise<Known<readonly ComposeService[]>> => {
+    try {
+      return known((await readCached(call, signal)).services, CONFIG_SOURCE)
+    } catch (error) {
+      signal.throwIfAborted()
+      const unset = listUnsetVariables(error).join(', ')
+      if (unset === '') return unknown(`the compose files could not be read: ${lastStderrLine(error)}`, CONFIG_SOURCE)
+      const why = `the compose files could not be read without the variable ${unset}: ${lastStderrLine(error)}`
+      return unknown(why, CONFIG_SOURCE, `set ${unset} as for docker compose up, then run this again`)
+    }
+  }
+
+  const formatCall = (call: ComposeCall, docker: string): string => {
+    const words = call.map(shellQuote)
+    const isPlugin = words[1] === 'compose'
+    return (isPlugin ? [docker, ...words.slice(1)] : [`DOCKER_HOST=${shellQuote(endpoint.host)}`, ...words]).join(' ')
   }
 
   const composeUp = async (
@@ -363,20 +452,23 @@ export const openCompose = (
     containers: readonly DockerContainer[],
     signal: AbortSignal,
   ): Promise<void> => {
-    const [call, what] = [await resolveCall(containers), services.join(', ')]
-    if (typeof call === 'string') {
+    const [resolved, what] = [await resolveCall(containers, signal), services.join(', ')]
+    if (typeof resolved === 'string') {
       const hint = `where the files are: ${formatDockerPrefix(endpoint)} compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')}`
-      throw new KdrError(`${what} has no container, and kdr cannot create one: ${call}`, {
+      throw new KdrError(`${what} has no container, and kdr cannot create one: ${resolved}`, {
         code: 'compose-missing',
         hint,
       })
     }
+    const { call, folder } = resolved
     // If the files cannot be read, `up` reports why.
     const read = await readCached(call, signal).catch(unlessAborted(signal, () => null))
     const profiles = read === null ? [] : listProfileArgs(read, services)
+    if (folder !== null)
+      placement?.prepare(folder, read?.services.filter(({ service }) => services.includes(service)) ?? [])
     await runCompose(call, [...profiles, 'up', ...args], UP_TIMEOUT_MS, signal).catch((cause: unknown) => {
       signal.throwIfAborted()
-      const hint = `${formatDockerPrefix(endpoint)} compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')} shows the whole error`
+      const hint = `${formatCall([...call, ...profiles, 'up', ...args], formatDockerPrefix(endpoint))} shows the whole error`
       throw new KdrError(`cannot make a container for ${what}: ${lastStderrLine(cause)}`, {
         code: 'start-failed',
         hint,
@@ -386,25 +478,17 @@ export const openCompose = (
   }
 
   return {
-    format: async (containers, docker) => {
-      const call = await resolveCall(containers)
-      const words = (typeof call === 'string' ? ['docker', 'compose', '-p', project] : call).map(shellQuote)
-      const isPlugin = words[1] === 'compose'
-      return (isPlugin ? [docker, ...words.slice(1)] : [`DOCKER_HOST=${shellQuote(endpoint.host)}`, ...words]).join(' ')
+    locate: async (containers, signal) => {
+      const resolved = await resolveCall(containers, signal)
+      return typeof resolved === 'string' ? null : resolved.folder
+    },
+    format: async (containers, docker, signal) => {
+      const resolved = await resolveCall(containers, signal)
+      return formatCall(typeof resolved === 'string' ? ['docker', 'compose', '-p', project] : resolved.call, docker)
     },
     readServices: async (containers, signal) => {
-      const call = await resolveCall(containers)
-      const by = 'docker compose config'
-      if (typeof call === 'string') return unknown(call, by)
-      try {
-        return known((await readCached(call, signal)).services, by)
-      } catch (error) {
-        signal.throwIfAborted()
-        const unset = listUnsetVariables(error).join(', ')
-        if (unset === '') return unknown(`the compose files could not be read: ${lastStderrLine(error)}`, by)
-        const why = `the compose files could not be read without the variable ${unset}: ${lastStderrLine(error)}`
-        return unknown(why, by, `set ${unset} as for docker compose up, then run this again`)
-      }
+      const resolved = await resolveCall(containers, signal)
+      return typeof resolved === 'string' ? unknown(resolved, CONFIG_SOURCE) : readKnown(resolved.call, signal)
     },
     up: (service, containers, signal, scale = 1) =>
       composeUp(

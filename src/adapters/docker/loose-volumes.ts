@@ -9,6 +9,8 @@ import type { DockerRebuild } from './applications.ts'
 import { type ComposeService, listVisibleServices } from './compose.ts'
 import { COMPOSE_PROJECT_LABEL } from './containers.ts'
 import { formatDockerPrefix } from './endpoint.ts'
+import { findAbsentServices } from './nodes.ts'
+import { findSurvivingData } from './project-folder.ts'
 import { isMarkerVolume } from './rebuild-markers.ts'
 import { findVolumeData } from './volume-contents.ts'
 import { type ComposeSnapshot, listServiceVolumes, openVolumeReader } from './volumes.ts'
@@ -51,13 +53,41 @@ const formatReattachCommand = (
 }
 
 /**
+ * Returns the folders of this machine that have data of a node without a container. Such a node's own disks are
+ * unknown, so `--gone` would give them up.
+ */
+const findLooseFolders = async (
+  { engine, project, getCompose }: DockerRebuild,
+  { services, containers, commands }: ComposeSnapshot,
+  signal: AbortSignal,
+): Promise<readonly UnusedVolume[]> => {
+  const absent = findAbsentServices(services, containers)
+  if (absent.length === 0 || engine.endpoint.kind !== 'socket') return []
+  const folder = await getCompose(project, []).locate(containers, signal)
+  // Containers from the copy would not mount data that is in the usual folder.
+  const formatGiveBack = (data: string) =>
+    folder?.problem && !isInsideFolder(data, folder.copy)
+      ? `${folder.problem.why}, so mend that first${folder.problem.command ? `: ${folder.problem.command}` : ''}`
+      : `${commands.compose} up --no-start --no-recreate`
+  return absent.flatMap((service) =>
+    findSurvivingData(service, folder).map((name) => ({
+      name,
+      what: `this folder holds the data of ${service.name}`,
+      state: known('intact', `the files in ${name}`),
+      giveBack: formatGiveBack(name),
+    })),
+  )
+}
+
+/**
  * Returns the loose volumes that have a node's data, or that kdr cannot read. The rest of kdr calls them unused
  * volumes. `giveBack` is the command that returns the data to its node.
  */
 export const findLooseDockerVolumes = async (
-  { engine, project, readSnapshot }: DockerRebuild,
+  context: DockerRebuild,
   signal: AbortSignal,
 ): Promise<readonly UnusedVolume[]> => {
+  const { engine, project, readSnapshot } = context
   const listUnused = (abortSignal: AbortSignal) =>
     engine.docker.listVolumes({ filters: { dangling: ['true'] }, abortSignal })
   const [snapshot, { Volumes: unused }] = await Promise.all([
@@ -107,5 +137,5 @@ export const findLooseDockerVolumes = async (
           },
         ]
   })
-  return (await Promise.all(results)).flat()
+  return (await Promise.all([...results, findLooseFolders(context, snapshot, signal)])).flat()
 }

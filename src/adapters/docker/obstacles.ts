@@ -42,7 +42,7 @@ export const findComposeObstacles = async (
   files: readonly string[],
   signal: AbortSignal,
 ): Promise<readonly RebuildObstacle[]> => {
-  const { services, containers } = await readComposeDeployment(context, files, signal)
+  const { services, containers } = await readComposeDeployment(context, files, signal, false)
   requireCreatableNetworks(context.engine, listExternals(services))
   return compact(services.flatMap((each) => [findMissingDockerfile(each), ...findMissingMounts(each, containers)]))
 }

@@ -2,6 +2,7 @@
 // rebuild starts, and which it only mentions to the operator.
 import { compact, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import type { DeploymentPlan } from '../../model/rebuild.ts'
 import { keepsClusterData } from '../system/platforms.ts'
 import { type DockerRebuild, hasFinished, prepareDockerApplication, wasIdleAtBackup } from './applications.ts'
@@ -40,17 +41,16 @@ const describeWithProfiles = ({ service, profiles }: ComposeService): string =>
 type OtherServices = Pick<DeploymentPlan, 'stoppedServices' | 'servicesToStart' | 'idleServices' | 'followUps'>
 
 /**
- * Decides what a rebuild does about each service that is not running. `paths` are the Compose files. The applications
+ * Decides what a rebuild does about each service that is not running. `compose` is the Compose command. The applications
  * in `held`, which kdr has stopped, are left out: kdr starts them itself, with their old restart policy.
  *
  * A service without a container is started if it ran at the backup, and is idle if it did not. Idle services are only
  * named to the operator. So are dormant ones, which are in a profile that the project does not use.
  */
 export const planOtherServices = (
-  { project, formatDocker }: DockerRebuild,
   { services, containers, dormant = [], rebuild, foreign }: ComposeSnapshot,
   held: readonly string[],
-  paths: readonly string[],
+  compose: string,
 ): OtherServices => {
   const getContainers = ({ service }: ComposeService) => containers.filter((each) => each.service === service)
   const down = listVisibleServices(services).filter(
@@ -64,17 +64,7 @@ export const planOtherServices = (
   const names = down.filter((each) => !idle.includes(each)).map(({ service }) => service)
   const toStart = withoutContainer.map(({ service }) => service).filter((name) => rebuild?.running?.includes(name))
 
-  const formatUp = (some: readonly string[]) =>
-    formatDocker(
-      'compose',
-      '-p',
-      project,
-      ...paths.flatMap((path) => ['-f', path]),
-      'up',
-      '-d',
-      '--no-recreate',
-      ...some,
-    )
+  const formatUp = (some: readonly string[]) => `${compose} up -d --no-recreate ${some.map(shellQuote).join(' ')}`
 
   const notStarted = [...idle, ...dormant].map(describeWithProfiles)
   const backupHasList = Boolean(rebuild?.running)

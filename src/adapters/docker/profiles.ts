@@ -25,8 +25,8 @@ import type { ComposeSnapshot } from './volumes.ts'
 export interface ProjectBackups {
   /** The ids that the cluster had at its backups. Empty if there is no backup, or kdr cannot read the store. */
   readonly listClusterIds: (addresses: readonly string[]) => Promise<readonly string[]>
-  /** The services that ran at the newest backup. null if kdr can read no backup. */
-  readonly readNewest: (addresses: readonly string[]) => Promise<Pick<RebuildServices, 'running'> | null>
+  /** The services that ran at the newest backup, and their folder. null if kdr can read no backup. */
+  readonly readNewest: (addresses: readonly string[]) => Promise<Omit<RebuildServices, 'named'> | null>
 }
 
 type SelectedServices = Pick<ComposeSnapshot, 'containers' | 'services' | 'dormant' | 'rebuild'>

@@ -1,19 +1,27 @@
 // Keeps track of the containers and services of one Compose project, and finds the container or the disks of a node.
+import { dirname } from 'node:path'
 import { compact } from '../../collections.ts'
 import { onCode, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { mapKnown } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
-import type { NodeRef } from '../../ports/platform.ts'
+import type { NodeRef, RebuildServices } from '../../ports/platform.ts'
 import type { BrokerDisks } from '../log-dir/copy-replicas.ts'
 import { openLocalShell } from '../log-dir/data-files.ts'
 import { createListenerChoice, type ListenerChoice } from '../nodes/listeners.ts'
 import { unknownNodeNameError } from '../system/platforms.ts'
 import type { ProgramEnv } from '../system/programs.ts'
 import { type DiskWork, needsContainerError, withAbsentDisks } from './absent-volumes.ts'
-import { type DockerRebuild, listServices } from './applications.ts'
+import { type DockerRebuild, listBrokerAddresses, listServices } from './applications.ts'
 import { findForeignServices, isBrokerService } from './clusters.ts'
-import { type ComposeClient, type ComposeService, findLabelledFolder, openCompose } from './compose.ts'
+import {
+  type ComposeClient,
+  type ComposePlacement,
+  type ComposeService,
+  type FolderQuery,
+  findLabelledFolder,
+  openCompose,
+} from './compose.ts'
 import type { DockerContainer } from './containers.ts'
 import { recheckContainer } from './control.ts'
 import { withBrokerDisks } from './data-dirs.ts'
@@ -24,6 +32,7 @@ import { type IdentitySettings, ProjectIdentifier } from './identity/identifier.
 import { createContainerInventory } from './inventory.ts'
 import { findAbsentServices } from './nodes.ts'
 import { createServiceSelector, type ProjectBackups } from './profiles.ts'
+import { chooseProjectFolder, createMountedFolders } from './project-folder.ts'
 import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
 
 /**
@@ -83,12 +92,35 @@ export const openComposeProject = (settings: DockerSettings) => {
     (await identifier.identify(all, signal)).containers
   const composeClients = new Map<string, ComposeClient>()
 
-  /** Returns the cached Compose client for a project. It uses `otherFiles`, or else the project's own files. */
-  const getCompose = (projectName: string, otherFiles: readonly string[]): ComposeClient => {
-    const key = JSON.stringify([projectName, otherFiles])
-    const sources =
-      otherFiles.length === 0 && projectName === project ? { files, deployment } : { files: otherFiles, deployment: [] }
-    const client = composeClients.get(key) ?? openCompose(projectName, sources, engine.endpoint, env)
+  /** The folder that the backup of a rebuild names, or else the newest backup. undefined: not read yet. */
+  let savedFolder: string | null | undefined
+  const readSavedFolder = async ({ files: named, readServices }: FolderQuery): Promise<string | null> => {
+    if (savedFolder) return savedFolder
+    const services = await readServices(dirname(named[0] ?? ''))
+    const addresses = listBrokerAddresses(listServices({ containers: [], services }, project))
+    // The answer is kept, so that a slow store cannot move the project between a question and its step.
+    savedFolder ??= (await settings.backups?.readNewest(addresses))?.folder
+    return savedFolder ?? null
+  }
+
+  const placement: ComposePlacement = {
+    choose: async (query, containers) => {
+      const labelled = findLabelledFolder(containers)
+      return chooseProjectFolder(query, {
+        labelled,
+        saved: labelled === null ? await readSavedFolder(query) : (savedFolder ?? null),
+      })
+    },
+    prepare: (folder, services) => engine.endpoint.kind === 'socket' && createMountedFolders(folder, services),
+  }
+
+  const getCompose: DockerRebuild['getCompose'] = (projectName, otherFiles, isPlaced = otherFiles.length === 0) => {
+    const key = JSON.stringify([projectName, otherFiles, isPlaced])
+    const isOwn = projectName === project
+    const sources = otherFiles.length === 0 && isOwn ? { files, deployment } : { files: otherFiles, deployment: [] }
+    const client =
+      composeClients.get(key) ??
+      openCompose(projectName, sources, engine.endpoint, env, isOwn && isPlaced ? placement : undefined)
     composeClients.set(key, client)
     return client
   }
@@ -120,10 +152,7 @@ export const openComposeProject = (settings: DockerSettings) => {
     const isOwn = ({ service }: { readonly service: string }) => !foreign.has(service)
     const ofCluster = { containers: containers.filter(isOwn), services: mapKnown(services, (all) => all.filter(isOwn)) }
 
-    const formatCommands = async () => ({
-      docker: formatDocker(),
-      compose: await compose.format(containers, formatDocker()),
-    })
+    const commands = { docker: formatDocker(), compose: await compose.format(listed, formatDocker(), signal) }
     const backups = settings.backups && { listBackedUpIds: settings.backups.listClusterIds }
     const snapshot = {
       engine,
@@ -135,7 +164,7 @@ export const openComposeProject = (settings: DockerSettings) => {
       listeners,
       readDisk,
       exits,
-      formatCommands,
+      commands,
     }
     last = { all: ofCluster.containers, absent: findAbsentServices(ofCluster.services, ofCluster.containers), snapshot }
     return snapshot
@@ -246,7 +275,10 @@ export const openComposeProject = (settings: DockerSettings) => {
     requireContainer,
     reachDisks,
     withDisks,
-    useForRebuild: selector.useForRebuild,
+    useForRebuild: (services: RebuildServices) => {
+      savedFolder = services.folder ?? savedFolder
+      selector.useForRebuild(services)
+    },
     createDialer: (bootstrap?: readonly string[]) =>
       createDockerDialer(engine, identifiedInventory, absentNames, bootstrap),
     readFolder: async (signal: AbortSignal) =>

@@ -44,6 +44,7 @@ import {
   requireCreatableNetworks,
   startDependencies,
 } from './prerequisites.ts'
+import { describeFolder } from './project-folder.ts'
 import { readRebuildMarkers, removeMarker, writeRebuildingMarker } from './rebuild-markers.ts'
 import { listContainerDataPaths, openContainerReader } from './volumes.ts'
 
@@ -89,6 +90,8 @@ const isDeclaredLost = (
   (roles.includes('broker') && id.known && lost.includes(String(id.value))) ||
   (backing !== null && lost.includes(backing.claim))
 
+const hasData = (volume: NodeVolume): boolean => volume.state.known && !isVolumeProvenEmpty(volume)
+
 const oldVolumeDataError = (
   { view }: DockerRebuildNode,
   { path, backing }: NodeVolume,
@@ -99,9 +102,10 @@ const oldVolumeDataError = (
 
 /**
  * Throws the refusal `old-data` if a disk may have data of the old cluster. `lost` has the values of `--gone`. They
- * excuse a disk that kdr cannot read, but never one on which it sees data.
+ * excuse a disk that kdr cannot read, but never one on which it sees data. `before` has the nodes as they were before
+ * kdr created their containers.
  */
-const refuseOldVolumeData = (nodes: readonly DockerRebuildNode[], lost: readonly string[]): void => {
+const refuseOldVolumeData = (nodes: readonly DockerRebuildNode[], lost: readonly string[], before = nodes): void => {
   const disks = nodes.flatMap((node) => node.view.volumes.map((volume) => ({ node, volume })))
   // Of the disks with an unknown state, only these can be declared lost with `--gone`.
   const declarable = disks.filter(
@@ -120,9 +124,9 @@ const refuseOldVolumeData = (nodes: readonly DockerRebuildNode[], lost: readonly
     throw oldVolumeDataError(node, volume, `may hold data: ${state.why}`, advise`Attach its disk${otherwise}`)
   }
 
-  // If no disk is empty, kdr creates none: the nodes still form one cluster, and only need to be started.
-  if (!disks.some(({ volume }) => isVolumeProvenEmpty(volume))) return
-  const withData = disks.find(({ volume }) => volume.state.known && !isVolumeProvenEmpty(volume))
+  // If every disk was seen with data, the nodes still form one cluster, and only need to be started.
+  if ([...before, ...nodes].every(({ view }) => view.volumes.every(hasData))) return
+  const withData = disks.find(({ volume }) => hasData(volume))
   const hint = advise`${kdrNext('diagnose')} shows how to keep the data. If you do not need it, remove the container and the volume`
   if (withData !== undefined) throw oldVolumeDataError(withData.node, withData.volume, 'holds data', hint)
 }
@@ -242,16 +246,18 @@ const computeServicesDigest = (services: readonly ComposeService[]): string =>
 
 /**
  * Reads the Compose files and the current containers, and plans the rebuild. It changes nothing. Throws the usage error
- * `no-deployment` or `bad-deployment` if the files are missing or have no cluster.
+ * `no-deployment` or `bad-deployment` if the files are missing or have no cluster. Unless `isPlaced`, it reads the
+ * files as they would be on a machine without the project's usual folder.
  */
 export const readComposeDeployment = async (
   context: DockerRebuild,
   files: readonly string[],
   signal: AbortSignal,
+  isPlaced = true,
 ): Promise<ComposeDeployment> => {
   const { engine, project, readSnapshot, getCompose } = context
   const paths = files.flatMap(resolveComposeFiles)
-  const compose = getCompose(project, paths)
+  const compose = getCompose(project, paths, isPlaced)
   const current = await readSnapshot(signal)
   const { services: defined, dormant = [] } = paths.length === 0 ? current : await context.readServices(compose, signal)
   if (!defined.known) {
@@ -301,17 +307,18 @@ export const readComposeDeployment = async (
       ? [{ what: 'its note that the brokers are not registered yet', change: 'change', diff: [] }]
       : []
   const foreignVolumes = unique(nodes.flatMap(({ view }) => view.foreignVolumes ?? []))
+  const folder = await compose.locate(current.containers, signal)
   const plan = {
     source,
+    ...(folder && { folder: describeFolder(folder, nodeServices, engine.endpoint.kind === 'socket') }),
     digest: computeServicesDigest(nodeServices),
     changes: [...changes, ...remaining],
     ...(begun ? { begun: true as const } : {}),
     ...(foreignVolumes.length > 0 && { skipped: foreignVolumes }),
     ...planOtherServices(
-      context,
       { ...current, services: known(ofCluster, defined.by), dormant },
       deployment.held,
-      paths,
+      await compose.format(current.containers, context.formatDocker(), signal),
     ),
   }
   return { ...deployment, plan }
@@ -425,7 +432,7 @@ export const deployComposeCluster = async (
   if (toCreate.length > 0) await compose.create(toCreate, containers, signal)
   const created = await readComposeDeployment(context, files, signal)
   if (!begun) {
-    refuseOldVolumeData(created.nodes, lost)
+    refuseOldVolumeData(created.nodes, lost, nodes)
     await writeRebuildingMarker(context.engine, context.project, signal)
   }
 

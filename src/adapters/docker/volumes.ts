@@ -299,8 +299,8 @@ export interface ComposeSnapshot {
   /** The services of other clusters in the same project. They are left out of `containers` and `services`. */
   readonly foreign?: ReadonlySet<string>
   readonly listeners: ListenerChoice
-  /** Returns the docker and Compose commands with the options for this engine and these files, for printing. */
-  readonly formatCommands?: () => Promise<Readonly<Record<'docker' | 'compose', string>>>
+  /** The docker and Compose commands with the options for this engine and these files, for printing. */
+  readonly commands: Readonly<Record<'docker' | 'compose', string>>
   readonly readDisk: ReturnType<typeof createContainerDiskReader>
   /**
    * How each container exited before its current start, by the uid of that start. This is a cache, because Docker may

@@ -1,6 +1,6 @@
-// Gives the Docker adapter two facts from the backups of its compose project: their cluster ids, and the services that
-// were running at the newest backup. The adapter asks for these only when containers are gone, so the backup store is
-// usually not read.
+// Gives the Docker adapter facts from the backups of its compose project: their cluster ids, and the folder and the
+// running services of the newest backup. The adapter asks for these only when containers are gone, so the backup store
+// is usually not read.
 
 import type { ProjectBackups } from '../../adapters/docker/profiles.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
@@ -66,6 +66,7 @@ export const openProjectBackups = (invocation: Invocation, project: string, time
     const newest = (await listOwnBackups(store, project, addresses, signal)).find(({ defect }) => defect === null)
     if (newest === undefined) return null
     const archive = await openArchive(store, newest.name, await loadDecryptionKeys(chosen), signal)
-    return { running: (await archive.metadata(signal)).runningServices ?? null }
+    const { runningServices = null, projectFolder = null } = await archive.metadata(signal)
+    return { running: runningServices, folder: projectFolder }
   }),
 })

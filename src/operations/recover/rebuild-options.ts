@@ -21,7 +21,7 @@ import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { readPastRestores } from '../../backup/restore/past-restores.ts'
 import { compact, omitUndefined } from '../../collections.ts'
-import { KdrError, onKdrError, usageError } from '../../errors.ts'
+import { KdrError, onKdrError, unlessAborted, usageError } from '../../errors.ts'
 import { COMPLETE_LOSS_ASPECTS, classifyCompleteLoss, type DeclaredLosses } from '../../judgement/loss/complete-loss.ts'
 import { advise } from '../../model/advice.ts'
 import { mayBeUnmounted } from '../../model/disks.ts'
@@ -230,8 +230,8 @@ const useSavedDeployment = async (
 }
 
 /**
- * Tells the Docker adapter which compose services were running at the time of the backup, so that it starts those
- * again.
+ * Tells the Docker adapter which compose services were running at the time of the backup, and in which folder, so
+ * that it starts those again.
  */
 const useSavedServices = async (
   ports: OperationPorts,
@@ -251,10 +251,25 @@ const useSavedServices = async (
     return null
   }
   const metadata = backup.acceptLossy ? null : await chosen.use(read).catch(onKdrError(signal, note))
-  services.useForRebuild({ running: metadata?.runningServices ?? null, named: applications.map(({ name }) => name) })
+  const { runningServices: running = null, projectFolder: folder = null } = metadata ?? {}
+  services.useForRebuild({ running, folder, named: applications.map(({ name }) => name) })
 }
 
 const REBUILD_PLAN_TIMEOUT_MS: Millis = minutes(1)
+
+/** Prints, before any question, why a compose project would not come back in its usual folder, and how to mend that. */
+const noteUnusedFolder = async (ports: OperationPorts, world: World, deployment: readonly string[]): Promise<void> => {
+  const { platform, clock } = world.ports
+  if (platform.rebuild?.services === undefined) return
+  const { signal } = ports.interrupt
+  // The recovery plans again, and reports a failure then.
+  const plan = await platform.rebuild
+    .plan(deployment, clock.deadline(REBUILD_PLAN_TIMEOUT_MS, signal))
+    .catch(unlessAborted(signal, () => null))
+  const advice = plan?.folder?.advice
+  if (advice !== undefined) ports.note(`note: ${advice.text}`)
+  if (advice?.command) ports.note(advice.command, true)
+}
 
 /**
  * Decides whether to rebuild from the Kubernetes resources in the backup, and if so, on `new` or on `kept` volumes.
@@ -315,6 +330,7 @@ export const buildRebuildOptions = async (
     return NO_BACKUP
   })
   await useSavedServices(ports, world, { ...pinned, applications })
+  await noteUnusedFolder(ports, world, deployment)
 
   // If data may be left on the disks, the run compares it with the backup. That needs offsets, which an archive of the
   // old script lacks. Reading unmounted volume claims needs a pod, which a dry run must not create.

@@ -40,6 +40,9 @@ import { applyRefusal, trackRefusal } from './refused-login.ts'
 interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'> {
   /** Where kdr deploys, in words. The journals of older versions lack this field. */
   readonly location: string | null
+  /** The folder of a compose project, and what to know if it is a new one. Older journals lack these fields. */
+  readonly folder: string | null
+  readonly moved: string | null
   /** The objects that kdr creates. `changes` has the existing objects that it changes. */
   readonly creations: readonly string[]
   readonly changes: readonly string[]
@@ -136,9 +139,17 @@ export const applyDeployment = (
     guards: [noOldDataGuard(declared)],
   })
 
-/** Both places belong in the sentence of the question, because a small screen leaves details out. */
-const describeDestination = (location: string | null, movedFrom?: PlatformLocation): string =>
-  compact([Boolean(location) && `, in ${location}`, movedFrom && `; ${describeMove(movedFrom)}`]).join('')
+/** All places belong in the sentence of the question, because a small screen leaves details out. */
+const describeDestination = (
+  { location, folder, moved }: Pick<ApplyDeploymentTarget, 'location' | 'folder' | 'moved'>,
+  movedFrom?: PlatformLocation,
+): string =>
+  compact([
+    Boolean(location) && `, in ${location}`,
+    Boolean(folder) && `, folder ${folder}`,
+    Boolean(moved) && `; ${moved}`,
+    movedFrom && `; ${describeMove(movedFrom)}`,
+  ]).join('')
 
 /** Builds a task that applies deployment files. `lost` names what the operator has declared gone for good. */
 export const buildDeployTask = (
@@ -167,7 +178,7 @@ export const buildDeployTask = (
           hint: deployment.hint ?? 'name its files: --deployment PATH',
         }
 
-      const { source, digest, changes, skipped, followUps = [] } = deployment.value
+      const { source, digest, changes, skipped, folder, followUps = [] } = deployment.value
       if (changes.length === 0) {
         const unchecked = skipped === undefined ? '' : `; not checked: ${skipped.join('; ')}`
         return { nothing: `the cluster already matches ${source}${unchecked}` }
@@ -183,13 +194,15 @@ export const buildDeployTask = (
           creations: listChanges('create'),
           changes: listChanges('change'),
           diff,
-          followUps,
+          followUps: folder?.moved ? [{ text: folder.moved, command: null }, ...followUps] : followUps,
+          folder: folder?.path ?? null,
+          moved: folder?.moved ?? null,
           location: target.location ? formatLocation(target.location) : null,
         },
       }
     },
-    preview: ({ source, creations, changes, diff, location }) => ({
-      sentence: `apply ${source}: ${compact([creations.length > 0 && `create ${plural(creations.length, 'resource')}`, changes.length > 0 && `change ${plural(changes.length, 'resource')}`]).join(', ')}${describeDestination(location, movedFrom)}`,
+    preview: ({ source, creations, changes, diff, ...place }) => ({
+      sentence: `apply ${source}: ${compact([creations.length > 0 && `create ${plural(creations.length, 'resource')}`, changes.length > 0 && `change ${plural(changes.length, 'resource')}`]).join(', ')}${describeDestination(place, movedFrom)}`,
       // List the objects by name, so that the operator can spot a wrong namespace, or an empty volume in place of an
       // external one.
       changes: compact([

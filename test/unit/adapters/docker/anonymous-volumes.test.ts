@@ -26,7 +26,7 @@ const readFromRemoteEngine = async (volumes: typeof OLD_VOLUMES | null, services
     engineInfo: { reachesContainers: false },
     containers: [],
     services,
-    formatCommands: async () => ({ docker: 'docker', compose: 'docker compose' }),
+    commands: { docker: 'docker', compose: 'docker compose' },
   } as unknown as ComposeSnapshot
   const disk = makeVolume('data', { state: asKnown('blank'), anonymousMount: '/var/lib/kafka' })
   const node = makeNode('kafka1', ['broker'], 1, { state: asKnown('stopped'), volumes: [disk] })

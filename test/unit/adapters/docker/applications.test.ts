@@ -55,6 +55,7 @@ const found = async (all: readonly DockerContainer[], named: readonly string[] =
       engineInfo: { name: 'n', reachesContainers: true },
       readDisk: async () => ({ id: known(1, ''), volumes: [] }),
       listeners: createListenerChoice(),
+      commands: { docker: 'docker', compose: 'docker compose' },
       exits: new Map(),
     },
     'shop',

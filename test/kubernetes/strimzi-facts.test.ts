@@ -1,4 +1,4 @@
-// What kdr relies on in Strimzi 0.49.1, and so what the stand-in must do: the pod loop (P), the Kafka loop (K), and
+// What kdr relies on in Strimzi, and so what the stand-in must do: the pod loop (P), the Kafka loop (K), and
 // the operators of topics and users (T). Only the last need a real Kafka.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
@@ -14,7 +14,6 @@ const allowReaction = () => sleep(3000)
 describe("the test replacement for Strimzi's Cluster Operator", () => {
   const lab = defineStrimziLab('kdr-test-strimzi-loops', '--nodes', '3', '--no-kafka')
   const [first, second, third] = [0, 1, 2].map((id) => `${KAFKA_NAME}-mixed-${id}`) as [string, string, string]
-  const POD_SET = `strimzipodset/${KAFKA_NAME}-mixed`
 
   const readPodUid = (pod: string) => lab.readUid(`pod/${pod}`)
   const waitForNew = (object: string, old: string) =>
@@ -60,15 +59,34 @@ describe("the test replacement for Strimzi's Cluster Operator", () => {
     for (const pod of [second, third]) await waitForNew(`pod/${pod}`, '')
   })
 
-  it('does not recreate a pod deleted while the operator was down, until the StrimziPodSet changes (P3)', async () => {
+  it('recreates a pod that was deleted while the operator was down as soon as it starts (P3)', async () => {
     await lab.pause()
     await lab.scaleOperator(0)
     lab.kubectl('delete', 'pod', first)
     await lab.scaleOperator(1)
-    await allowReaction()
-    expect(readPodUid(first)).toBe('')
-    lab.annotate(POD_SET, 'test/touched=true')
     await waitForNew(`pod/${first}`, '')
+  })
+
+  it('replaces a pod that has Failed (P4)', async () => {
+    await lab.pause()
+    const old = readPodUid(first)
+    lab.patch(`pod/${first}`, { status: { phase: 'Failed' } }, '--subresource=status')
+    await waitForNew(`pod/${first}`, old)
+  })
+
+  it('lets a node read its certificates with a Role of the Kafka resource, and mounts no Secret (K11)', () => {
+    expect(lab.read(`role/${KAFKA_NAME}-kafka-role`, '.metadata.ownerReferences[*].kind')).toBe('Kafka')
+    expect(lab.read(`pod/${first}`, '.spec.volumes[*].secret')).toBe('')
+    expect(lab.kubectl('exec', first, '-c', 'kafka', '--', 'ls', '/opt/kafka/secrets/node')).toContain(`${first}.key`)
+  })
+
+  it('fails the reconciliation at once for an unschedulable pod (K2)', async () => {
+    await lab.loseVolume(second)
+    startTurn()
+    await lab.waitForCondition(KAFKA, 'NotReady')
+    expect(lab.read(KAFKA, '.status.conditions[0].message')).toContain(`gave up waiting for pod ${second}`)
+    lab.annotate(`pod/${second}`, 'strimzi.io/delete-pod-and-pvc=true')
+    await lab.waitForCondition(KAFKA, 'Ready')
   })
 
   it('rolls an annotated pod at the next reconciliation, but not while reconciliation is paused (K1, K5)', async () => {
@@ -118,12 +136,17 @@ describe("the test replacement for Strimzi's Cluster Operator", () => {
     expect(lab.read(claim, '.spec.resources.requests.storage')).toBe('2Gi')
   })
 
-  it("keeps the volume claims but deletes the CA Secrets when a Kafka resource is deleted, and reuses a cluster id only if the resource's status has it (K8)", async () => {
+  it("keeps the volume claims but deletes the CA Secrets when a Kafka resource is deleted, and reuses a cluster id only if the resource's status has it (K8, P5)", async () => {
     const [clusterId, claims] = [lab.read(KAFKA, '.status.clusterId'), lab.read('pvc', '.items[*].metadata.uid')]
     const [pool, kafka] = JSON.parse(lab.kubectl('get', 'kafkanodepool/mixed', KAFKA, '-o', 'json')).items
     const recreate = async (annotations: object) => {
       await lab.pause()
-      lab.kubectl('delete', KAFKA, 'kafkanodepool/mixed')
+      lab.kubectl('delete', KAFKA)
+      // The pool owns the pods, but none is created without the Kafka resource (P5).
+      lab.kubectl('delete', 'pod', first)
+      await allowReaction()
+      expect([readPodUid(first), readPodUid(second)].map(Boolean)).toEqual([false, true])
+      lab.kubectl('delete', 'kafkanodepool/mixed')
       await waitUntil('Secrets and pods are gone', () => lab.kubectl('get', 'secrets,pods', '-o', 'name') === '')
       const copies = [pool, kafka].map(({ apiVersion, kind, spec, metadata: { name, namespace, labels } }) => {
         return {
@@ -228,6 +251,17 @@ describe("the test replacements for Strimzi's Topic and User Operators, while th
     await expect
       .poll(listUsers, { timeout: 60_000, interval: 500 })
       .toEqual([['User:CN=app', 'User:CN=kdr'], ['CN=app']])
+  })
+
+  it('reverts the scale-down of a broker that has replicas (K10)', async () => {
+    const pod = `pod/${KAFKA_NAME}-mixed-0`
+    const old = lab.readUid(pod)
+    lab.patch('kafkanodepool/mixed', { spec: { replicas: 0 } })
+    lab.unpause()
+    await lab.waitForCondition(KAFKA, 'Ready')
+    expect([lab.read('kafkanodepool/mixed', '.status.nodeIds'), lab.readUid(pod)]).toEqual(['[0]', old])
+    lab.patch('kafkanodepool/mixed', { spec: { replicas: 1 } })
+    await lab.pause()
   })
 
   it('leaves the entity operator scaled to 0 until the pause ends (T5)', async () => {

@@ -20,6 +20,7 @@ const API_VERSION_BY_KIND = {
   ServiceAccount: 'v1',
   Deployment: 'apps/v1',
   PodDisruptionBudget: 'policy/v1',
+  Role: 'rbac.authorization.k8s.io/v1',
   RoleBinding: 'rbac.authorization.k8s.io/v1',
   StorageClass: 'storage.k8s.io/v1',
   Kafka: 'kafka.strimzi.io/v1',

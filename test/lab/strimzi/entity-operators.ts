@@ -47,7 +47,7 @@ const requireKnown = <T>(answer: Known<T> | undefined): T => {
   throw new Error(`Kafka did not answer: ${answer?.why}`)
 }
 
-const readKafkaSettings = async (cluster: string, entity: string): Promise<KafkaSettings> => {
+export const readKafkaSettings = async (cluster: string, entity: string): Promise<KafkaSettings> => {
   const own = await readSecretData(`${cluster}-entity-${entity}-operator-certs`)
   const ca = (await readSecretData(`${cluster}-cluster-ca-cert`))['ca.crt'] ?? null
   const [cert, key] = [own['entity-operator.crt'] ?? null, own['entity-operator.key'] ?? null]

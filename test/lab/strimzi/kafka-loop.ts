@@ -1,7 +1,8 @@
-// The Cluster Operator's Kafka loop (K1 to K8): one reconciliation at a time, which a sick node blocks.
+// The Cluster Operator's Kafka loop (K1 to K11): one reconciliation at a time, which a sick node blocks.
 import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'node:tls'
+import { openKafka } from '../../../src/adapters/kafka/open-kafka.ts'
 import { generateClusterId } from '../../../src/adapters/system/cluster-id.ts'
 import {
   createWorkQueue,
@@ -23,6 +24,7 @@ import {
   writeStatus,
 } from './api.ts'
 import { issueCertificate, keepOrIssueCertificate, type PemIdentity } from './certificates.ts'
+import { readKafkaSettings } from './entity-operators.ts'
 import { type DeclaredPodSet, isReadyPod } from './pod-loop.ts'
 import {
   buildClaims,
@@ -48,7 +50,13 @@ const HANDSHAKE_TIMEOUT_MS = 5000
 
 type NodePod = LabObject<
   unknown,
-  { readonly podIP?: string; readonly containerStatuses?: readonly { readonly restartCount: number }[] }
+  {
+    readonly podIP?: string
+    readonly containerStatuses?: readonly {
+      readonly restartCount: number
+      readonly state?: { readonly waiting?: { readonly reason?: string } }
+    }[]
+  }
 >
 type NodeClaim = LabObject<{ resources: { requests: { storage: string } } }, { readonly phase?: string }>
 
@@ -172,11 +180,20 @@ const reactsToHandshake = (host: string | undefined, port: number): Promise<bool
     socket.on('error', (error: NodeJS.ErrnoException) => finish(error.syscall !== 'connect'))
   })
 
-/** K2: it waits also if the Kafka is paused or deleted meanwhile. Only in the end does it restart a hung node. */
+const isStuck = ({ status }: NodePod): boolean =>
+  status?.conditions?.some((condition) => condition['reason'] === 'Unschedulable') === true ||
+  status?.containerStatuses?.some(({ state }) => state?.waiting?.reason === 'CrashLoopBackOff') === true
+
+/**
+ * K2: a pod that crash-loops or is unschedulable fails the reconciliation at once. For any other it waits, also if the
+ * Kafka is paused or deleted meanwhile. Only in the end does it restart a hung node.
+ */
 const waitForHealth = async (node: PoolNode): Promise<void> => {
   let isHung = false
   await waitFor(`pod ${node.name}`, async () => {
     const pod = await readObject<NodePod>('Pod', node.name)
+    if (pod !== null && pod.metadata.deletionTimestamp === undefined && isStuck(pod))
+      throw new Error(`gave up waiting for pod ${node.name}`)
     const isReady = pod !== null && isReadyPod(pod)
     isHung = isReady && !(await reactsToHandshake(pod.status?.podIP, getInternalPort(node)))
     return isReady && !isHung
@@ -212,7 +229,8 @@ const rollIfOutdated = async (cluster: ClusterModel, node: PoolNode): Promise<vo
   const pod = await readObject<NodePod>('Pod', node.name)
   const isCrashing =
     pod !== null && !isReadyPod(pod) && pod.status?.containerStatuses?.some(({ restartCount }) => restartCount > 0)
-  if (isCrashing && (await isOutdated(cluster, node))) await deleteObject('Pod', node.name)
+  if ((isCrashing || (pod !== null && isStuck(pod))) && (await isOutdated(cluster, node)))
+    await deleteObject('Pod', node.name)
   await waitForHealth(node)
   if (await isOutdated(cluster, node)) await rollNode(node)
 }
@@ -245,7 +263,9 @@ const describeListeners = (cluster: ClusterModel, authority: string) =>
 
 /** In the order of K1. Resolves to the fields of the status. */
 const reconcileCluster = async (cluster: ClusterModel, pools: readonly DeclaredPool[]): Promise<object> => {
-  if (pools.length === 0) throw new Error(`No KafkaNodePools found for Kafka cluster ${cluster.name}`)
+  for (const role of ['broker', 'controller'])
+    if (!pools.some(({ spec }) => spec?.roles.includes(role)))
+      throw new Error(`Kafka cluster ${cluster.name} needs a KafkaNodePool with the role ${role}`)
   for (const pool of pools) await writePoolStatus(cluster, pool)
   const authority = await ensureCertificates(cluster)
   await deletePodAndClaims(cluster)
@@ -265,13 +285,27 @@ const reconcileCluster = async (cluster: ClusterModel, pools: readonly DeclaredP
   }
 }
 
+/** K10: a pool keeps its size if a broker that it would lose has replicas. */
+const revertScaleDown = async (cluster: string, pool: DeclaredPool): Promise<DeclaredPool> => {
+  const { spec, status: { nodeIds = [] } = {} } = pool
+  if (!spec?.roles.includes('broker') || nodeIds.length <= spec.replicas) return pool
+  const bootstrap = [`${cluster}-kafka-bootstrap.${WATCHED_NAMESPACE}.svc:9091`]
+  const admin = openKafka({ ...(await readKafkaSettings(cluster, 'topic')), bootstrap })
+  const { partitions } = await admin.metadata(AbortSignal.timeout(20_000)).finally(() => admin.close())
+  const leaving = nodeIds.slice(spec.replicas)
+  if (![...partitions.rows()].some(({ replicas }) => replicas.some((id) => leaving.includes(id)))) return pool
+  log(`reverting the scale-down of ${pool.metadata.name}`)
+  return { ...pool, spec: { ...spec, replicas: nodeIds.length } }
+}
+
 const reconcileKafka = async (name: string): Promise<void> => {
   const kafka = await readObject<DeclaredKafka>('Kafka', name)
   if (kafka === null) return
   // K3: the status keeps only the cluster id.
   if (isPaused(kafka))
     return writeStatus(kafka, { clusterId: kafka.status?.clusterId }, { type: 'ReconciliationPaused' })
-  const pools = await listObjects<DeclaredPool>('KafkaNodePool', `strimzi.io/cluster=${name}`)
+  const declared = await listObjects<DeclaredPool>('KafkaNodePool', `strimzi.io/cluster=${name}`)
+  const pools = await Promise.all(declared.map((pool) => revertScaleDown(name, pool)))
   // K8: the volumes are not asked.
   const clusterId = [kafka, ...pools].find(({ status }) => status?.clusterId)?.status?.clusterId ?? generateClusterId()
   try {

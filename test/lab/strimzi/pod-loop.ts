@@ -1,5 +1,5 @@
 // The Cluster Operator's pod loop: the pods of a StrimziPodSet are exactly those of its `spec.pods` (P1, P2). It knows
-// nothing of a pause.
+// nothing of a pause. It replaces a pod that has Failed (P4), and does nothing without the Kafka resource (P5).
 import {
   createObject,
   createWorkQueue,
@@ -16,6 +16,8 @@ import { buildOwnerReferences } from './shapes.ts'
 
 export type DeclaredPodSet = LabObject<{ readonly pods: readonly LabObject[] }>
 
+type PodWithPhase = LabObject<unknown, { readonly phase?: string }>
+
 const POD_SET_LABEL = 'strimzi.io/controller-name'
 const RESYNC_MS = 300_000
 
@@ -26,27 +28,29 @@ export const isReadyPod = ({ metadata, status }: LabObject): boolean =>
 const reconcilePodSet = async (name: string): Promise<void> => {
   const podSet = await readObject<DeclaredPodSet>('StrimziPodSet', name)
   if (podSet === null || podSet.metadata.deletionTimestamp !== undefined) return
-  const [wanted, actual] = [podSet.spec?.pods ?? [], await listObjects('Pod', `${POD_SET_LABEL}=${name}`)]
+  if ((await readObject('Kafka', podSet.metadata.labels?.['strimzi.io/cluster'] ?? '-')) === null) return
+  const [wanted, actual] = [podSet.spec?.pods ?? [], await listObjects<PodWithPhase>('Pod', `${POD_SET_LABEL}=${name}`)]
   const isAmong = (pods: readonly LabObject[], pod: LabObject) =>
     pods.some(({ metadata }) => metadata.name === pod.metadata.name)
   for (const pod of wanted.filter((each) => !isAmong(actual, each))) {
     log(`creating pod ${pod.metadata.name}`)
     await createObject({ ...pod, metadata: { ...pod.metadata, ownerReferences: buildOwnerReferences(podSet, true) } })
   }
-  for (const { metadata } of actual.filter((each) => !isAmong(wanted, each)))
+  for (const { metadata } of actual.filter((each) => !isAmong(wanted, each) || each.status?.phase === 'Failed'))
     if (metadata.deletionTimestamp === undefined) await deleteObject('Pod', metadata.name)
   const current = actual.filter((each) => isAmong(wanted, each))
   const readyPods = current.filter(isReadyPod).length
   await writeStatus(podSet, { pods: wanted.length, currentPods: current.length, readyPods })
 }
 
-/** Acts only on events after its start: a pod that went missing before stays missing for minutes (P3). */
+/** Reconciles every pod set at its start, so a pod that went missing before returns at once (P3). */
 export const runPodLoop = async (): Promise<void> => {
   const enqueue = createWorkQueue(reconcilePodSet)
-  await watchObjects('StrimziPodSet', ({ metadata }) => enqueue(metadata.name))
+  const podSets = await watchObjects('StrimziPodSet', ({ metadata }) => enqueue(metadata.name))
   await watchObjects('Pod', ({ metadata }) => {
     const podSet = metadata.labels?.[POD_SET_LABEL]
     if (podSet !== undefined) enqueue(podSet)
   })
+  for (const { metadata } of podSets) enqueue(metadata.name)
   requestPeriodically('StrimziPodSet', RESYNC_MS, enqueue)
 }

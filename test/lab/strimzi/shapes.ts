@@ -1,5 +1,6 @@
 // The objects that the stand-in makes for a Kafka resource, with Strimzi's names, labels, owners, ports and paths.
-// One difference: a pod mounts its certificates, because the lab's image has no provider that reads Secrets.
+// A node reads its certificates through the API (K11). The lab's image has no provider for that, so an init container
+// reads them, and a container that restarts in its pod does not read them again.
 import { createHash } from 'node:crypto'
 import { type LabObject, type TextMap, WATCHED_NAMESPACE } from './api.ts'
 
@@ -59,7 +60,7 @@ export interface ClusterModel {
 
 export const KAFKA_VERSION = '4.4.0'
 export const PROGRAM_FOLDER = '/opt/kdr/stand-in'
-const SECRETS_FOLDER = '/opt/kafka/secrets'
+export const SECRETS_FOLDER = '/opt/kafka/secrets'
 const OPERATOR_IMAGE = 'kdr.local/kdr:1'
 /** Beside pods that request CPU, a pod without a request gets almost none. */
 const CPU_REQUEST = { requests: { cpu: '200m' } }
@@ -224,13 +225,16 @@ const TOOLS = ['acls', 'configs', 'console-consumer', 'console-producer', 'consu
   .concat('leader-election', 'log-dirs', 'metadata-quorum', 'reassign-partitions', 'storage', 'topics', 'transactions')
   .map((tool) => ({ key: 'kafka-tool.sh', path: `kafka-${tool}.sh` }))
 
+/** The Secrets that a node reads, by their folders. */
+const listNodeSecrets = (cluster: ClusterModel, node: PoolNode): TextMap => ({
+  node: node.name,
+  'cluster-ca': `${cluster.name}-cluster-ca-cert`,
+  'clients-ca': `${cluster.name}-clients-ca-cert`,
+})
+
 /** Each volume, and where it is mounted. */
 const listMounts = (cluster: ClusterModel, node: PoolNode) => {
   const scripts = { name: `${cluster.name}-stand-in`, defaultMode: 0o755 }
-  const mountSecret = (name: string, secretName: string) => ({
-    volume: { name, secret: { secretName } },
-    mountPath: `${SECRETS_FOLDER}/${name}`,
-  })
   return [
     ...listVolumes(node.pool).map(({ name }) => ({
       volume: { name, persistentVolumeClaim: { claimName: `${name}-${node.name}` } },
@@ -243,9 +247,7 @@ const listMounts = (cluster: ClusterModel, node: PoolNode) => {
     },
     { volume: { name: 'run', configMap: scripts }, mountPath: '/opt/kafka/kafka_run.sh', subPath: 'kafka_run.sh' },
     { volume: { name: 'bin', configMap: { ...scripts, items: TOOLS } }, mountPath: '/opt/kafka/bin' },
-    mountSecret('node', node.name),
-    mountSecret('cluster-ca', `${cluster.name}-cluster-ca-cert`),
-    mountSecret('clients-ca', `${cluster.name}-clients-ca-cert`),
+    { volume: { name: 'secrets', emptyDir: { medium: 'Memory' } }, mountPath: SECRETS_FOLDER },
   ]
 }
 
@@ -273,6 +275,18 @@ const buildPod = (cluster: ClusterModel, node: PoolNode) => {
     startupProbe: { tcpSocket: { port: getInternalPort(node) }, periodSeconds: 1, failureThreshold: 3600 },
     volumeMounts: mounts.map(({ volume, ...mount }) => ({ name: volume.name, ...mount })),
   }
+  const secrets = Object.entries(listNodeSecrets(cluster, node)).map((pair) => pair.join('='))
+  const init = {
+    name: 'kafka-init',
+    image: OPERATOR_IMAGE,
+    resources: CPU_REQUEST,
+    command: ['node', `${PROGRAM_FOLDER}/operator.cjs`, 'secrets', ...secrets],
+    env: [{ name: 'STRIMZI_NAMESPACE', value: WATCHED_NAMESPACE }],
+    volumeMounts: [
+      { name: 'run', mountPath: PROGRAM_FOLDER },
+      { name: 'secrets', mountPath: SECRETS_FOLDER },
+    ],
+  }
   const spec = {
     hostname: node.name,
     subdomain: `${cluster.name}-kafka-brokers`,
@@ -280,6 +294,7 @@ const buildPod = (cluster: ClusterModel, node: PoolNode) => {
     restartPolicy: 'Always',
     securityContext: template?.pod?.securityContext ?? { fsGroup: 0 },
     terminationGracePeriodSeconds: template?.pod?.terminationGracePeriodSeconds ?? 30,
+    initContainers: [init],
     containers: [container],
     volumes: mounts.map(({ volume }) => volume),
   }
@@ -323,7 +338,7 @@ export const buildPodSet = (cluster: ClusterModel, pool: DeclaredPool, nodes = c
   },
 })
 
-/** The service account, the two Services and the disruption budget. */
+/** The service account with its Role, the two Services and the disruption budget. */
 export const buildSharedObjects = (cluster: ClusterModel): readonly LabObject[] => {
   const [name, selector] = [`${cluster.name}-kafka`, buildSelector(cluster.name)]
   const buildService = (suffix: string, internalPorts: readonly number[], spec: object): LabObject => {
@@ -334,8 +349,21 @@ export const buildSharedObjects = (cluster: ClusterModel): readonly LabObject[] 
     }))
     return { kind: 'Service', metadata: buildOwnedMetadata(cluster, `${name}-${suffix}`), spec: { ports, ...spec } }
   }
+  const metadata = buildOwnedMetadata(cluster, `${name}-role`)
+  const resourceNames = [...new Set(cluster.nodes.flatMap((node) => Object.values(listNodeSecrets(cluster, node))))]
+  const rules = [{ apiGroups: [''], resources: ['secrets'], resourceNames, verbs: ['get'] }]
+  const access = [
+    { kind: 'Role' as const, metadata, rules },
+    {
+      kind: 'RoleBinding' as const,
+      metadata,
+      roleRef: { apiGroup: 'rbac.authorization.k8s.io', kind: 'Role', name: metadata.name },
+      subjects: [{ kind: 'ServiceAccount', name, namespace: WATCHED_NAMESPACE }],
+    },
+  ]
   return [
     { kind: 'ServiceAccount', metadata: buildOwnedMetadata(cluster, name) },
+    ...access,
     buildService('bootstrap', [9091], { selector: { ...selector, 'strimzi.io/broker-role': 'true' } }),
     buildService('brokers', [9090, 9091, 8443], { selector, clusterIP: 'None', publishNotReadyAddresses: true }),
     {

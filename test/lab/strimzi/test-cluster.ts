@@ -89,7 +89,7 @@ export const defineStrimziLab = (namespace: string, ...flags: readonly string[])
       run('delete', 'pod', pod, '--wait=false', '--grace-period=1')
       await waitUntil(`${pod} is Pending`, () => read(`pod/${pod}`, '.status.phase') === 'Pending')
     },
-    /** Resolves when the operator's reconciliation waits for this pod, and has not ended since. */
+    /** Resolves when the operator's reconciliation waits for this pod or has given up on it, and none has passed since. */
     waitForStuckOperator: (pod: string) =>
       waitUntil(`the operator waits for ${pod}`, () => {
         const lines = readOperatorLog().split('\n')

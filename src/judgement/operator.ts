@@ -104,7 +104,7 @@ const describeReconciliation = (
 
   const problem = findOperatorProblem(now, 'pods') ?? findOperatorProblem(now, 'pause')
   if (problem !== null || pause !== null || blocking.length === 0) return problem
-  return `the reconciliation of ${name} gets stuck on ${joinTruncatedNames(blocking)}, and then applies no annotation or change`
+  return `the reconciliation of ${name} cannot finish without ${joinTruncatedNames(blocking)}, so an annotation or change may have to wait`
 }
 
 /**

@@ -117,10 +117,26 @@ export interface UnusedVolume {
   /** The command that gives the volume back to its node. */
   readonly giveBack: string
   /**
-   * Set if the volume's cluster was run by an operator, and the cluster's resources are gone too. A rebuild from a
+   * Set if the volume's cluster was run by an operator, and its resources or its node pool are gone. A rebuild from a
    * backup then binds the volume again.
    */
   readonly outlivedCluster?: true
+}
+
+/** The KafkaNodePools of a Kafka resource. */
+export interface NodePools {
+  /** For example `Kafka main`. */
+  readonly resource: string
+  /** The nodes of the pools that exist. */
+  readonly nodeIds: readonly number[]
+  /** Whether those pools have no brokers, or no controllers. */
+  readonly lacksRole: boolean
+  /** The pools of which only traces are left. They may have been retired long ago. */
+  readonly deleted: readonly {
+    readonly name: string
+    readonly nodeIds: readonly number[]
+    readonly volumes: readonly string[]
+  }[]
 }
 
 /** The volumes that a rebuild would start the cluster on. */

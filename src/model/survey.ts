@@ -18,7 +18,7 @@ import type { MirrorRoute, MirrorSettings } from './pair/mirror.ts'
 import type { MirrorControl, MirrorStatus, PairMember, PairRecord, PairSettings } from './pair/pair.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from './partitions.ts'
 import type { KraftView, ZooKeeperView } from './quorum.ts'
-import type { DeploymentPlan, KafkaApplication, UnusedVolume } from './rebuild.ts'
+import type { DeploymentPlan, KafkaApplication, NodePools, UnusedVolume } from './rebuild.ts'
 import type { Recovery } from './recovery.ts'
 import type { RegistryProbeResult, RegistryView } from './schema-registry.ts'
 import type { VolumeDeletion } from './volume-deletion.ts'
@@ -302,6 +302,8 @@ export interface Survey {
   readonly volumes: Known<readonly UnusedVolume[]>
   /** Set if the namespace or volume claims of the cluster are being deleted. It is read together with `members`. */
   readonly volumeDeletion?: VolumeDeletion
+  /** The node pools of an operator's cluster. Only a diagnosis reads them, and only if a node may be missing. */
+  readonly nodePools?: NodePools
   /** What the deployment files would create or change. */
   readonly deployment: Known<DeploymentPlan>
   /** The topics that an operator manages, or null if none does. Omitted on a platform without operators. */

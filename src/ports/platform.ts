@@ -30,6 +30,7 @@ import type {
   LackingObject,
   MissingSetsPlan,
   MissingSetsQuery,
+  NodePools,
   OperatorSupport,
   PlatformObject,
   RebuildObstacle,
@@ -637,6 +638,8 @@ export interface SavedDeploymentAccess {
     cluster: { readonly getId: () => Promise<string | null>; readonly encrypted: boolean },
     signal: AbortSignal,
   ): Promise<SavedDeployment | null>
+  /** Reads the cluster's node pools. null: it has never had any, or its Kafka resource is gone too. */
+  readPools(signal: AbortSignal): Promise<NodePools | null>
   /** What `read` asks of the platform today. Empty if no operator runs the cluster. */
   listReads(
     encrypted: boolean,
@@ -660,6 +663,8 @@ export interface SavedDeploymentSource extends SavedDeployment {
   readonly takenAt: Instant
   /** Volumes that are lost for good, as the operator says. */
   readonly lost: readonly string[]
+  /** The ids of all replicas and voters. Omitted unless the cluster serves. */
+  readonly neededIds?: readonly number[]
 }
 
 export interface RebuildWriter {

@@ -25,6 +25,7 @@ const OPTIONAL_FIELDS: Record<OptionalField, { aspects: SurveyAspect[]; isKept: 
   coordinators: { aspects: ['coordinators'], isKept: false },
   // The diagnosis of every survey looks at it, and it is as old as the survey's nodes.
   volumeDeletion: null,
+  nodePools: null,
   writeTest: null,
   capabilities: null,
   isAnonymous: null,

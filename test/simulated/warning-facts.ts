@@ -74,6 +74,7 @@ const FACTS: Readonly<Record<keyof typeof warnings, ((cluster: SimCluster) => bo
   KEEP_BACKUPS: ({ brokers }) => !brokers.some(hasData),
   // The simulation has no operator whose volumes outlive their cluster.
   KEEP_VOLUMES: null,
+  KEEP_POOL_VOLUMES: null,
   KEEP_UNUSED_VOLUMES: null,
   NO_NEW_TOPICS: ({ brokers }) => !brokers.some(hasData),
   // No fault of the simulation makes brokers join a quorum that lacks their topics.

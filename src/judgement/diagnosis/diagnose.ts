@@ -26,6 +26,7 @@ import { listUncheckedCoordinators } from './coordinators.ts'
 import { buildProblemDiagnosis, type EvaluatedRule, listOpenQuestions } from './incidents.ts'
 import { addMissingSets } from './missing-sets.ts'
 import { explainMissingSetting } from './missing-settings.ts'
+import { addDeletedPools } from './node-pools.ts'
 import { buildDiagnosisFacts, type DiagnosisContext, type DiagnosisFacts, type DiagnosisTableRule } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 import {
@@ -200,7 +201,8 @@ export const createDiagnoser =
   (table: DiagnosisTable) =>
   (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
     const facts = buildDiagnosisFacts(survey, context)
-    const diagnosis = addMissingSets(applyCauses(addFullDisks(createRuleMatcher(table)(facts), survey), facts), survey)
+    const explained = applyCauses(addFullDisks(createRuleMatcher(table)(facts), survey), facts)
+    const diagnosis = addDeletedPools(addMissingSets(explained, survey), survey)
     const down = diagnosis.verdict === 'single-broker' || diagnosis.verdict === 'multi-broker' ? diagnosis.brokers : []
     const notes = !hasFacts(survey, 'members')
       ? []

@@ -182,6 +182,10 @@ export const KEEP_VOLUMES: DiagnosisWarning = {
   text: 'do not delete these volumes, and do not apply the Kafka resource by hand: it would get a new cluster id',
 }
 
+export const KEEP_POOL_VOLUMES: DiagnosisWarning = {
+  text: 'do not delete these volumes, and do not apply the node pool by hand: its nodes could get other ids',
+}
+
 export const KEEP_UNUSED_VOLUMES: DiagnosisWarning = {
   text: 'do not delete a volume or apply the deployment by hand: its nodes could start on empty disks',
 }

@@ -1,6 +1,7 @@
 // Gathers the evidence of a diagnosis: a survey, and what the backup store shows.
 
 import { hasCode } from '../../errors.ts'
+import { listNeededNodeIds } from '../../judgement/diagnosis/node-pools.ts'
 import { listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import type { StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
@@ -15,7 +16,7 @@ const VOLUMES_TIMEOUT_MS: Millis = seconds(3)
 
 /**
  * Surveys the cluster. If no node is running on Kubernetes, it also lists the unused volumes, which may be all that is
- * left of the cluster.
+ * left of the cluster. If a node may be missing, it reads the node pools.
  */
 export const surveyForDiagnosis = async (
   world: World,
@@ -25,10 +26,19 @@ export const surveyForDiagnosis = async (
   const { ports } = world
   const survey = await takeSteadySurvey(world, signal, aspects)
   const { rebuild } = ports.platform
-  const isGone = hasFacts(survey, 'members') && listDataNodes(survey).every(({ state }) => !isKnownAs(state, 'running'))
-  if (!isGone || rebuild?.saved === undefined) return survey
-  const volumes = await rebuild.unusedVolumes(ports.clock.deadline(VOLUMES_TIMEOUT_MS, signal)).catch(() => null)
-  return volumes === null ? survey : { ...survey, volumes: known(volumes, 'volumes of the platform') }
+  if (rebuild?.saved === undefined || !hasFacts(survey, 'members')) return survey
+  const running = listDataNodes(survey).filter(({ state }) => isKnownAs(state, 'running'))
+  const hasAllNodes = listNeededNodeIds(survey)?.every((id) => running.some((node) => isKnownAs(node.id, id)))
+  const deadline = ports.clock.deadline(VOLUMES_TIMEOUT_MS, signal)
+  const [volumes, nodePools] = await Promise.all([
+    running.length === 0 ? rebuild.unusedVolumes(deadline).catch(() => null) : null,
+    hasAllNodes ? null : rebuild.saved.readPools(deadline).catch(() => null),
+  ])
+  return {
+    ...survey,
+    ...(volumes && { volumes: known(volumes, 'volumes of the platform') }),
+    ...(nodePools && { nodePools }),
+  }
 }
 
 /** A store that is configured wrongly counts as one that kdr cannot read. */

@@ -22,13 +22,14 @@ import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/resto
 import { readPastRestores } from '../../backup/restore/past-restores.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import { KdrError, onKdrError, unlessAborted, usageError } from '../../errors.ts'
+import { listNeededNodeIds } from '../../judgement/diagnosis/node-pools.ts'
 import { COMPLETE_LOSS_ASPECTS, classifyCompleteLoss, type DeclaredLosses } from '../../judgement/loss/complete-loss.ts'
 import { advise } from '../../model/advice.ts'
 import { mayBeUnmounted } from '../../model/disks.ts'
 import { describeMove, isSameLocation } from '../../model/location.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { RebuildQuery } from '../../model/rebuild.ts'
-import type { Survey } from '../../model/survey.ts'
+import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { RebuildOptions } from '../../scenarios/shared/scenario.ts'
 import { type Millis, minutes, parseInstant, seconds } from '../../units.ts'
@@ -222,7 +223,16 @@ const useSavedDeployment = async (
       const { deployment } = await metadata(signal)
       for (const lack of deployment?.lacks ?? []) ports.note(`note: ${manifest.name} lacks ${lack}`)
       if (deployment === undefined || deployment.objects.length === 0) continue
-      access.use({ ...deployment, name: manifest.name, takenAt: parseInstant(manifest.backup_date), lost: goneNodes })
+      const source = {
+        ...deployment,
+        name: manifest.name,
+        takenAt: parseInstant(manifest.backup_date),
+        lost: goneNodes,
+      }
+      // This comes first, because no survey can be taken of a lost namespace before it.
+      access.use(source)
+      const neededIds = listNeededNodeIds(await world.observe(STANDARD_ASPECTS, null, signal))
+      if (neededIds !== null) access.use({ ...source, neededIds })
       return true
     }
     return false

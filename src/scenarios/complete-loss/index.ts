@@ -3,6 +3,7 @@
 import { RESTORE_RTO_MS } from '../../backup/restore/forecast.ts'
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import { onlyDisksLeftRule } from '../../judgement/diagnosis/missing-sets.ts'
+import { deletedPoolRule, hasLostPoolWithVolumes } from '../../judgement/diagnosis/node-pools.ts'
 import {
   type DiagnosisRule,
   doesBrokerAnswer,
@@ -118,7 +119,7 @@ const keptVolumesRule: DiagnosisRule = {
  * loss.
  */
 const decideOnRebuild: ScenarioDecision = (now) =>
-  now.volumes.known && now.volumes.value.some(({ outlivedCluster }) => outlivedCluster)
+  hasLostPoolWithVolumes(now) || (now.volumes.known && now.volumes.value.some(({ outlivedCluster }) => outlivedCluster))
     ? { target: 'kept' }
     : toLossResolution(classifyCompleteLoss(now, { gone: [], goneNodes: [] }, false))
 
@@ -155,7 +156,10 @@ export const completeLossScenario: DrilledScenario = {
     '--cluster prod --in-cluster --workers 4 --image registry.example/kdr:0.12.0 --offsets mapped',
     '--cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
-  diagnosis: { rules: [onlyDisksLeftRule, keptVolumesRule, allDisksLostRule], applies: decideOnRebuild },
+  diagnosis: {
+    rules: [deletedPoolRule, onlyDisksLeftRule, keptVolumesRule, allDisksLostRule],
+    applies: decideOnRebuild,
+  },
   example: (now) => projectEverythingLost(now),
   // kdr needs all its permissions on the platform, or those to create the Kubernetes resources that a backup has.
   need: ({ rebuild }) => (rebuild?.fromBackup === undefined ? 'everything' : 'saved-resources'),

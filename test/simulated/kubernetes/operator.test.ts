@@ -60,7 +60,7 @@ it('restarts a hung broker without pausing the Kubernetes operator, although its
   const simulation = openOperatedSimulation({ isStuck: true })
   await simulation.faults.inject('hang-broker', {}, NO_ABORT)
   await simulation.clock.sleep(seconds(30))
-  expect((await diagnose(simulation)).because).toContain('the reconciliation of Sim gets stuck on kafka')
+  expect((await diagnose(simulation)).because).toContain('the reconciliation of Sim cannot finish without kafka')
   expect(await recover(simulation, { approver: grant('restart', 'change', 'stop') })).toMatchObject({ exit: 'ok' })
   expect(simulation.operator.calls).toEqual([])
 })
@@ -84,7 +84,9 @@ it('calls a rolling update stuck only once its broker keeps crashing', async () 
   expect(rolling).not.toContain('stuck')
 
   restarts = 2
-  expect(spellCommands((await diagnose(simulation)).because)).toMatch(/gets stuck on kafka1, and .* change$/)
+  expect(spellCommands((await diagnose(simulation)).because)).toMatch(
+    /cannot finish without kafka1, .* may have to wait$/,
+  )
 })
 
 describe('a corrected setting that has not reached a crashing pod', () => {

@@ -10,6 +10,7 @@ import type { PodInspector } from '../read/inspector.ts'
 import { getRolesOfPod } from '../read/roster.ts'
 import { takeKubeSnapshot } from '../read/snapshot.ts'
 import { listResources } from '../resources.ts'
+import { readNodePools } from '../strimzi/pools.ts'
 import { rebuildStrimziCluster } from '../strimzi/rebuild.ts'
 import { inspectRebuild, toStrimziPlan } from '../strimzi/rebuild-plan.ts'
 import { STRIMZI_CLUSTER_LABEL } from '../strimzi/resources.ts'
@@ -118,6 +119,7 @@ export const openKubeRebuild = (
       },
       saved: {
         read: (cluster, signal) => saveStrimziDeployment(client, cluster, signal),
+        readPools: (signal) => readNodePools(client, selectors, signal),
         listReads: (encrypted, signal) => listBackupReads(client, encrypted, signal),
         support: (signal) => readStrimziSupport(client, source, signal),
         isOwn: (brokers, saved) => isBackupOfNamespace(name, brokers, saved),

@@ -13,6 +13,7 @@ import { isClaimLost } from '../rebuild/statefulsets.ts'
 import { listResources } from '../resources.ts'
 import { convertResource } from './convert.ts'
 import { isPauseRequested, PAUSED_BY_ANNOTATION } from './pause.ts'
+import { describeReplacedPool, hasPool, judgeSavedPools, parseClaimNode } from './pools.ts'
 import { STRIMZI_API_VERSIONS, STRIMZI_CLUSTER_LABEL } from './resources.ts'
 import {
   findObject,
@@ -23,6 +24,7 @@ import {
   listUserSecrets,
   type StrimziObject,
   toCoreObject,
+  usesNodePools,
 } from './save.ts'
 import { getClaimPod, getVolumeClaim, isClusterClaim, judgeKeptVolumes, listClusterVolumes } from './volumes.ts'
 
@@ -70,10 +72,9 @@ const hasOtherCas = async (client: KubeClient, source: SavedDeploymentSource, na
 export const inspectRebuild = async (client: KubeClient, source: SavedDeploymentSource, signal: AbortSignal) => {
   const saved = listSavedObjects(source, 'Kafka')[0] as StrimziObject
   const { name } = saved.metadata
-  const [apiVersion, namespace, volumes] = await Promise.all([
+  const [apiVersion, namespace] = await Promise.all([
     chooseApiVersion(client, saved, signal),
     findObject(client, toCoreObject('Namespace', client.namespace), signal),
-    listClusterVolumes(client, source, signal),
   ])
 
   const hasNamespace = namespace !== null && namespace.metadata.deletionTimestamp === undefined
@@ -100,17 +101,43 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
   const savedPools = listSavedObjects(source, 'KafkaNodePool')
   const pools = savedPools.flatMap((pool) => liveByName.get(formatObjectName(pool)) ?? [])
 
+  const livePools = existing.filter(
+    ({ kind, metadata }) => kind === 'KafkaNodePool' && metadata.labels?.[STRIMZI_CLUSTER_LABEL] === name,
+  )
+  const { missing: missingPools, replaced: replacedPools } = judgeSavedPools(source, livePools)
+  // The pools of a cluster that has run keep their nodes, which may be newer than the backup.
+  const withIds = (pool: StrimziObject) =>
+    kafka?.status?.clusterId !== undefined && pool.status?.nodeIds !== undefined
+      ? pool
+      : (savedPools.find(({ metadata }) => metadata.name === pool.metadata.name) ?? pool)
+  const futurePools = [...missingPools, ...livePools.map(withIds)]
+
   const claims = allClaims.filter((claim) => isClusterClaim(claim, name))
-  // A volume that the existing Kafka uses is not a leftover of the old cluster. The mark `kept` is the exception: an
-  // interrupted rebuild has then bound the old volumes itself.
+  const volumes = await listClusterVolumes(client, source, livePools, signal)
+  const getPool = (claim: string) => parseClaimNode(claim, name)?.pool
+  const isBound = (volume: (typeof volumes)[number]) =>
+    claims.some(({ spec }) => spec?.volumeName === volume.metadata?.name)
+  const hasOutlivedPool = (volume: (typeof volumes)[number]) =>
+    usesNodePools(saved) && !hasPool(livePools, getPool(getVolumeClaim(volume)))
+  const futurePods = listPoolPods(name, futurePools)
+  const savedClaims = listSavedObjects(source, 'PersistentVolumeClaim').filter(({ metadata }) =>
+    futurePods.includes(getClaimPod(metadata.name) ?? ''),
+  )
+  const wanted = savedClaims.map(({ metadata }) => metadata.name)
+
+  // The volumes that the existing Kafka uses are no leftovers. They count too once the cluster is to start on old ones:
+  // those of a deleted pool, or those that an interrupted rebuild has bound. A node that is newer than the backup has
+  // its pool, and needs nothing.
+  const startsOnKept = mark === 'kept' || volumes.some(hasOutlivedPool)
   const isInUse = (volume: (typeof volumes)[number]) =>
-    kafka !== undefined && mark !== 'kept' && claims.some(({ spec }) => spec?.volumeName === volume.metadata?.name)
+    kafka !== undefined &&
+    isBound(volume) &&
+    (!startsOnKept || !(hasOutlivedPool(volume) || wanted.includes(getVolumeClaim(volume))))
   const kept = volumes.filter((volume) => !isInUse(volume))
 
   const missingResources = RESOURCE_KINDS.flatMap((kind) => listSavedObjects(source, kind))
     .filter((each) => !liveByName.has(formatObjectName(each)))
-    // If a Kafka already runs, no pool is added, because its pools may have been applied again under other names.
-    .filter(({ kind }) => kind !== 'KafkaNodePool' || kafka?.status?.clusterId === undefined)
+    .filter((each) => each.kind !== 'KafkaNodePool' || missingPools.includes(each))
     .map((each) => convertResource(each, saved, apiVersion))
 
   // An existing user keeps its Secret: the User Operator creates a missing one within seconds.
@@ -126,7 +153,6 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
     : []
 
   const pods = listPoolPods(name, pools)
-  const savedClaims = listSavedObjects(source, 'PersistentVolumeClaim')
   const clusterId = kafka?.status?.clusterId
 
   return {
@@ -134,6 +160,10 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
     /** The Kafka resource in the backup. */
     saved,
     savedPools,
+    /** The pools as they will be after the rebuild, each with its node ids. */
+    futurePools,
+    missingPools,
+    replacedPools,
     /** The Kafka resource in the namespace, or undefined if it is gone. */
     kafka,
     mark,
@@ -144,6 +174,7 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
      */
     needsIds:
       kafka === undefined ||
+      missingPools.length > 0 ||
       (isPaused && (clusterId === undefined || pools.some(({ status }) => status?.nodeIds === undefined))),
     namespace,
     hasNamespace,
@@ -156,7 +187,8 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
         ? null
         : judgeKeptVolumes({
             kept,
-            wanted: savedClaims.map(({ metadata }) => metadata.name),
+            wanted,
+            replaced: replacedPools,
             claims,
             // The Kafka has another id than the volumes, or has none and is not paused, so that it will get a new one.
             isForeign:
@@ -241,6 +273,7 @@ export const toStrimziPlan = (
   const { keptVolumes, mark } = state
   const skipped = compact([
     ...source.lacks.map((lack) => `what the backup lacks: ${lack}`),
+    ...state.replacedPools.map(describeReplacedPool),
     keptVolumes !== null &&
       'KafkaUsers that are newer than the backup: the User Operator removes their ACLs until you apply them again',
   ])
@@ -253,7 +286,7 @@ export const toStrimziPlan = (
       .update(JSON.stringify([source.name, keptVolumes?.names.toSorted()]))
       .digest('hex'),
     changes: listStrimziChanges(state, namespace),
-    brokerIds: state.savedPools
+    brokerIds: state.futurePools
       .filter(({ spec }) => [spec?.['roles']].flat().includes('broker'))
       .flatMap(({ status }) => status?.nodeIds ?? []),
     createsTopics: true,

@@ -276,12 +276,12 @@ const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
     await remove(toCoreObject('Secret', secret))
 }
 
-/** Writes the cluster id and the saved node ids into the status of a paused Kafka that has started no node yet. */
+/** Writes the cluster id and the node ids into the status of a paused Kafka and of its pools. */
 const restoreIds = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, state, signal } = rebuild
   const clusterId = state.kafka?.status?.clusterId ?? state.saved.status?.clusterId
   for (const pool of await listClusterObjects(client, 'KafkaNodePool', signal, state.name)) {
-    const nodeIds = state.savedPools.find(({ metadata }) => metadata.name === pool.metadata.name)?.status?.nodeIds
+    const nodeIds = state.futurePools.find(({ metadata }) => metadata.name === pool.metadata.name)?.status?.nodeIds
     await mergeInto(rebuild, pool, { status: { clusterId, nodeIds, roles: pool.spec?.['roles'] } }, 'status')
   }
   await mergeInto(rebuild, await readKafkaResource(client, state.name, signal), { status: { clusterId } }, 'status')
@@ -363,9 +363,12 @@ export const rebuildStrimziCluster = async (
   if (kafka !== undefined) await setRebuildMark(replacesCas ? 'certificates' : mark)
   await releaseDeletedTopics(rebuild)
   await createClaims(rebuild)
-  if (replacesCas) {
+  // A working operator would give a new pool the lowest free ids at once.
+  if (replacesCas || (kafka !== undefined && state.missingPools.length > 0)) {
     await pauseKafka(client, name, run, signal)
     await waitForPause(rebuild)
+  }
+  if (replacesCas) {
     await restoreCertificates(rebuild)
     await setRebuildMark(mark)
   }

@@ -1,6 +1,7 @@
 // Reads the Kubernetes objects that a backup saves of a Strimzi cluster: its custom resources, its volume claims, the
 // ConfigMaps that the resources refer to, and, for an encrypted backup, its Secrets. Each Secret is read by name.
-import { compact, omitUndefined } from '../../../collections.ts'
+import type { V1Pod } from '@kubernetes/client-node'
+import { compact, omitUndefined, unique } from '../../../collections.ts'
 import { errorMessage, KdrError, onKdrError } from '../../../errors.ts'
 import type { SavedDeployment } from '../../../model/rebuild.ts'
 import { LAST_APPLIED_ANNOTATION } from '../../../model/rebuild.ts'
@@ -26,6 +27,7 @@ export interface StrimziObject extends KubeManifest {
     readonly clusterId?: string
     readonly nodeIds?: readonly number[]
     readonly secret?: string
+    readonly kafkaNodePools?: readonly { readonly name: string }[]
     readonly operatorLastSuccessfulVersion?: string
   }
 }
@@ -69,6 +71,10 @@ export const findUnbuildableShape = ({ metadata, spec }: StrimziObject): string 
   spec?.['zookeeper'] === undefined || metadata.annotations?.['strimzi.io/kraft'] === 'enabled'
     ? null
     : `Kafka ${metadata.name} uses ZooKeeper, and kdr rebuilds only KRaft clusters under Strimzi`
+
+/** Whether pools define the nodes. Only a Kafka with ZooKeeper can define them itself. */
+export const usesNodePools = (kafka: StrimziObject): boolean =>
+  findUnbuildableShape(kafka) === null || kafka.metadata.annotations?.['strimzi.io/node-pools'] === 'enabled'
 
 /** Returns the two Secrets of a CA: first its key, then its certificate. */
 export const listCaSecrets = (cluster: string, ca: 'cluster' | 'clients'): readonly StrimziObject[] =>
@@ -252,6 +258,17 @@ const listWatchedElsewhere = ({ spec }: StrimziObject, namespace: string): reado
   })
 }
 
+/** Describes the pools of these pods that the backup lacks. A pod's name is `<cluster>-<pool>-<node id>`. */
+const describeLackingPools = (kafka: StrimziObject, pools: readonly StrimziObject[], pods: readonly V1Pod[]) => {
+  const getPool = ({ metadata }: V1Pod) => metadata?.name?.slice(kafka.metadata.name.length + 1).replace(/-\d+$/, '')
+  const lacking = unique(pods.map(getPool)).filter((name) => pools.every(({ metadata }) => metadata.name !== name))
+  return (
+    usesNodePools(kafka) &&
+    lacking.length > 0 &&
+    `KafkaNodePool ${lacking.join(', ')}, which was deleted while its nodes ran; rebuild from an earlier backup`
+  )
+}
+
 /**
  * Returns the objects to save, and in `lacks` what could not be saved. Returns null if the namespace has no Strimzi
  * pods. Throws the errors of `KubeClient.call` if it cannot read the Kafka or its node pools.
@@ -291,6 +308,7 @@ export const saveStrimziDeployment = async (
   const [topics, users] = [await listOrReportLack('KafkaTopic'), await listOrReportLack('KafkaUser')]
   const labelSelector = `${STRIMZI_CLUSTER_LABEL}=${name},strimzi.io/name=${name}-kafka`
   const claims = await listResources(client, 'persistentvolumeclaims', signal, { labelSelector })
+  const nodePods = await listResources(client, 'pods', signal, { labelSelector })
   const { logins, referenced, isIncluded } = listNamedObjects([kafka, ...pools, ...users], encrypted)
 
   const omittedObjects = referenced.filter((each) => !isIncluded(each))
@@ -300,6 +318,7 @@ export const saveStrimziDeployment = async (
   lacks.push(
     ...compact([
       unbuildable !== null && `what a rebuild needs: ${unbuildable}; keep your own copy of the resources`,
+      describeLackingPools(kafka, pools, nodePods),
       !encrypted && `the Secrets of the CAs and users, because it is not encrypted; ${NEW_LOGINS}`,
       omittedObjects.length > 0 &&
         `${formatObjectNames(omittedObjects)}, which the resources refer to; ${CREATE_BY_HAND}`,

@@ -12,9 +12,16 @@ import { listResources } from '../resources.ts'
 import { findClusterOperators } from './cluster-operator.ts'
 import { listSchemaErrors } from './convert.ts'
 import { listKafkaImages } from './pod-sets.ts'
-import { inspectRebuild } from './rebuild-plan.ts'
+import { hasPool, lacksRole, parseClaimNode } from './pools.ts'
+import { inspectRebuild, type StrimziRebuildState } from './rebuild-plan.ts'
 import { isStrimziBefore } from './resources.ts'
-import { findUnbuildableShape, listClusterObjects, listSavedObjects, type StrimziObject } from './save.ts'
+import {
+  findUnbuildableShape,
+  listClusterObjects,
+  listSavedObjects,
+  type StrimziObject,
+  usesNodePools,
+} from './save.ts'
 
 /** The first release of Strimzi whose resources kdr does not know yet. */
 const FIRST_UNKNOWN_RELEASE = '1.5'
@@ -72,6 +79,15 @@ const CONVERT_BY_HAND =
   'install the Strimzi that ran the cluster, or apply a converted resource yourself (a Kafka paused). ' +
   'Then run the same command again'
 
+/** Whether the backup has the claims of a pool that it lacks, or no pool at all, and the cluster needs that pool. */
+const lacksPool = (state: StrimziRebuildState, source: SavedDeploymentSource): boolean => {
+  const pools = state.futurePools
+  const hasOrphans = listSavedObjects(source, 'PersistentVolumeClaim').some(
+    ({ metadata }) => !hasPool(state.savedPools, parseClaimNode(metadata.name, state.name)?.pool),
+  )
+  return usesNodePools(state.saved) && lacksRole(pools, state.saved) && (pools.length === 0 || hasOrphans)
+}
+
 /**
  * Returns why the installed Strimzi could not recreate the saved resources. KafkaTopics are not checked, because there
  * may be thousands, and they have the same fields in every version.
@@ -82,11 +98,17 @@ const listResourceLimits = async (
   operators: readonly V1Deployment[],
   signal: AbortSignal,
 ): Promise<readonly OperatorLimit[]> => {
-  const { saved, kafka, missingResources, hasNamespace } = await inspectRebuild(client, source, signal)
+  const state = await inspectRebuild(client, source, signal)
+  const { saved, kafka, missingResources, hasNamespace } = state
   const resources = missingResources.filter(({ kind }) => kind !== 'KafkaTopic')
   const errors = await listSchemaErrors(client, resources, hasNamespace, signal)
   return compact([
     kafka === undefined && findKafkaVersionLimit(saved, operators),
+    lacksPool(state, source) && {
+      task: 'rebuild',
+      why: `${source.name} lacks a KafkaNodePool without which Kafka ${saved.metadata.name} cannot run`,
+      instead: 'name a backup from before the deletion of that pool: --backup NAME',
+    },
     ...errors.map((why): OperatorLimit => ({ task: 'rebuild', why, instead: CONVERT_BY_HAND })),
   ])
 }

@@ -9,8 +9,17 @@ import type { KubeClient } from '../client.ts'
 import type { KubectlFormatter } from '../kubectl-commands.ts'
 import { findApiResource, patchKubeObject } from '../objects.ts'
 import { listResources } from '../resources.ts'
+import {
+  describeReplacedPool,
+  hasPool,
+  judgeSavedPools,
+  lacksRole,
+  listPoolIds,
+  parseClaimNode,
+  type ReplacedPool,
+} from './pools.ts'
 import { STRIMZI_CLUSTER_LABEL } from './resources.ts'
-import { listClusterObjects, listSavedObjects, toCoreObject } from './save.ts'
+import { listClusterObjects, listSavedObjects, type StrimziObject, toCoreObject, usesNodePools } from './save.ts'
 
 /** Matches `data-<volume id>-<cluster>-<pool>-<node id>`, and captures the pod's name. Only JBOD has a volume id. */
 const CLAIM_PATTERN = /^data-(?:\d+-)?(.+-.+-\d+)$/
@@ -31,16 +40,47 @@ export const isClusterClaim = ({ metadata }: V1PersistentVolumeClaim, cluster: s
   (metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? cluster) === cluster
 
 /**
- * Lists the volumes of the namespace that may have the cluster's records. It leaves out a released volume if the user
- * has declared it lost, or if the cluster had already replaced it at the time of the backup.
+ * Returns a test of whether a claim belongs to a node that was retired: before the backup, or so that the serving
+ * cluster does not need it. `live` are the cluster's pools in the namespace.
  */
-export const listClusterVolumes = async (client: KubeClient, source: SavedDeploymentSource, signal: AbortSignal) => {
+const createRetirementTest = (source: SavedDeploymentSource, live: readonly StrimziObject[]) => {
+  const cluster = listSavedObjects(source, 'Kafka')[0]?.metadata.name ?? ''
+  const saved = listSavedObjects(source, 'KafkaNodePool')
+  const savedClaims = listSavedObjects(source, 'PersistentVolumeClaim').map(({ metadata }) => metadata.name)
+  return (claim: string): boolean => {
+    const node = parseClaimNode(claim, cluster)
+    const hasNode = (pools: readonly StrimziObject[]) =>
+      pools.some((pool) => pool.metadata.name === node?.pool && pool.status?.nodeIds?.includes(node.id) !== false)
+    if (node === null || saved.length === 0 || hasNode(live)) return false
+    const isNeeded = source.neededIds?.includes(node.id)
+    // A newer node may have the id of a retired one.
+    if (isNeeded === false || (isNeeded && !listPoolIds(live).includes(node.id))) return !isNeeded
+    return savedClaims.includes(claim) && !hasNode(saved)
+  }
+}
+
+/**
+ * Lists the volumes of the namespace that may have the cluster's records. It leaves out those of retired nodes, and a
+ * released volume that the cluster had already replaced at the time of the backup. The user can give up a volume that
+ * is released, or that no pool will mount again.
+ */
+export const listClusterVolumes = async (
+  client: KubeClient,
+  source: SavedDeploymentSource,
+  livePools: readonly StrimziObject[],
+  signal: AbortSignal,
+) => {
   const { namespace } = client
   const cluster = listSavedObjects(source, 'Kafka')[0]?.metadata.name ?? ''
   const [volumes, claims] = await Promise.all([
     listResources(client, 'persistentvolumes', signal),
     listResources(client, 'persistentvolumeclaims', signal),
   ])
+  const isRetired = createRetirementTest(source, livePools)
+  const futurePools = [...livePools, ...judgeSavedPools(source, livePools).missing]
+  const isGivenUp = (volume: V1PersistentVolume) =>
+    source.lost.includes(getVolumeName(volume)) &&
+    (isReleased(volume) || !hasPool(futurePools, parseClaimNode(getVolumeClaim(volume), cluster)?.pool))
   const savedClaimByVolume = new Map(
     listSavedObjects(source, 'PersistentVolumeClaim').map(({ metadata, spec }) => [
       spec?.['volumeName'],
@@ -66,7 +106,9 @@ export const listClusterVolumes = async (client: KubeClient, source: SavedDeploy
       (volume) =>
         volume.spec?.claimRef?.namespace === namespace &&
         isClusterClaim(getClaim(getVolumeClaim(volume)), cluster) &&
-        !(isReleased(volume) && (wasReplaced(volume) || source.lost.includes(getVolumeName(volume)))),
+        !isRetired(getVolumeClaim(volume)) &&
+        !isGivenUp(volume) &&
+        !(isReleased(volume) && wasReplaced(volume)),
     )
 }
 
@@ -77,6 +119,7 @@ interface KeptVolumeFacts {
   readonly claims: readonly V1PersistentVolumeClaim[]
   /** The Kafka resource exists, and would start its nodes with another cluster id. */
   readonly isForeign: boolean
+  readonly replaced: readonly ReplacedPool[]
   readonly cluster: string
   readonly kubectl: KubectlFormatter
 }
@@ -86,7 +129,7 @@ interface KeptVolumeFacts {
  * starts on an empty volume may become a leader, and the others then truncate their logs.
  */
 export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
-  const { kept, wanted, claims, isForeign, cluster, kubectl } = facts
+  const { kept, wanted, claims, isForeign, replaced, cluster, kubectl } = facts
   const names = kept.map((volume) => `${getVolumeName(volume)} (${getVolumeClaim(volume)})`)
   const refuse = (why: string, hint: Message) => ({ names, problem: { why, hint } })
   const formatGone = (volumes: readonly V1PersistentVolume[]) => `--gone ${volumes.map(getVolumeName).join(',')}`
@@ -94,6 +137,16 @@ export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
   const restoreAdvice =
     'to restore the backup and lose the records after it, ' +
     (bound.length === 0 ? `add ${formatGone(kept)}` : `release ${bound.join(', ')} and add ${formatGone(kept)}`)
+
+  for (const pool of replaced) {
+    const ofPool = kept.filter((volume) => parseClaimNode(getVolumeClaim(volume), cluster)?.pool === pool.name)
+    if (ofPool.length > 0)
+      return refuse(
+        `kdr does not create ${describeReplacedPool(pool)}`,
+        `if ${pool.successors.join(' and ')} has no records that you need, delete it, then run the same command again. ` +
+          `To go on without the old volumes, add ${formatGone(ofPool)}`,
+      )
+  }
 
   const byClaim = Map.groupBy(kept, getVolumeClaim)
   const unmatched = wanted.filter((claim) => !byClaim.has(claim))
@@ -107,7 +160,7 @@ export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
   if (extraVolumes.length > 0)
     return refuse(
       `the backup knows no node for ${extraVolumes.map(getVolumeClaim).join(', ')}`,
-      `name a newer backup with --backup; if these volumes have no data of this cluster: ${formatGone(extraVolumes)}`,
+      `name a backup that has it with --backup; if these volumes have no data of this cluster: ${formatGone(extraVolumes)}`,
     )
 
   const [claim, rivalVolumes] = [...byClaim].find(([, volumes]) => volumes.length > 1) ?? []
@@ -132,7 +185,7 @@ export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
 
 /**
  * Returns the volumes that no node uses: those in `unbound`, and those still bound to the claims of a deleted Kafka
- * resource. `outlivedCluster` marks the ones that a rebuild would bind again. If `source` is given, only volumes of
+ * resource or node pool. `outlivedCluster` marks the ones that a rebuild would bind again. If `source` is given, only volumes of
  * that backup's cluster count.
  */
 export const listStrimziVolumes = async (
@@ -144,22 +197,31 @@ export const listStrimziVolumes = async (
   const claims = await listResources(client, 'persistentvolumeclaims', signal)
   const kafkaClaims = claims.filter(({ metadata }) => metadata?.labels?.['strimzi.io/kind'] === 'Kafka')
   const kafkas = kafkaClaims.length === 0 ? [] : await listClusterObjects(client, 'Kafka', signal)
-  const orphans = kafkaClaims
-    .filter(({ status }) => status?.phase === 'Bound')
-    .filter(({ metadata }) =>
-      kafkas.every((kafka) => kafka.metadata.name !== metadata?.labels?.[STRIMZI_CLUSTER_LABEL]),
-    )
-    .map(
-      ({ metadata, spec }): UnusedVolume => ({
-        name: spec?.volumeName ?? '',
-        what: `bound to volume claim ${metadata?.name}, whose Kafka resource is gone`,
-        state: known('intact', 'PersistentVolumeClaims'),
-        giveBack: 'create its Kafka resource again',
-        outlivedCluster: true,
-      }),
-    )
+  const pools = kafkas.length === 0 && source === null ? [] : await listClusterObjects(client, 'KafkaNodePool', signal)
+  const listPoolsOf = (cluster: string | undefined) =>
+    pools.filter(({ metadata }) => metadata.labels?.[STRIMZI_CLUSTER_LABEL] === cluster)
 
-  const volumesOfBackup = source && (await listClusterVolumes(client, source, signal)).map(getVolumeName)
+  const findDeletedOwner = ({ metadata }: V1PersistentVolumeClaim): string | null => {
+    const cluster = metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? ''
+    const kafka = kafkas.find((each) => each.metadata.name === cluster)
+    if (kafka === undefined) return 'Kafka resource'
+    const pool = parseClaimNode(metadata?.name ?? '', cluster)?.pool
+    if (pool === undefined || !usesNodePools(kafka) || hasPool(listPoolsOf(cluster), pool)) return null
+    // Only a backup shows whether the pool was retired, unless the cluster cannot run without it.
+    return source !== null || lacksRole(listPoolsOf(cluster), kafka) ? `KafkaNodePool ${pool}` : null
+  }
+  const orphans = kafkaClaims.flatMap((claim): readonly UnusedVolume[] => {
+    const owner = claim.status?.phase === 'Bound' ? findDeletedOwner(claim) : null
+    if (owner === null) return []
+    const what = `bound to volume claim ${claim.metadata?.name}, whose ${owner} is gone`
+    const state = known('intact' as const, 'PersistentVolumeClaims')
+    return [
+      { name: claim.spec?.volumeName ?? '', what, state, giveBack: `create its ${owner} again`, outlivedCluster: true },
+    ]
+  })
+
+  const ownPools = source === null ? [] : listPoolsOf(listSavedObjects(source, 'Kafka')[0]?.metadata.name)
+  const volumesOfBackup = source && (await listClusterVolumes(client, source, ownPools, signal)).map(getVolumeName)
 
   // An unbound volume can be Strimzi's if its claim had a name of Strimzi's form and is gone, and Strimzi is installed.
   const isDeletedStrimziClaim = (claim: string) =>

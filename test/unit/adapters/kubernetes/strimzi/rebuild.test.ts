@@ -428,6 +428,137 @@ describe('rebuilding a Strimzi cluster whose volumes were retained', () => {
   })
 })
 
+describe('a deleted KafkaNodePool', () => {
+  const putPool = (name: string, roles: readonly string[], nodeIds: readonly number[]) =>
+    put('KafkaNodePool', name, { metadata: { labels: OF_CLUSTER }, spec: { roles }, status: { nodeIds } })
+  const putDisk = (node: string) => {
+    putVolume(`pv-${node}`, `data-0-main-${node}`, 'Bound')
+    const bound = { spec: { volumeName: `pv-${node}` }, status: { phase: 'Bound' } }
+    put('PersistentVolumeClaim', `data-0-main-${node}`, { metadata: { labels: OF_NODES }, ...bound })
+  }
+  const deletePool = () => {
+    for (const key of ['KafkaNodePool mixed', 'StrimziPodSet main-mixed', 'Pod main-mixed-4'])
+      server.objects.delete(key)
+  }
+  const deleteDisks = () => {
+    for (const [at, claim] of CLAIMS.entries())
+      for (const key of [`PersistentVolume pv-${at}`, `PersistentVolumeClaim ${claim}`]) server.objects.delete(key)
+  }
+  const deploy = async (saved: SavedDeployment) => {
+    await platform.builder?.deploy([], { digest: (await plan(saved)).digest }, NO_ABORT)
+    expect((await plan(saved)).changes).toEqual([])
+  }
+  const readIds = (pool: string) => get(`KafkaNodePool ${pool}`)['status']?.nodeIds
+  const listUnused = async () => (await reader.unusedVolumes(NO_ABORT)).map(({ name }) => name)
+
+  beforeEach(() => {
+    putPool('quorum', ['controller'], [9])
+    putDisk('quorum-9')
+  })
+
+  it('is found with its volumes, whether they are bound or released', async () => {
+    deletePool()
+    server.objects.delete(`PersistentVolumeClaim ${CLAIMS[1]}`)
+    putVolume('pv-1', CLAIMS[1] as string, 'Released')
+    expect(await access.readPools(NO_ABORT)).toEqual({
+      resource: 'Kafka main',
+      nodeIds: [9],
+      lacksRole: true,
+      deleted: [{ name: 'mixed', nodeIds: [4, 7], volumes: ['pv-0', 'pv-1'] }],
+    })
+    expect(await listUnused()).toEqual(['pv-0', 'pv-1'])
+  })
+
+  it('is created under a pause with its old ids on its volumes, while a pool that has grown keeps its nodes', async () => {
+    const saved = await save()
+    deletePool()
+    putPool('quorum', ['controller'], [9, 10])
+    putDisk('quorum-10')
+    const { digest, keptVolumes } = await plan(saved)
+    expect(keptVolumes).toMatchObject({ names: { length: 3 }, problem: null })
+    const registered = () => Promise.reject(new Error('stopped'))
+    await expect(platform.builder?.deploy([], { digest, registered }, NO_ABORT)).rejects.toThrow('stopped')
+    expect((await plan(saved)).digest).toBe(digest)
+    await deploy(saved)
+    expect([readIds('mixed'), readIds('quorum')]).toEqual([
+      [4, 7],
+      [9, 10],
+    ])
+    expect(server.requests).not.toContainEqual(expect.stringMatching(/^(?:DELETE|POST Persistent)/))
+  })
+
+  it('is created if its volumes went with it, and no node starts before it has its ids', async () => {
+    const saved = await save()
+    deletePool()
+    deleteDisks()
+    for (const key of ['KafkaNodePool quorum', 'PersistentVolume pv-quorum-9']) server.objects.delete(key)
+    expect((await plan(saved)).keptVolumes).toBeUndefined()
+    await platform.builder?.deploy([], { digest: (await plan(saved)).digest }, NO_ABORT)
+    expect([started.at(-1), readIds('quorum')]).toEqual(['old-id 4,7', [9]])
+    const created = server.requests.indexOf('POST KafkaNodePool mixed')
+    expect(server.requests.slice(0, created).filter((each) => each === 'PATCH Kafka main')).toHaveLength(2)
+  })
+
+  it('is not created if only some of its volumes are left', async () => {
+    const saved = await save()
+    deletePool()
+    server.objects.delete('PersistentVolume pv-1')
+    await expect(deploy(saved)).rejects.toThrow(`no volume is kept for ${CLAIMS[1]}`)
+  })
+
+  it.each([
+    ['roles', ['broker'], [0]],
+    ['ids', ['controller'], [7]],
+  ])('is not created if a newer pool has its %s, and its volumes must be given up', async (_, roles, ids) => {
+    const saved = await save()
+    deletePool()
+    putPool('newer', roles, ids)
+    expect((await plan(saved)).keptVolumes?.problem).toMatchObject({
+      why: expect.stringMatching(/KafkaNodePool mixed.*newer/),
+      hint: expect.stringContaining('--gone pv-0,pv-1'),
+    })
+    expect(await listUnused()).toEqual(['pv-0', 'pv-1'])
+    expect(await plan(saved, ['pv-0', 'pv-1'])).toMatchObject({
+      changes: [],
+      skipped: [expect.stringContaining('mixed')],
+    })
+    expect(await listUnused()).toEqual([])
+  })
+
+  it('is no loss if the serving cluster does not need its ids', async () => {
+    putPool('more', ['broker'], [0])
+    const saved = await save()
+    deletePool()
+    const planWith = (neededIds: readonly number[]) => {
+      access.use({ ...saved, name: 'backup', takenAt: BACKUP_TIME, lost: [], neededIds })
+      return reader.plan([], NO_ABORT)
+    }
+    expect(await planWith([0, 9])).not.toHaveProperty('keptVolumes')
+    expect([(await planWith([0, 9])).changes, await listUnused()]).toEqual([[], []])
+    expect((await planWith([0, 7, 9])).changes).toContainEqual(expect.objectContaining({ what: 'KafkaNodePool mixed' }))
+  })
+
+  it('does not count the claims of a pool that was retired before the backup', async () => {
+    putDisk('retired-1')
+    const saved = await save()
+    expect([saved.lacks, await listUnused()]).toEqual([[], []])
+    expect(await plan(saved)).not.toHaveProperty('keptVolumes')
+    deletePool()
+    expect((await plan(saved)).keptVolumes).toMatchObject({ names: { length: 3 }, problem: null })
+  })
+
+  it('is named by a backup that lacks it while its nodes run, and no rebuild begins without it', async () => {
+    server.objects.delete('KafkaNodePool mixed')
+    const saved = await save()
+    expect(saved.lacks).toEqual([expect.stringMatching(/^KafkaNodePool mixed, which was deleted/)])
+    removeAllBut()
+    await plan(saved)
+    expect((await access.support(NO_ABORT))?.limits).toMatchObject([
+      { task: 'rebuild', instead: expect.stringContaining('--backup') },
+    ])
+  })
+})
+
 describe('limits that depend on the Strimzi version', () => {
   const putOperator = (image: string) => {
     const containers = [{ image, env: [{ name: 'STRIMZI_KAFKA_IMAGES', value: '4.1.1=a\n4.2.0=b' }] }]

@@ -209,6 +209,8 @@ export interface DeclaredListener {
 export interface ListenerSource {
   /** Returns the listener, as the same object until a value changes. null if none is declared or expected. */
   current(): DeclaredListener | null
+  /** Returns the error with which the last read has failed, or null. */
+  getReadError(): unknown
   /** `host:port` of the brokers on it; empty if addresses are configured. */
   listAddresses(): readonly string[]
   /** Reads it again, unless that has just been done. Rejects only with the signal's reason. */

@@ -54,7 +54,6 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
     'backup/create/end-offsets.ts',
     'backup/create/fetcher.ts',
     'cli/commands/completion.ts',
-    'cli/commands/readiness/install/permissions.ts',
     'operations/permissions.ts',
     'steps/restore/deleted-topics.ts',
   ],

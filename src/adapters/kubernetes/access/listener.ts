@@ -92,12 +92,15 @@ export const openListenerSource = (
   let roster: readonly ExpectedPod[] | null = null
   let nodeAddresses: readonly string[] = []
   let hasListed = false
+  let readError: unknown = null
   // The latest read of the listener. No new one begins before `until`, which is infinite while that read is under way.
   let reading = { done: Promise.resolve(), until: 0 }
 
   const updateListener = async (currentRoster: readonly ExpectedPod[]): Promise<void> => {
     const signal = AbortSignal.any([closed.signal, systemClock.deadline(LISTENER_READ_TIMEOUT_MS)])
+    readError = null
     const next = await readListener(client, request, currentRoster, signal).catch((error: unknown) => {
+      readError = error
       // A login that kdr has read stays in use while the API server does not answer.
       if (listener !== null && listener.problem === null) return listener
       return error instanceof KdrError ? { ...(listener ?? NO_LISTENER), problem: error } : listener
@@ -134,6 +137,7 @@ export const openListenerSource = (
 
   return {
     current: () => listener,
+    getReadError: () => readError,
     refresh: (signal) => {
       if (!hasListed && !isListing) listNodesAgain()
       return refresh(signal)

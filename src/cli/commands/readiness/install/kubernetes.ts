@@ -388,17 +388,8 @@ export const buildKubernetesSchedule = async (
     ...formatBucketNote(backupPods),
   ]
   const [drillJobs, otherJobs] = [jobs.filter(({ drillsLab }) => drillsLab), jobs.filter(({ drillsLab }) => !drillsLab)]
-  // `buildLoginRbac` asks Kubernetes. Skip it if kdr has read no policy from there, unless a KafkaUser is configured,
-  // whose Secrets the pods will need.
-  const skipsLoginRole = namespacePolicy === null && chosen.settings.kafkaUser === undefined
-  const login = skipsLoginRole
-    ? []
-    : await buildLoginRbac(
-        invocation,
-        chosen,
-        { name: backupPods.account, namespace: backupPods.namespace },
-        basePods.namespace,
-      )
+  const account = { name: backupPods.account, namespace: backupPods.namespace }
+  const login = await buildLoginRbac(invocation, chosen, account, basePods.namespace)
   const documents = [
     ...buildCronJobManifests(otherJobs, backupPods, [
       ...buildBackupRbac(backupPods.account, backupPods.namespace, basePods.namespace),

@@ -1,8 +1,9 @@
 // Builds the Kubernetes service accounts, Roles and network policy for the pods in which kdr runs backups, restores and
 // drills.
-import { unlessAborted } from '../../../../errors.ts'
+import { errorHint, errorMessage, hasCode, KdrError } from '../../../../errors.ts'
 import { buildRoleRules } from '../../../../judgement/kubernetes.ts'
 import type { ChosenCluster } from '../../../../operations/world.ts'
+import { seconds } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { KubernetesManifest } from '../../../jobs/job-spec.ts'
 import { printWrapped } from '../../../output/text.ts'
@@ -56,36 +57,58 @@ const buildBoundRole = (
   },
 ]
 
-/**
- * Builds the Role that lets pods read the Kafka listener's settings, the Secrets with the login, and the Kubernetes
- * resources that a backup saves. It connects to the cluster to learn their names.
- */
-export const buildLoginRbac = async (
-  invocation: Invocation,
-  { settings: { kafkaUser } }: ChosenCluster,
-  account: PodAccount,
-  namespace = account.namespace,
-): Promise<readonly KubernetesManifest[]> => {
-  const { signal } = invocation.interruption
-  // `reads` lists the Kubernetes objects that the pods must read. It is undefined if kdr could not find out.
-  const reads = await withWorld(invocation, 'read', async ({ ports: { platform, clock }, surveyTimeout }) => {
+const LOGIN_READ_TIMEOUT_MS = seconds(30)
+
+/** Lists what the pods must read for the login and for a backup. Throws if the platform does not say. */
+const listLoginReads = (invocation: Invocation) =>
+  withWorld(invocation, 'read', async ({ ports: { platform, clock }, surveyTimeout }) => {
+    const { signal } = invocation.interruption
+    const startDeadline = () => clock.deadline(Math.max(surveyTimeout, LOGIN_READ_TIMEOUT_MS), signal)
+    // The world opens even if it could not list the nodes, which name the listener.
+    await platform.members(startDeadline())
+    const error = platform.listener?.getReadError() ?? null
+    if (error !== null) throw error
     const login = platform.listener?.current()?.reads ?? []
     if (login.length === 0) return login
     const store = findBackupStore(invocation)
     const encrypted = store !== null && (store.settings.recipients.length > 0 || store.settings.hasPassphrase)
-    const saved = await platform.rebuild?.saved
-      ?.listReads(encrypted, clock.deadline(surveyTimeout, signal))
-      .catch(unlessAborted(signal, () => []))
+    const saved = await platform.rebuild?.saved?.listReads(encrypted, startDeadline())
     return [...login, ...(saved ?? [])]
-  }).catch(unlessAborted(signal, () => undefined))
+  })
+
+/**
+ * Builds the Role that lets pods read the Kafka listener's settings, the Secrets with the login, and the Kubernetes
+ * resources that a backup saves. It connects to the cluster to learn their names, and throws with the exit `unknown`
+ * if it cannot: pods without that Role could make no backup.
+ */
+export const buildLoginRbac = async (
+  invocation: Invocation,
+  { settings: { name, kafkaUser } }: ChosenCluster,
+  account: PodAccount,
+  namespace = account.namespace,
+): Promise<readonly KubernetesManifest[]> => {
+  const warn = (text: string) => printWrapped(invocation.terminal, `warning: ${text}`)
+  const reads = await listLoginReads(invocation).catch((cause: unknown) => {
+    invocation.interruption.signal.throwIfAborted()
+    // Manifests can be printed on a machine without any access to Kubernetes, unless the login is known to need a Role.
+    if (kafkaUser === undefined && hasCode(cause, 'no-kubeconfig', 'kubeconfig-unreadable')) {
+      warn("without a kubeconfig, kdr prints no Role for the resources and Secrets of Strimzi or of Bitnami's chart")
+      return null
+    }
+    throw new KdrError(`kdr cannot read which Roles its pods need for ${name}: ${errorMessage(cause)}`, {
+      code: 'kubernetes-error',
+      exit: 'unknown',
+      hint: errorHint(cause) ?? 'kdr has printed no manifest. Run the same command again once Kubernetes answers',
+      cause,
+    })
+  })
 
   if (kafkaUser !== undefined && !reads?.some(({ resource }) => resource === 'secrets'))
-    printWrapped(
-      invocation.terminal,
-      `warning: kdr cannot see which Secrets the login of ${kafkaUser} needs; ` +
+    warn(
+      `kdr cannot see which Secrets the login of ${kafkaUser} needs; ` +
         `bind the Role of deploy/rbac-secrets.yaml to the service account ${account.name}`,
     )
-  if (reads === undefined || reads.length === 0) return []
+  if (reads === null || reads.length === 0) return []
 
   const metadata = { name: `${nameRole(account, namespace)}-secrets`, namespace, labels: INSTALL_LABELS }
   return buildBoundRole('Role', metadata, buildRoleRules(reads), account)

@@ -19,6 +19,7 @@ const ANSWERS: Readonly<Record<string, object>> = {
   strict: { metadata: { annotations: { 'openshift.io/sa.scc.uid-range': '1000650000/10000' } } },
   'strict/resourcequotas': QUOTAS,
   'strict/pods': { items: [BROKER] },
+  'shared/pods': { items: [BROKER] },
   'shared/resourcequotas': QUOTAS,
   'shared/limitranges': { items: [{ spec: { limits: [{ type: 'Container', default: { cpu: '2' } }] } }] },
 }
@@ -89,8 +90,10 @@ it('kdr readiness install warns if it cannot read the policies of the namespace,
   })
 })
 
-it('kdr readiness install warns that it cannot read the policies of the namespace if the Kubernetes login has expired', async () => {
-  expect((await print('expired')).err).toContain('kdr cannot see the policies of expired')
+it('kdr readiness install prints nothing and exits 7 if the Kubernetes login has expired', async () => {
+  const { code, out, err } = await kdr(['readiness', 'install', '--cluster', 'expired'])
+  expect([code, out]).toEqual([7, ''])
+  expect(err).toContain('kdr cannot see the policies of expired')
 })
 
 it('the scheduled jobs of a second cluster in the same namespace get their own object names, and share only the service account and its role', async () => {

@@ -3,6 +3,7 @@
 import { omitUndefined } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { DeclaredListener, PermissionScope, PlatformPermission } from '../../ports/platform.ts'
 import type { KubeClient } from './client.ts'
 import { listOtherNamespaces } from './rebuild/application-names.ts'
@@ -196,12 +197,21 @@ const reviewAccess = async (
   }
 }
 
+/** A burst of reviews would slow down an API server that is already in trouble. */
+const PARALLEL_ACCESS_REVIEWS = 5
+
+const reviewAll = (
+  client: KubeClient,
+  permissions: readonly Omit<PlatformPermission, 'allowed'>[],
+  signal: AbortSignal,
+) => mapConcurrently(permissions, PARALLEL_ACCESS_REVIEWS, (permission) => reviewAccess(client, permission, signal))
+
 /** Checks the permissions to stop and start these applications, as far as they are in other namespaces. */
 export const checkApplicationPermissions = (client: KubeClient, names: readonly string[], signal: AbortSignal) =>
-  Promise.all(listApplicationPermissions(names, client.namespace).map((each) => reviewAccess(client, each, signal)))
+  reviewAll(client, listApplicationPermissions(names, client.namespace), signal)
 
 /**
- * Checks in parallel all permissions that `need` stands for. A permission whose check fails is unknown. Rejects only
+ * Checks all permissions that `need` stands for. A permission whose check fails is unknown. Rejects only
  * with the signal's reason.
  */
 export const checkKubePermissions = (
@@ -220,5 +230,5 @@ export const checkKubePermissions = (
     ...(need === 'login' ? (listener?.reads ?? []) : []).map((each) => ({ ...each, namespace })),
     ...(need === 'everything' ? listApplicationPermissions(applications, namespace) : []),
   ]
-  return Promise.all(needed.map((permission) => reviewAccess(client, permission, signal)))
+  return reviewAll(client, needed, signal)
 }

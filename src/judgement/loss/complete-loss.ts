@@ -307,7 +307,9 @@ export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, buil
 
   const resources = builds ? 'no node and no volume' : 'no node'
   const because = nodes.length === 0 ? `${resources} is left` : `all disks of ${joinTruncatedNames(nodes)} are lost`
-  return { state: 'lost', because, instead: null }
+  // A released volume whose claimRef was cleared names no namespace, and so looks like any free volume.
+  const blindSpot = builds && now.target.platform === 'kubernetes' ? '; kdr knows a volume only by its claimRef' : ''
+  return { state: 'lost', because: `${because}${blindSpot}`, instead: null }
 }
 
 /** Turns the verdict into the resolution of a step, which goes on only if the cluster may be rebuilt. */

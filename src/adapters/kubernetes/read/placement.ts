@@ -218,6 +218,9 @@ const explainAttaching = (events: readonly CoreV1Event[], warning: CoreV1Event, 
   }
 }
 
+/** The kubelet repeats a warning every 2 min, and once it has sent many, every 5 min. */
+const REPEAT_TIMEOUT_MS: Millis = minutes(6)
+
 /** Explains a pod in ContainerCreating by its events, which alone report failed mounts and attachments. */
 const explainContainerCreating = (
   metadata: V1ObjectMeta | undefined,
@@ -230,7 +233,10 @@ const explainContainerCreating = (
   const sincePull = events.slice(events.findLastIndex(({ reason }) => reason === 'Pulling') + 1)
   const warning = findLastWarning(sincePull.filter(({ reason }) => reason !== 'FailedScheduling'))
   if (warning === undefined) return statusReason
-  const hasLasted = now - getFirstEventTime(warning, now) >= SETTLING_MS
+  // The kubelet repeats an error that lasts. One that it has stopped reporting is over, even if the pod still waits.
+  const first = sincePull.find(({ reason }) => reason === warning.reason) ?? warning
+  const lastAt = getEventTime(warning)
+  const hasLasted = lastAt - getFirstEventTime(first, now) >= SETTLING_MS && now - lastAt < REPEAT_TIMEOUT_MS
   return (
     explainAttaching(events, warning, now) ?? {
       reason: hasLasted ? asWaitingCode(warning.reason ?? statusReason.reason) : statusReason.reason,

@@ -1,6 +1,12 @@
 // Finds the repairs of a pod that the user must make by hand, each with its kubectl command. They declare a machine
 // dead, uncordon it, or give more memory or time to a container that Kubernetes keeps killing.
-import type { CoreV1Event, V1Container, V1ContainerStateTerminated } from '@kubernetes/client-node'
+import type {
+  CoreV1Event,
+  V1Container,
+  V1ContainerStateTerminated,
+  V1Node,
+  V1PersistentVolume,
+} from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { isKnownAs, valueOrSafeChoice } from '../../../model/known.ts'
@@ -13,7 +19,7 @@ import type { KubectlFormatter } from '../kubectl-commands.ts'
 import { findByName, listVisibleObjects } from '../resources.ts'
 import { describeCordon, describeNotReady } from './placement.ts'
 import { findEarlyExit, getMainContainerStatus, getPodRevision } from './pods.ts'
-import { type ExpectedPod, getContainerEnv } from './roster.ts'
+import { type ExpectedPod, getContainerEnv, matchesObjectSelector } from './roster.ts'
 import { getEventTime, type KubeSnapshot } from './snapshot.ts'
 import { buildPatchWithoutRollout, isOnDelete } from './update-strategy.ts'
 
@@ -26,7 +32,7 @@ const OUT_OF_SERVICE_TAINT = 'node.kubernetes.io/out-of-service=nodeshutdown:NoE
 interface RepairSubject {
   readonly entry: ExpectedPod
   readonly node: Pick<ClusterNode, 'machine' | 'volumes' | 'owner' | 'waiting'>
-  readonly snapshot: Pick<KubeSnapshot, 'nodes'>
+  readonly snapshot: Pick<KubeSnapshot, 'nodes' | 'volumes'>
   /** The pod's events, oldest first. */
   readonly events: readonly CoreV1Event[]
   readonly kubectl: KubectlFormatter
@@ -65,20 +71,31 @@ const findMachineRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): M
   return { cause: 'machine', because, advice, command }
 }
 
+/** Whether a volume's node affinity, such as its zone, allows this Kubernetes node. */
+const fitsVolumeAffinity = ({ spec }: V1PersistentVolume, { metadata }: V1Node): boolean =>
+  spec?.nodeAffinity?.required?.nodeSelectorTerms.some(
+    ({ matchExpressions = [], matchFields = [] }) =>
+      matchesObjectSelector({ matchExpressions }, metadata?.labels ?? {}) &&
+      matchesObjectSelector({ matchExpressions: matchFields }, { 'metadata.name': metadata?.name ?? '' }),
+  ) ?? true
+
 /**
  * Advises to uncordon the Kubernetes node that has the pod's volume. For a pod that could run elsewhere, a cordon counts
- * only if the scheduler names it, and no lack of room.
+ * only if the scheduler names it and no lack of room, and if the pod's volumes can be attached there.
  */
 const findCordonRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): ManualRepair | null => {
   const waiting = valueOrSafeChoice(node.waiting, null)
   if (waiting?.reason !== 'Unschedulable') return null
   const pinnedTo = node.volumes.find(({ backing }) => backing?.node)?.backing?.node
   const isBlamed = waiting.message.includes('were unschedulable') && !waiting.message.includes('Insufficient')
+  const volumes = compact(node.volumes.map(({ backing }) => findByName(snapshot.volumes, backing?.volume ?? '')))
   const cordoned = listVisibleObjects(snapshot.nodes).filter(
     (each) =>
       each.spec?.unschedulable === true &&
       describeNotReady(each) === null &&
-      (pinnedTo ? each.metadata?.name === pinnedTo : isBlamed),
+      (pinnedTo
+        ? each.metadata?.name === pinnedTo
+        : isBlamed && volumes.every((volume) => fitsVolumeAffinity(volume, each))),
   )
   // Of several, the pod most likely fits where it last ran.
   const kubeNode = cordoned.find(({ metadata }) => isKnownAs(node.machine, metadata?.name ?? '')) ?? cordoned[0]

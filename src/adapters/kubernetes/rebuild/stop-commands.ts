@@ -32,11 +32,7 @@ export const formatStopCommands = (
     // No Kubernetes node has this label, so the DaemonSet removes all its pods.
     const select = (value: string | null) =>
       patch({ template: { spec: { nodeSelector: { 'kdr.dev/stopped': value } } } })
-    return {
-      stop: select('true'),
-      start: select(null),
-      cautions: ['with the update strategy OnDelete, delete its pods too'],
-    }
+    return { stop: select('true'), start: select(null), cautions: [] }
   }
   return kind === 'pod'
     ? { stop: kubectl('delete'), start: null, cautions: ['nothing creates this pod again, so save its manifest first'] }

@@ -63,6 +63,12 @@ describe("the complete loss of a cluster's data", () => {
     })
   })
 
+  it('says on Kubernetes that a volume without a claimRef is not seen', () => {
+    const now = { ...lostCluster(), members: asKnown([]) }
+    const { because } = classifyCompleteLoss({ ...now, target: { ...now.target, platform: 'kubernetes' } }, NOBODY)
+    expect(because).toBe('no node and no volume is left; kdr knows a volume only by its claimRef')
+  })
+
   it('does not advise to free a kept volume whose claim has another one by now', () => {
     const [claim, [name = '']] = ['data-kafka-0', NODES]
     const backing = { claim, phase: 'Bound', volume: 'pv-8', reclaim: 'Delete', node: null }

@@ -91,14 +91,27 @@ describe('suggesting a repair for a crash-looping container', () => {
 })
 
 describe('a pod that cannot be scheduled while a Kubernetes node is cordoned', () => {
-  const find = (pinnedTo: string | null, message: string, reason: WaitingCode = 'Unschedulable') => {
+  const find = (pinnedTo: string | null, message: string, reason: WaitingCode = 'Unschedulable', zone = 'b') => {
     const nodes = asKnown([
       makeKubernetesNode('node1'),
-      { ...makeKubernetesNode('node2'), spec: { unschedulable: true } },
+      {
+        ...makeKubernetesNode('node2'),
+        metadata: { name: 'node2', labels: { zone: 'b' } },
+        spec: { unschedulable: true },
+      },
     ])
-    const volumes = [{ backing: { phase: 'Bound', node: pinnedTo } } as NodeVolume]
+    const volumes = [{ backing: { phase: 'Bound', node: pinnedTo, volume: 'pv' } } as NodeVolume]
+    const nodeSelectorTerms = [{ matchExpressions: [{ key: 'zone', operator: 'In', values: [zone] }] }]
+    const zonal = asKnown([{ metadata: { name: 'pv' }, spec: { nodeAffinity: { required: { nodeSelectorTerms } } } }])
     const node = { machine: asKnown(pinnedTo), owner: asKnown(null), waiting: asKnown({ reason, message }), volumes }
-    return findPodRepair({ entry, node, snapshot: { nodes }, events: [], kubectl: (command) => command, now: 0 })
+    return findPodRepair({
+      entry,
+      node,
+      snapshot: { nodes, volumes: zonal },
+      events: [],
+      kubectl: (command) => command,
+      now: 0,
+    })
   }
   const cordoned = '1 node(s) were unschedulable'
 
@@ -115,7 +128,8 @@ describe('a pod that cannot be scheduled while a Kubernetes node is cordoned', (
       find('node1', cordoned),
       find(null, `1 Insufficient cpu, ${cordoned}`),
       find(null, cordoned, 'Scheduling'),
-    ]).toEqual([null, null, null]))
+      find(null, cordoned, 'Unschedulable', 'a'),
+    ]).toEqual([null, null, null, null]))
 })
 
 it.each<[string, Known<readonly V1Node[]>, string]>([

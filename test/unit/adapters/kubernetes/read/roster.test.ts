@@ -446,10 +446,25 @@ describe('explaining why a pod is not created or started', () => {
   const warning = (reason: string, message: string, uid?: string) =>
     said('kafka-2', 'Pod', reason, message, 'Warning', uid)
 
+  const repeatFor = (count: number, event: CoreV1Event) => ({
+    ...event,
+    lastTimestamp: new Date(STARTED_AT.getTime() + minutes(count)),
+  })
+
+  it.each([
+    [0, 1.5, 'ContainerCreating'],
+    [0, 20, 'ContainerCreating'],
+    [4, 20, 'ContainerCreating'],
+    [18, 20, 'FailedMount'],
+  ])('takes a failed mount that was repeated for %d min, after %d min, for %s', (repeated, later, reason) => {
+    const events = told(repeatFor(repeated, warning('FailedMount', 'timed out')))
+    expect(waitingOf(creating, 'kafka-2', events, later)).toMatchObject({ value: { reason } })
+  })
+
   it("uses the pod's own events, not those of an earlier pod with the same name", () => {
-    const old = warning('FailedMount', 'configmap "kafka" not found', 'a predecessor')
+    const old = repeatFor(1, warning('FailedMount', 'configmap "kafka" not found', 'a predecessor'))
     expect(waitingOf(creating, 'kafka-2', told(old))).toMatchObject({ value: { reason: 'ContainerCreating' } })
-    const own = warning('FailedMount', 'secret "kafka" not found')
+    const own = repeatFor(1, warning('FailedMount', 'secret "kafka" not found'))
     expect(waitingOf(creating, 'kafka-2', told(own, old))).toMatchObject({
       value: { reason: 'FailedMount', message: 'secret "kafka" not found' },
     })

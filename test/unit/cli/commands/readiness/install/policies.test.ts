@@ -19,7 +19,7 @@ const ANSWERS: Readonly<Record<string, object>> = {
   strict: { metadata: { annotations: { 'openshift.io/sa.scc.uid-range': '1000650000/10000' } } },
   'strict/resourcequotas': QUOTAS,
   'strict/pods': { items: [BROKER] },
-  'shared/pods': { items: [BROKER] },
+  'shared/pods': { items: [{ ...BROKER, spec: { containers: [{ name: 'kafka' }] } }] },
   'shared/resourcequotas': QUOTAS,
   'shared/limitranges': { items: [{ spec: { limits: [{ type: 'Container', default: { cpu: '2' } }] } }] },
 }

@@ -1,4 +1,4 @@
-// A node pool, or the namespace with and without its volumes, is deleted under the stand-in for Strimzi. kdr
+// The namespace of a cluster is deleted under the stand-in for Strimzi, with and without its volumes. kdr
 // builds the cluster again from a backup alone, and the application goes on with its old certificate.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it } from 'vitest'
@@ -48,23 +48,6 @@ const countWithKafkaConsumer = (topic: string): number => {
   const lines = new Set(output.split('\n'))
   return setting.acknowledged.filter((value) => lines.has(value)).length
 }
-
-it.each(['broker', 'controller'])('creates the deleted pool %s again, with its ids and every record', async (pool) => {
-  await createBackup()
-  await setting.writeRecords()
-  const readIdentity = () => [lab.read('pods', '.items[*].spec.hostname'), lab.read('pvc', '.items[*].metadata.uid')]
-  const before = readIdentity()
-  lab.kubectl('delete', `kafkanodepool/${pool}`)
-  await waitUntil('its pods are gone', () => !lab.kubectl('get', 'pods', '-o', 'name').includes(`-${pool}-`), 300_000)
-
-  const diagnosis = JSON.stringify(await setting.sandbox.json(['diagnose', ...setting.flags]))
-  expect(diagnosis).toMatch(new RegExp(`KafkaNodePool ${pool} of Kafka ${KAFKA_NAME} was deleted.*complete-loss`))
-  await setting.whileAllowedToRebuild(() =>
-    setting.recover(setting.followAdvice({ next: ['recover', 'complete-loss'] })),
-  )
-  expect(readIdentity()).toEqual(before)
-  await setting.expectNothingLost()
-})
 
 it('rebuilds a deleted namespace from its retained volumes, with the same cluster id and every record', async () => {
   await setting.writeRecords()

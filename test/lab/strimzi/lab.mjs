@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 // Makes and deletes a Kafka under the stand-in for Strimzi, on the cluster that KUBECONFIG names (default: the lab's).
 //   lab.mjs up NAMESPACE     waits until the Kafka, its topics and its users are ready
-//     --nodes 1|3|3+1        combined nodes, or three brokers and a controller (default: 1)
+//     --nodes 1|3|1+1|3+1    combined nodes, or brokers and a controller (default: 1)
 //     --name NAME            of the Kafka (default: my-cluster)
 //     --operator NAMESPACE   where the operator runs (default: NAMESPACE-operator)
 //     --no-kafka             nodes that only listen; no topics, no users
@@ -172,6 +172,7 @@ const STORAGE_CLASS = {
 const POOLS = {
   1: { mixed: [1, 'controller', 'broker'] },
   3: { mixed: [3, 'controller', 'broker'] },
+  '1+1': { broker: [1, 'broker'], controller: [1, 'controller'] },
   '3+1': { broker: [3, 'broker'], controller: [1, 'controller'] },
 }
 
@@ -196,7 +197,7 @@ const buildResources = () => {
     metadata: { name, namespace, ...(kind === 'Kafka' ? {} : { labels: { 'strimzi.io/cluster': flags.name } }) },
     spec,
   })
-  const [replicas, minIsr] = flags.nodes === '1' ? [1, 1] : [3, 2]
+  const [replicas, minIsr] = flags.nodes.startsWith('1') ? [1, 1] : [3, 2]
   const volumes = [
     { id: 0, type: 'persistent-claim', size: '1Gi', class: STORAGE_CLASS.metadata.name, kraftMetadata: 'shared' },
   ]

@@ -1,0 +1,34 @@
+// A KafkaNodePool is deleted under the stand-in for Strimzi, while its Kafka resource and the other pool stay.
+import { expect, it } from 'vitest'
+import { type DisasterLab, useDisasterLab } from '../lab/strimzi/disaster-lab.ts'
+import { defineStrimziLab, KAFKA_NAME } from '../lab/strimzi/test-cluster.ts'
+import { expectExit } from '../real/kdr-run.ts'
+import { waitUntil } from '../real/waiting.ts'
+
+const lab = defineStrimziLab('kdr-test-strimzi-pool', '--nodes', '1+1')
+let setting: DisasterLab
+
+useDisasterLab(lab, (opened) => {
+  setting = opened
+})
+
+it.each(['broker', 'controller'])('creates the deleted pool %s again, with its ids and every record', async (pool) => {
+  await setting.writeRecords()
+  await setting.whileAllowedToRebuild(async () =>
+    expectExit(await setting.sandbox.kdr(['backup', 'create', ...setting.flags]), 0),
+  )
+  // Only the volumes have these records.
+  await setting.writeRecords()
+  const readIdentity = () => [lab.read('pods', '.items[*].spec.hostname'), lab.read('pvc', '.items[*].metadata.uid')]
+  const before = readIdentity()
+  lab.kubectl('delete', `kafkanodepool/${pool}`)
+  await waitUntil('its pods are gone', () => !lab.kubectl('get', 'pods', '-o', 'name').includes(`-${pool}-`), 300_000)
+
+  const diagnosis = JSON.stringify(await setting.sandbox.json(['diagnose', ...setting.flags]))
+  expect(diagnosis).toMatch(new RegExp(`KafkaNodePool ${pool} of Kafka ${KAFKA_NAME} was deleted.*complete-loss`))
+  await setting.whileAllowedToRebuild(() =>
+    setting.recover(setting.followAdvice({ next: ['recover', 'complete-loss'] })),
+  )
+  expect(readIdentity()).toEqual(before)
+  await setting.expectNothingLost()
+})

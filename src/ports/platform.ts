@@ -9,6 +9,7 @@ import type { KdrError } from '../errors.ts'
 import type { PasswordLogin } from '../model/connection.ts'
 import type { AccessForecast, ClientAccess, DeclaredTopics } from '../model/contents.ts'
 import type { LogDirEntries, LogDirFiles } from '../model/damaged-files/formats.ts'
+import type { DeployedNode } from '../model/deployment-facts.ts'
 import type { ReplicaCopyFailure, ReplicaFolder, ReplicaOnDisk } from '../model/disks.ts'
 import type { MetadataLogCopy, MetadataLogInstall } from '../model/formats/metadata-log.ts'
 import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
@@ -577,7 +578,19 @@ interface ServiceSelection {
   forecast(query: RebuildQuery, signal: AbortSignal): Promise<ApplicationForecast>
 }
 
+/** Reads the two sides of the comparison of the deployment files with the cluster. `files` are as for `plan`. */
+export interface DeploymentFactReader {
+  /** The nodes that the platform has now. It leaves out those of an operator, which no files describe. */
+  readRunning(signal: AbortSignal): Promise<readonly DeployedNode[]>
+  /** The nodes that the files would create. Those in `names` count even if the files do not show their roles. */
+  readFiles(files: readonly string[], names: readonly string[], signal: AbortSignal): Promise<readonly DeployedNode[]>
+  /** Says how to make the files match the running cluster. */
+  adviseRefresh(files: readonly string[], signal: AbortSignal): Promise<{ fix: string; commands: readonly string[] }>
+}
+
 export interface RebuildReader {
+  /** Omitted if a rebuild uses no files of the operator. */
+  readonly facts?: DeploymentFactReader
   /** Finds the workloads that `applications` does not list. Omitted if the platform has no namespaces. */
   readonly others?: OtherApplicationAccess
   /**

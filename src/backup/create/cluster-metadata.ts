@@ -5,6 +5,7 @@
 import { inChunks, omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
+import { omitSecretValues } from '../../model/deployment-facts.ts'
 import { listFenceMarkerNames, omitFenceAcls } from '../../model/fence-acls.ts'
 import { type Known, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { BLOCK_MARKER_KEYS, omitSizeBlock } from '../../model/size-block.ts'
@@ -16,7 +17,7 @@ import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 
 type MetadataPorts = Pick<
   CreateBackupPorts,
-  'backup' | 'kafka' | 'schemas' | 'deployment' | 'runningServices' | 'projectFolder'
+  'backup' | 'kafka' | 'schemas' | 'deployment' | 'runningServices' | 'projectFolder' | 'deployedNodes'
 >
 
 const readTopicOverridesInChunks = async (
@@ -193,6 +194,7 @@ export const captureClusterMetadata = async (
       featureLevels: unlessEmpty(features.known ? features.value.levels : {}),
       runningServices: unlessEmpty((await ports.runningServices?.(signal)) ?? []),
       projectFolder: (await ports.projectFolder?.(signal)) ?? undefined,
+      deployedNodes: unlessEmpty(omitSecretValues((await ports.deployedNodes?.(signal)) ?? [])),
       deployment: (await ports.deployment?.(signal)) ?? undefined,
     }),
   }

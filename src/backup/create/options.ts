@@ -1,6 +1,7 @@
 // The types for creating a backup: its options, its ports, its progress and its result.
 
 import type { Message } from '../../model/advice.ts'
+import type { DeployedNode } from '../../model/deployment-facts.ts'
 import type { DeploymentSummary, SavedDeployment } from '../../model/rebuild.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -77,6 +78,8 @@ export interface CreateBackupPorts {
   readonly runningServices?: (signal: AbortSignal) => Promise<readonly string[]>
   /** Returns the folder of the compose project, or null if it is not known. */
   readonly projectFolder?: (signal: AbortSignal) => Promise<string | null>
+  /** Reads how the nodes are deployed. The list is empty if kdr cannot see that. */
+  readonly deployedNodes?: (signal: AbortSignal) => Promise<readonly DeployedNode[]>
   readonly store: BackupStore
   readonly clock: Clock
   /** The cache of a process that makes many backups. With it, kdr reads only what is new in the store. */

@@ -46,6 +46,7 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
   featureLevels: 'metadata/feature-levels.json',
   runningServices: 'metadata/running-services.json',
   projectFolder: 'metadata/project-folder.json',
+  deployedNodes: 'metadata/deployed-nodes.json',
   deployment: 'metadata/deployment.json',
 }
 

@@ -214,6 +214,24 @@ const metadataSchema = v.strictObject({
   featureLevels: v.exactOptional(v.record(v.string(), v.number())),
   runningServices: v.exactOptional(v.array(v.string())),
   projectFolder: v.exactOptional(v.string()),
+  deployedNodes: v.exactOptional(
+    v.array(
+      v.object({
+        name: v.string(),
+        facts: v.array(
+          v.object({
+            name: v.string(),
+            source: v.exactOptional(v.string()),
+            value: v.nullable(v.string()),
+            aliases: v.exactOptional(v.array(v.string())),
+            isOptional: v.exactOptional(v.literal(true)),
+          }),
+        ),
+        isIdle: v.exactOptional(v.literal(true)),
+        unread: v.exactOptional(v.array(v.string())),
+      }),
+    ),
+  ),
   deployment: v.exactOptional(
     v.strictObject({
       objects: v.array(v.strictObject({ kind: v.string(), name: v.string(), manifest: v.unknown() })),

@@ -5,6 +5,7 @@
 // A backup is a .tar.gz archive in one or more part files. It has the metadata, the records in segments, and at its end
 // this manifest (`ArchiveManifest`). A small summary lies beside it (`BackupManifest`).
 import { type AclBinding, type ClientQuota, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import type { DeployedNode } from '../../model/deployment-facts.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { SavedDeployment } from '../../model/rebuild.ts'
@@ -199,6 +200,8 @@ export interface BackupMetadata {
   readonly runningServices?: readonly string[]
   /** The folder from which Compose had created the nodes. Whoever can write to the store can change it. */
   readonly projectFolder?: string
+  /** How the nodes were deployed, without any secret. A rebuild compares its files with this. */
+  readonly deployedNodes?: readonly DeployedNode[]
   /** The Kubernetes resources of the cluster's operator. They include secrets if the archive is encrypted. */
   readonly deployment?: SavedDeployment
 }

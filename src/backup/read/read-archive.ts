@@ -198,6 +198,7 @@ const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set([
   'featureLevels',
   'runningServices',
   'projectFolder',
+  'deployedNodes',
   'deployment',
 ])
 

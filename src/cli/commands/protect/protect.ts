@@ -47,6 +47,7 @@ import {
 import { loadCommandConfig, parseClusterFlags } from '../../wiring/cluster-names.ts'
 import { listPairs, openPair, selectPair } from '../../wiring/pair.ts'
 import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/world.ts'
+import { createDeployedNodesReader } from '../backup/create/deployed-nodes.ts'
 import {
   buildCreateOptions,
   createDeploymentExporter,
@@ -278,6 +279,7 @@ const protectWorld = async (
           deployment: createDeploymentExporter(invocation, world, store, options),
           runningServices: createServiceLister(world),
           projectFolder: createFolderReader(world),
+          deployedNodes: createDeployedNodesReader(world),
           store,
           clock,
         },

@@ -1,6 +1,7 @@
 // The setup that all ways of making a backup share: one process, several machines with --shard, or pods with
 // --in-cluster. It opens the cluster (`World`) and the backup store, builds the options of the backup, and prints its
 // progress and result.
+
 import { existsSync } from 'node:fs'
 import type {
   BackupEvent,
@@ -42,6 +43,7 @@ import {
   formatDeploymentObjects,
   formatOpenTransactionNote,
 } from '../output.ts'
+import { createDeployedNodesReader } from './deployed-nodes.ts'
 
 /** The options of kdr backup create that say what to read, and how. */
 interface BackupSetupOptions extends CommonOptions {
@@ -349,6 +351,7 @@ export const withBackupSetup = async (
       deployment,
       runningServices: createServiceLister(world),
       projectFolder: createFolderReader(world),
+      deployedNodes: createDeployedNodesReader(world),
       store,
       clock,
     }

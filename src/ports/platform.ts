@@ -578,14 +578,21 @@ interface ServiceSelection {
   forecast(query: RebuildQuery, signal: AbortSignal): Promise<ApplicationForecast>
 }
 
+export interface DeploymentRefresh {
+  readonly fix: string
+  readonly commands: readonly string[]
+}
+
 /** Reads the two sides of the comparison of the deployment files with the cluster. `files` are as for `plan`. */
 export interface DeploymentFactReader {
   /** The nodes that the platform has now. It leaves out those of an operator, which no files describe. */
   readRunning(signal: AbortSignal): Promise<readonly DeployedNode[]>
   /** The nodes that the files would create. Those in `names` count even if the files do not show their roles. */
   readFiles(files: readonly string[], names: readonly string[], signal: AbortSignal): Promise<readonly DeployedNode[]>
+  /** What `readRunning` needs beyond the permissions to read the cluster's state. Omitted: nothing. */
+  readonly listReads?: (signal: AbortSignal) => ReturnType<SavedDeploymentAccess['listReads']>
   /** Says how to make the files match the running cluster. */
-  adviseRefresh(files: readonly string[], signal: AbortSignal): Promise<{ fix: string; commands: readonly string[] }>
+  adviseRefresh(files: readonly string[], signal: AbortSignal): Promise<DeploymentRefresh>
 }
 
 export interface RebuildReader {

@@ -68,6 +68,20 @@ export const runKdr = async (running: RunningDeployment, args: readonly string[]
   return result
 }
 
+interface ReadinessCheck {
+  readonly id: string
+  readonly result: string
+  readonly evidence: string
+  readonly commands: readonly string[]
+}
+
+/** What `kdr readiness` says of the files in `flags`. */
+export const readDeploymentCheck = async (running: RunningDeployment, flags: readonly string[]) => {
+  const { out, err } = await runKdr(running, ['readiness', ...running.flags, ...flags, '--output', 'json'])
+  const { checks }: { readonly checks?: readonly ReadinessCheck[] } = JSON.parse(out)
+  return (checks ?? expect.fail(out + err)).find(({ id }) => id === 'deployment')
+}
+
 const isHealthy = ({ out }: KdrResult): boolean => /^Verdict: +healthy$/m.test(out)
 
 /** The arguments of the command after `Next:`; null: the advice is no command. */
@@ -151,6 +165,11 @@ export const testDeployment = <Running extends RunningDeployment>(
     afterAll(remove)
 
     it('is diagnosed as healthy before any disaster', () => expectHealthy(running))
+
+    it('compares as equal to its own files', async () => {
+      const check = await readDeploymentCheck(running, running.rebuildFlags)
+      expect(check?.result, check?.evidence).toBe('PASS')
+    })
 
     for (const { name, needsBackup, includesRepair, cause } of disasters)
       it(`${name}: recovers every record by running the commands that kdr advises`, async ({ onTestFinished }) => {

@@ -1,5 +1,6 @@
 // The real Helm keeps working after each kind of write by kdr, and kdr replaces the pods that a rollback leaves behind.
 // Small pods stand for Kafka.
+
 import { execFile } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -7,6 +8,7 @@ import { promisify } from 'node:util'
 import { afterAll, assert, beforeAll, expect, it } from 'vitest'
 import { toWorkloadRef } from '../../src/adapters/kubernetes/objects.ts'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
+import { compareDeployment } from '../../src/judgement/deployment-differences.ts'
 import { spellCommands } from '../../src/model/advice.ts'
 import { installIntoCache } from '../lab/install.ts'
 import { createSandbox } from '../real/harness.ts'
@@ -115,6 +117,17 @@ it('a rebuild from the output of helm template prints a command after which Helm
   expect((await readSet()).status?.updateRevision).toBe(before.metadata?.labels?.['controller-revision-hash'])
   await upgrade('replicas=1')
   expect((await rebuild.plan(files, newDeadline())).followUps).toBeUndefined()
+})
+
+it('finds no difference to the saved manifests of a Helm release, once the printed command has refreshed them', async () => {
+  const facts = platform.rebuild?.facts
+  assert(facts !== undefined)
+  const files = [join(sandbox.home, 'kafka.yaml')]
+  const compare = async () =>
+    compareDeployment(await facts.readFiles(files, [], newDeadline()), await facts.readRunning(newDeadline()))
+  expect((await compare()).differences.map(({ subject }) => subject)).toEqual(['number of pods'])
+  await run((await facts.adviseRefresh(files, newDeadline())).commands[0] ?? 'false')
+  expect(await compare()).toEqual({ nodes: 1, differences: [], unread: [] })
 })
 
 it('lets helm upgrade succeed after kdr has scaled, recreated, started and stopped workloads', async () => {

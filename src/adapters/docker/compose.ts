@@ -230,8 +230,8 @@ export const parseComposeConfig = (project: string, text: string): readonly Comp
   })
 }
 
-const CONFIG_FILES_LABEL = 'com.docker.compose.project.config_files'
-const WORKING_DIR_LABEL = 'com.docker.compose.project.working_dir'
+export const CONFIG_FILES_LABEL = 'com.docker.compose.project.config_files'
+export const WORKING_DIR_LABEL = 'com.docker.compose.project.working_dir'
 const ENV_FILES_LABEL = 'com.docker.compose.project.environment_file'
 
 /** Returns the folder from which Compose has created the nodes, or else the project's other containers. */

@@ -26,6 +26,7 @@ import {
   resolveDataHostPaths,
   withContainerShell,
 } from './data-dirs.ts'
+import { openComposeFacts } from './deployment-facts.ts'
 import { forecastComposeApplications } from './forecast.ts'
 import { listProjectEvents, readContainerLog } from './logs.ts'
 import { findLooseDockerVolumes } from './loose-volumes.ts'
@@ -178,6 +179,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     },
     workloads: null,
     rebuild: {
+      facts: openComposeFacts(rebuildContext, settings.files),
       applications: (named, signal) => listDockerApplications(rebuildContext, named, signal),
       unusedVolumes: (signal) => findLooseDockerVolumes(rebuildContext, signal),
       plan: async (otherFiles, signal) => (await readComposeDeployment(rebuildContext, otherFiles, signal)).plan,

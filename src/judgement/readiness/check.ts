@@ -12,9 +12,10 @@ import type { Diagnosis, Survey } from '../../model/survey.ts'
 import type { ClaimedVolume } from '../../model/volume-deletion.ts'
 import type { ExpiryRule } from '../../ports/backup-store.ts'
 import type { BrokerServerInfo, ConfigValues } from '../../ports/kafka.ts'
-import type { PlatformCommands } from '../../ports/platform.ts'
+import type { DeploymentRefresh, PlatformCommands } from '../../ports/platform.ts'
 import type { PairFacts } from '../../survey/mirror/pair-state.ts'
 import { days, formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
+import type { DeploymentComparison } from '../deployment-differences.ts'
 import { type CheckOutcome, type CheckSeverity, passCheck } from '../findings.ts'
 import type { RebuildLoginVerdict } from '../rebuild-login.ts'
 import type { StoreEvidence } from '../store-evidence.ts'
@@ -117,6 +118,8 @@ export interface ReadinessFacts {
   readonly loginUntil: Instant | null
   /** Whether kdr's login would work on an empty cluster. Absent if kdr has not tried, or has no login to lose. */
   readonly rebuildLogin?: RebuildLoginVerdict | null
+  /** How the deployment files differ from the cluster. Absent if there is nothing to compare, and for metrics. */
+  readonly deployment?: Known<DeploymentComparison & DeploymentRefresh> | null
   readonly backups: Known<BackupFacts>
   /** The forecast for a restore of the last backup. Omitted if there is no backup, or kdr has not opened it. */
   readonly restore?: Known<RestoreFacts>
@@ -139,7 +142,9 @@ export interface ReadinessCheck {
   readonly id: string
   readonly title: string
   readonly severity: CheckSeverity
-  readonly evaluate: (facts: ReadinessFacts) => CheckOutcome | null
+  /** The check leaves out the accepted parts of its finding itself. Its own id then accepts no failure. */
+  readonly acceptsSingly?: true
+  readonly evaluate: (facts: ReadinessFacts, accepted?: readonly string[]) => CheckOutcome | null
 }
 
 /**

@@ -19,6 +19,7 @@ import {
   unknownReadiness,
 } from './check.ts'
 import { CLUSTER_READINESS_CHECKS, TOPIC_READINESS_CHECKS } from './cluster.ts'
+import { DEPLOYMENT_CHECK } from './deployment.ts'
 import { PAIR_READINESS_CHECKS } from './pair.ts'
 import { PLATFORM_READINESS_CHECKS } from './platform.ts'
 import { RESTORE_READINESS_CHECKS } from './restore.ts'
@@ -159,6 +160,7 @@ const checkDrills = ({ drills, drillsUnseen, survey, limits }: ReadinessFacts): 
 }
 
 const READINESS_CHECKS: readonly ReadinessCheck[] = [
+  DEPLOYMENT_CHECK,
   ...CLUSTER_READINESS_CHECKS,
   ...TOPIC_READINESS_CHECKS,
   ...PLATFORM_READINESS_CHECKS,
@@ -223,8 +225,8 @@ const explainUnseen = ({ survey }: ReadinessFacts): { readonly fix: Message; rea
 
 /** Runs all checks, and sorts them by severity with the passed ones last. Checks that do not apply are left out. */
 export const checkReadiness = (facts: ReadinessFacts, accepted: readonly string[]): readonly ReadinessResult[] =>
-  READINESS_CHECKS.flatMap(({ id, title, severity, evaluate }): ReadinessResult[] => {
-    const answer = evaluate(facts)
+  READINESS_CHECKS.flatMap(({ id, title, severity, evaluate, acceptsSingly }): ReadinessResult[] => {
+    const answer = evaluate(facts, accepted)
     if (answer === null) return []
     const withoutFix = { id, title, severity, fix: null, commands: [], accepted: false }
     const skipped = explainNotChecked(facts, id, answer)
@@ -232,7 +234,8 @@ export const checkReadiness = (facts: ReadinessFacts, accepted: readonly string[
     const { detail: evidence, commands = [], ...outcome } = answer
     const result = { ...withoutFix, ...outcome, evidence, commands: uniqueMessages(commands) }
     if (answer.result === 'PASS') return [result]
-    return [{ ...result, ...(result.fix === null && explainUnseen(facts)), accepted: accepted.includes(id) }]
+    const isAccepted = accepted.includes(id) && !(acceptsSingly && answer.result === 'FAIL')
+    return [{ ...result, ...(result.fix === null && explainUnseen(facts)), accepted: isAccepted }]
   }).sort(compareResults)
 
 /**

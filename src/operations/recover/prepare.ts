@@ -69,7 +69,7 @@ const loadRebuild = () => import('./rebuild-options.ts')
 const buildOptions = async (
   { ports, resumed, dryRun }: RunScope,
   world: World,
-  { scenario, choices }: RecoveryPlan,
+  { scenario, choices, assumesFailure }: RecoveryPlan,
 ): Promise<RecoveryOptions> => {
   if (resumed) {
     const options = await buildResumedOptions(resumed.replayed?.options, world.settings, scenario)
@@ -88,7 +88,7 @@ const buildOptions = async (
     ...(backup !== undefined &&
       'schemas' in scenario.flags && { schemas: await ports.saveBackupSchemas(world, backup) }),
     ...(scenario.rebuilds && {
-      rebuild: await (await loadRebuild()).buildRebuildOptions(ports, world, choices, dryRun),
+      rebuild: await (await loadRebuild()).buildRebuildOptions(ports, world, choices, dryRun, assumesFailure),
     }),
   })
 }

@@ -35,6 +35,7 @@ import type { RebuildOptions } from '../../scenarios/shared/scenario.ts'
 import { type Millis, minutes, parseInstant, seconds } from '../../units.ts'
 import { resolveBackupName } from '../backup-names.ts'
 import { findStore } from '../backups.ts'
+import { noteDeploymentDifferences } from '../compare-deployment.ts'
 import type { OperationPorts } from '../ports.ts'
 import type { RecoveryChoices } from '../requests.ts'
 import { withRestoreStore } from '../restore/choices.ts'
@@ -322,6 +323,7 @@ export const buildRebuildOptions = async (
   world: World,
   choices: RecoveryChoices,
   dryRun = false,
+  assumesFailure = false,
 ): Promise<RebuildOptions> => {
   const deployment = resolveDeploymentPaths(ports, world, choices)
   // The deployment files can create the namespace again, so it is no error if it is gone.
@@ -347,7 +349,7 @@ export const buildRebuildOptions = async (
   const canCompare = !lost && pinned.backup?.acceptLossy === false
   const mountsClaims = world.ports.platform.kind === 'kubernetes' && !dryRun
 
-  return {
+  const options: RebuildOptions = {
     ...pinned,
     ...(await findMove(ports, world, pinned)),
     ...omitUndefined({ stopEvidence: await ports.findStopEvidence(world, pinned) }),
@@ -359,6 +361,9 @@ export const buildRebuildOptions = async (
     event: world.settings.rebuild?.event ?? null,
     goneNodes: declared.goneNodes,
   }
+  const isRehearsal = dryRun && (assumesFailure || !lost)
+  if (options.fromBackup === undefined) await noteDeploymentDifferences(ports, world, options, isRehearsal)
+  return options
 }
 
 /** Tells the platform at a resume what `buildRebuildOptions` has told it at the start. */

@@ -17,7 +17,7 @@ import type { GatheredEvidence } from './container-evidence.ts'
 import { MAX_SETTINGS_BYTES } from './container-reads.ts'
 
 /** `docker compose config` doubles each dollar sign that is meant for the container. */
-const unescapeDollars = (text: string): string => text.replaceAll('$$', '$')
+export const unescapeDollars = (text: string): string => text.replaceAll('$$', '$')
 
 const readSmallFile = async (path: string): Promise<string | null> => {
   const file = await stat(path)
@@ -27,7 +27,7 @@ const readSmallFile = async (path: string): Promise<string | null> => {
 /**
  * Returns a reader for the files that the service would mount. It reads them from this machine or the Compose files.
  */
-const openMountReader =
+export const openMountReader =
   ({ otherMounts, configs }: ComposeService): ContainerFileReader =>
   async (path) => {
     const content = configs.find((each) => each.path === path)?.content

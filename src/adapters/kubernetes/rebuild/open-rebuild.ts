@@ -18,6 +18,7 @@ import { isBackupOfNamespace, listBackupReads, listSavedObjects, saveStrimziDepl
 import { readStrimziSupport } from '../strimzi/version.ts'
 import { listStrimziVolumes } from '../strimzi/volumes.ts'
 import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
+import { openKubeFacts } from './deployment-facts.ts'
 import { badDeploymentError, readKubeManifests } from './manifests.ts'
 import { createMissingObjects, findManifest } from './missing-objects.ts'
 import { applyMissingSets, planMissingSets } from './missing-sets.ts'
@@ -100,6 +101,7 @@ export const openKubeRebuild = (
     },
     reader: {
       ...applications.reader,
+      facts: openKubeFacts(context, inspector),
       unusedVolumes: async (signal) =>
         listStrimziVolumes(client, await listUnboundVolumes(client, selectors, signal), source, signal),
       plan: async (files, signal) => {

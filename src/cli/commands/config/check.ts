@@ -1,5 +1,6 @@
 // kdr config check: checks that the configuration file is valid and that everything it refers to exists. It opens every
 // keystore, truststore and key.
+
 import { X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { compact, unique } from '../../../collections.ts'
@@ -12,6 +13,7 @@ import type { TlsPem } from '../../../config/references.ts'
 import { resolveClusterSettings, resolveEscalation } from '../../../config/resolve-cluster.ts'
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { type ExitName, hasCode, KdrError, usageError } from '../../../errors.ts'
+import { DIFFERENCE_ID_PATTERN } from '../../../judgement/deployment-differences.ts'
 import { READINESS_CHECK_IDS } from '../../../judgement/readiness/readiness.ts'
 import { advise, kdrNext, type Message, spellCommands } from '../../../model/advice.ts'
 import { type CommandSelection, nameCommand } from '../../../model/kdr-command.ts'
@@ -64,7 +66,7 @@ const requireScramPassword = (config: LoadedConfig, name: string, username: stri
 
 /** Throws `bad-config` if `readiness.accept` names an unknown check. A mistyped id would silently accept nothing. */
 export const requireKnownCheckIds = (cluster: string, ids: readonly string[], hint: Message): void => {
-  const invalid = ids.find((id) => !READINESS_CHECK_IDS.includes(id))
+  const invalid = ids.find((id) => !READINESS_CHECK_IDS.includes(id) && !DIFFERENCE_ID_PATTERN.test(id))
   if (invalid === undefined) return
   const suggestion = formatDidYouMean(invalid, READINESS_CHECK_IDS)
   const message = `clusters.${cluster}.readiness.accept: there is no finding ${invalid}${suggestion}`

@@ -3,7 +3,6 @@
 import { existsSync } from 'node:fs'
 import { compact } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
-import { joinTruncated } from '../../../judgement/findings.ts'
 import { checkApplicationClaims } from '../../../judgement/guards/platform.ts'
 import { joinAdvice, uniqueMessages } from '../../../model/advice.ts'
 import { toEvidence } from '../../../model/evidence.ts'
@@ -25,7 +24,7 @@ const judgeRebuildPlan = async (
 ): Promise<DoctorFinding> => {
   const files = rebuild?.deployment ?? []
   const configuredNames = (rebuild?.applications ?? []).map(({ name }) => name)
-  const { source, changes } = await reader.plan(files, signal)
+  const { source } = await reader.plan(files, signal)
   const applications = await reader.applications(configuredNames, signal)
   // Only Docker Compose has `services`. The forecast says which of them a rebuild would start.
   const forecast = await reader.services?.forecast({ applications: configuredNames, deployment: files }, signal)
@@ -48,11 +47,10 @@ const judgeRebuildPlan = async (
       joinAdvice(uniqueMessages(compact(obstacles.map(({ fix }) => fix))), '\n'),
     )
 
-  const detail = compact([
+  const detail = [
     `kdr has planned the rebuild from ${source}, and would start ${plural(toStart.length, 'application')}`,
     ...describeLeftOut(applications),
-    changes.length > 0 && `the cluster differs now in ${joinTruncated(changes.map(({ what }) => what))}`,
-  ])
+  ]
   return DEPLOYMENT.pass(toEvidence(1, 'plan'), detail.join('; '))
 }
 

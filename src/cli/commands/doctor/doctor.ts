@@ -16,6 +16,7 @@ import { checkRebuildInputs } from './backups.ts'
 import { checkClusterAccess } from './cluster.ts'
 import { checkRebuildPlan } from './deployment.ts'
 import { checkDeploymentData } from './deployment-data.ts'
+import { checkDeploymentDifferences } from './deployment-differences.ts'
 import { toRebuildLoginFindings } from './login.ts'
 import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkOutageAccess, OUTAGE_CHECK_IDS } from './outage.ts'
@@ -52,6 +53,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
         ...(await checkJobPermissions(invocation, world)),
         ...(await checkRebuildInputs(invocation, world, survey.clusterId)),
         ...(await checkRebuildPlan(world, survey, signal)),
+        ...(await checkDeploymentDifferences(world, signal)),
         ...(await checkOtherApplications(world, survey, signal)),
         ...toRebuildLoginFindings(await checkRebuildLogin(invocation, world, survey), world.settings),
       ]
@@ -87,8 +89,10 @@ export const printDoctorReport = (
   // A finding has `blockedBy` if it failed only because no broker answers. Such findings share one line.
   const hasOwnCause = ({ blockedBy }: DoctorFinding): boolean => blockedBy === undefined
   for (const each of spellCommands(findings.filter(hasOwnCause), terminal.selection)) {
+    const [detail = '', ...items] = each.detail.split('\n')
     terminal.out(
-      ...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${each.detail}`, terminal, '', '        '),
+      ...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${detail}`, terminal, '', '        '),
+      ...items.flatMap((item) => wrapText(item, terminal, '        ', '          ')),
     )
     if (!each.fix) continue
     const [advice = '', ...manifest] = each.fix.split('\n')
@@ -116,6 +120,8 @@ export const printDoctorReport = (
     !hasBackup && 'kdr found no recent backup',
     findings.some(({ id, result }) => ['loss-deployment', 'deployment-data'].includes(id) && result !== 'PASS') &&
       'its deployment did not pass the check',
+    findings.some(({ id, result }) => id === 'deployment-current' && result === 'FAIL') &&
+      'its deployment files differ from the cluster',
     findings.some(({ id, result }) => id === 'loss-login' && result === 'FAIL') &&
       "an empty cluster would refuse kdr's login",
   ])

@@ -5,6 +5,7 @@
 // backups, and the results of drills. The checks themselves are in src/judgement/readiness.
 
 import { X509Certificate } from 'node:crypto'
+import { resolve } from 'node:path'
 import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'
 import { PROTECT_NAME_PATTERN } from '../../../backup/format/layout.ts'
 import { listRestorableBackups } from '../../../backup/read/latest-backup.ts'
@@ -32,6 +33,7 @@ import { advise, kdr, type Spelt, spellCommands } from '../../../model/advice.ts
 import { type Known, known, unknown, valueOrSafeChoice } from '../../../model/known.ts'
 import { isRunOfScenario } from '../../../model/run-id.ts'
 import { DIAGNOSIS_ASPECTS, type Survey } from '../../../model/survey.ts'
+import { compareRunningDeployment } from '../../../operations/compare-deployment.ts'
 import { markAbandonedMove } from '../../../operations/diagnose/abandoned-move.ts'
 import { diagnose } from '../../../operations/diagnose/diagnose.ts'
 import { surveyForDiagnosis } from '../../../operations/diagnose/evidence.ts'
@@ -44,7 +46,7 @@ import { readGroupProgress } from '../../../survey/contents.ts'
 import { readPairFacts } from '../../../survey/mirror/pair-state.ts'
 import { readReplicationThrottles } from '../../../survey/replica-details.ts'
 import { formatInstant, type Instant, parseInstant, plural, toInstantOrNull } from '../../../units.ts'
-import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
+import { CLUSTER_FLAGS, collectRepeated, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import {
@@ -80,6 +82,10 @@ export const spec = defineCommand({
     '--serve <port>': {
       help: 'with --format prometheus: serve them on this port, refreshed every minute',
       parse: createIntegerParser(1, 65_535, 'A port is a whole number from 1 to 65535.'),
+    },
+    '--deployment <path>': {
+      help: 'compare the cluster with these files instead of the configured ones (repeatable)',
+      parse: collectRepeated,
     },
     ...STORE_FLAG,
     ...CLUSTER_FLAGS,
@@ -288,7 +294,9 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
   const brokerIds = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
   const { precautions, backupVolumes } = ports.platform
   const { servers } = ports.kafka
-  const [found, ofPlatform, configs, serverFacts, backups, drills, pair, rebuildLogin] = await Promise.all([
+  const isForMetrics = invocation.options.format === 'prometheus'
+  const files = invocation.options.deployment?.map((path) => resolve(path)) ?? settings.rebuild?.deployment ?? []
+  const [found, ofPlatform, configs, serverFacts, backups, drills, pair, rebuildLogin, deployment] = await Promise.all([
     diagnose({ world, survey, signal, skipsClients: true, needsStore: true }, diagnosisPorts),
     precautions === undefined ? null : readWithTimeout('platform', precautions),
     readWithTimeout('DescribeConfigs', (deadline) =>
@@ -303,8 +311,9 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
         markAbandonedMove(diagnosisPorts, await readPairFacts(opened, world.surveyTimeout, signal)),
       ),
     ),
-    // Skip the check of `rebuildLogin` for metrics, which often run on machines that lack its secrets.
-    invocation.options.format === 'prometheus' ? null : checkRebuildLogin(invocation, world, survey),
+    // Skip these for metrics, which often run on machines that lack the secrets of `rebuildLogin`, and the files.
+    isForMetrics ? null : checkRebuildLogin(invocation, world, survey),
+    isForMetrics ? null : compareRunningDeployment(world, files, signal),
   ])
 
   return {
@@ -319,6 +328,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     servers: serverFacts,
     loginUntil: getClientCertExpiry(world),
     rebuildLogin,
+    deployment,
     backups,
     ...(await gatherRestoreFacts(invocation, world, { survey, backups })),
     ...(await findOpenRestore(invocation, survey)),
@@ -365,7 +375,9 @@ const formatFindingGroup = (
     ...(others.length === 0
       ? [`${word}${style.bold(title)} (${id})`]
       : wrapText(`${word}${group.map((each) => each.id).join(', ')}`, layout, '', INDENT)),
-    ...wrapText(evidence, layout, INDENT),
+    ...evidence
+      .split('\n')
+      .flatMap((line) => wrapText(line, layout, INDENT, line.startsWith('- ') ? `${INDENT}  ` : INDENT)),
     ...(fix === null ? [] : wrapText(`fix: ${fix}${commands.length > 0 ? ':' : ''}`, layout, INDENT)),
     // Commands are not wrapped, so that they can be copied.
     ...commands.slice(0, MAX_COMMANDS_SHOWN).map((command) => `  ${command}`),

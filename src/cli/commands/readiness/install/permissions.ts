@@ -1,6 +1,6 @@
 // Builds the Kubernetes service accounts, Roles and network policy for the pods in which kdr runs backups, restores and
 // drills.
-import { errorHint, errorMessage, hasCode, KdrError } from '../../../../errors.ts'
+import { errorHint, errorMessage, hasCode, KdrError, onCode } from '../../../../errors.ts'
 import { buildRoleRules } from '../../../../judgement/kubernetes.ts'
 import type { ChosenCluster } from '../../../../operations/world.ts'
 import { seconds } from '../../../../units.ts'
@@ -69,11 +69,13 @@ const listLoginReads = (invocation: Invocation) =>
     const error = platform.listener?.getReadError() ?? null
     if (error !== null) throw error
     const login = platform.listener?.current()?.reads ?? []
-    if (login.length === 0) return login
+    // Backups are complete without these reads, so a user who may not list workloads still gets the other Roles.
+    const ofNodes = (await platform.rebuild?.facts?.listReads?.(startDeadline()).catch(onCode(null, 'forbidden'))) ?? []
+    if (login.length === 0) return ofNodes
     const store = findBackupStore(invocation)
     const encrypted = store !== null && (store.settings.recipients.length > 0 || store.settings.hasPassphrase)
     const saved = await platform.rebuild?.saved?.listReads(encrypted, startDeadline())
-    return [...login, ...(saved ?? [])]
+    return [...login, ...ofNodes, ...(saved ?? [])]
   })
 
 /**

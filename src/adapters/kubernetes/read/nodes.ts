@@ -1,7 +1,7 @@
 // Builds kdr's description of every node of a Kafka cluster on Kubernetes. The sources are one snapshot of the
 // namespace's objects, the nodes' disks and logs, and the events of nodes that are not running.
 
-import type { V1Container, V1ContainerPort, V1Pod, V1PodDisruptionBudget } from '@kubernetes/client-node'
+import type { V1Container, V1ContainerPort, V1EnvVar, V1Pod, V1PodDisruptionBudget } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { formatHostPort } from '../../../model/connection.ts'
 import { type Known, known, mapKnown, unknown, valueForDisplay, valueOrSafeChoice } from '../../../model/known.ts'
@@ -13,6 +13,7 @@ import {
   type NodeRole,
   type NodeSettings,
   type NodeVolume,
+  parsePodOrdinal,
   readContainerSettings,
 } from '../../../model/node.ts'
 import { collectFolderVariables } from '../../nodes/environment.ts'
@@ -340,7 +341,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     ...findLocalDisks(entry, volumes, snapshot),
     ...findRaisedMemoryLimit(entry),
     image: container?.image,
-    configured: getContainerSettings(entry.declared ?? container, roles),
+    configured: getContainerSettings(entry.declared ?? container, roles, entry.statefulSet && name),
     ...collectFolderVariables(toVariables(container), roles),
     ...collectSettingKeys(
       roles,
@@ -418,8 +419,16 @@ const getZooKeeperConnect = ({ container, roles }: ExpectedPod): Pick<ClusterNod
 export const getContainerSettings = (
   container: ExpectedPod['container'],
   roles: ExpectedPod['roles'],
+  statefulSetPod: string | null = null,
 ): Known<NodeSettings> => {
-  const env = container?.env ?? []
+  // A node id that is the pod's index must not hide the other settings, such as the list of voters.
+  const env = (container?.env ?? []).map(
+    (each): V1EnvVar =>
+      statefulSetPod !== null &&
+      each.valueFrom?.fieldRef?.fieldPath === "metadata.labels['apps.kubernetes.io/pod-index']"
+        ? { name: each.name, value: `${parsePodOrdinal(statefulSetPod)}` }
+        : each,
+  )
   if (!env.some(({ name }) => /^(?:KAFKA|SCHEMA_REGISTRY|ZOOKEEPER|ZOO)_/.test(name)))
     return unknown("its container's environment has no configuration", API_SOURCE)
   return readContainerSettings(roles, {

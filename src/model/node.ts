@@ -149,6 +149,11 @@ export interface VolumeBacking {
   readonly phase: string
   /** With `KEPT_PHASE`: all volumes that name this claim. */
   readonly kept?: readonly string[]
+  /**
+   * Set if kdr has created the claim for a kept volume, and no node has started on it since. `rivals` are the other kept
+   * volumes of this claim, unless kdr has found them to be of another cluster.
+   */
+  readonly rebound?: { readonly createdAt: Instant | null; readonly rivals: readonly string[] }
   /** The name of the volume, or null if the claim has none yet. */
   readonly volume: string | null
   /** `Delete`: the data is deleted together with the claim. */

@@ -2,6 +2,7 @@
 // deployment (the files from which the platform creates the cluster), and unused volumes that may still have data. An
 // operator in this file is a Kubernetes operator, such as Strimzi.
 import { unique } from '../collections.ts'
+import type { Instant } from '../units.ts'
 import type { Message } from './advice.ts'
 import type { Known } from './known.ts'
 import type { ManagingTool } from './node.ts'
@@ -164,7 +165,8 @@ export interface MissingSetsQuery {
 export interface MissingSetsPlan {
   /** The objects to create, such as `StatefulSet kafka`. */
   readonly creations: readonly string[]
-  readonly bindings: readonly { readonly volume: string; readonly claim: string }[]
+  /** `createdAt` is when the volume was created. */
+  readonly bindings: readonly { readonly volume: string; readonly claim: string; readonly createdAt: Instant | null }[]
   /** The kept volumes that `gone` names. They stay as they are. */
   readonly givenUp: readonly string[]
   /** The command that frees all those volumes for their claims; null: they are free. */
@@ -174,6 +176,26 @@ export interface MissingSetsPlan {
   readonly followUps: readonly Pick<FollowUp, 'text' | 'command'>[]
   /** What a person has to do if kdr may not create one of these `objects`. */
   readonly ifRefused?: readonly (Pick<FollowUp, 'text' | 'command'> & { readonly objects: readonly string[] })[]
+}
+
+/** Takes back the binding of kept volumes, after kdr has found some to be of another cluster. */
+export interface VolumeRelease {
+  /** The claims that kdr has created, and now removes. */
+  readonly bindings: readonly { readonly volume: string; readonly claim: string }[]
+  /** The volumes of another cluster. From now on, `--gone` lets a rebuild go on beside them. */
+  readonly foreign: readonly string[]
+  /** The volumes that were given up in favour of those, and that a recovery may bind again. */
+  readonly rivals: readonly string[]
+}
+
+/** The cluster id that the store has last seen for the configured cluster. */
+export interface StoredClusterId {
+  readonly id: string
+  /** The name of the backup or saved state that has it, and when that was taken. */
+  readonly source: string
+  readonly at: Instant
+  /** The backup to name for a rebuild of this cluster. `latest` if kdr chooses it by itself, and null if there is none. */
+  readonly backup: string | null
 }
 
 export interface DeploymentChange {

@@ -15,6 +15,7 @@ export const SCENARIO_FLAGS = {
   ifNeeded: { flag: '--if-needed' },
   ifStalled: { flag: '--if-stalled' },
   gone: { flag: '--gone <ids>' },
+  clusterId: { flag: '--cluster-id <id>' },
   maxStarts: { flag: '--max-starts <n>' },
   parallelPods: { flag: '--parallel-pods' },
   schemas: { flag: '--schemas <file>', choosesSource: true },

@@ -31,6 +31,7 @@ export interface ScenarioChoices {
   readonly parallelPods?: boolean
   readonly gone?: readonly (number | string)[]
   readonly goneVolumes?: readonly string[]
+  readonly clusterId?: string
 }
 
 /** The options of a restore before kdr has chosen its store and its backup. */

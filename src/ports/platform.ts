@@ -38,6 +38,7 @@ import type {
   RebuildQuery,
   SavedDeployment,
   UnusedVolume,
+  VolumeRelease,
 } from '../model/rebuild.ts'
 import type { ClaimedVolume, RetainResult, VolumeDeletion } from '../model/volume-deletion.ts'
 import type { Instant, Millis } from '../units.ts'
@@ -721,6 +722,11 @@ export interface RebuildWriter {
     request: MissingSetsQuery & { readonly approved: readonly string[] } & Omit<DeployRequest, 'digest'>,
     signal: AbortSignal,
   ) => Promise<readonly string[]>
+  /**
+   * Removes claims that `createMissingSets` has created, once their volumes have the reclaim policy Retain. It can be
+   * repeated. Throws `member-changed` if a claim is another one by now, or a pod may use it.
+   */
+  readonly releaseVolumes?: (release: VolumeRelease, signal: AbortSignal) => Promise<void>
 }
 
 // An adapter can register what a request is still waiting for. If the request times out, kdr then reports that reason

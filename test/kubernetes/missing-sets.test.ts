@@ -109,3 +109,24 @@ it('refuses two volumes for one claim until one is given up, and keeps a node wh
   expect(await describeNodes()).toEqual(['kafka-0 exists Bound', 'kafka-1 exists Missing'])
   expect(kubectl('get', 'pv', newer, ofLast, '-o', 'jsonpath={.items[*].status.phase}')).toBe('Released Released')
 }, 300_000)
+
+it('releases a volume that it has bound, keeps it, and removes no claim that a pod may use', async () => {
+  const volume = findVolume('data-kafka-0')
+  const release = { bindings: [{ volume, claim: 'data-kafka-0' }], foreign: [volume], rivals: [] }
+  const isRebound = async () => (await platform.members(newDeadline()))[0]?.volumes[0]?.backing?.rebound !== undefined
+  expect(await isRebound()).toBe(true)
+  kubectl('patch', 'pv', volume, '-p', '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}')
+  await platform.builder?.releaseVolumes?.(release, newDeadline())
+  await waitUntil('it is released', async () => (await describeNodes())[0] === 'kafka-0 exists Kept')
+  expect(listNamespaceVolumes(NAMESPACE)).toContainEqual({ name: volume, claim: 'data-kafka-0', reclaim: 'Retain' })
+  const unused = await platform.rebuild?.unusedVolumes(newDeadline())
+  expect(unused?.find(({ name }) => name === volume)?.state.known).toBe(false)
+
+  await create()
+  expect([findVolume('data-kafka-0'), await isRebound()]).toEqual([volume, true])
+  for (const replicas of [1, 0]) inNamespace('scale', 'statefulset/kafka', `--replicas=${replicas}`)
+  expect(await isRebound()).toBe(false)
+  await expect(platform.builder?.releaseVolumes?.(release, newDeadline())).rejects.toMatchObject({
+    code: 'member-changed',
+  })
+}, 300_000)

@@ -400,23 +400,13 @@ export const areContainerAddresses = async (
   return (await readSavedNodes(store, project, signal)).some(({ roles }) => roles.includes('broker'))
 }
 
-/**
- * Returns the listed backups that belong to the cluster to restore. Throws `several-clusters` if kdr cannot tell which
- * they are.
- */
-export const filterOwnBackups = async (
+/** Lists the clusters whose backups may be of the one to restore, the one with the newest backup first. */
+export const listOwnClusters = async (
   search: BackupSearch,
-  all: readonly BackupCandidate[],
-): Promise<readonly BackupCandidate[]> => {
+  listed: readonly BackupCandidate[],
+): Promise<readonly BackedUpCluster[]> => {
   const { store, criteria, signal } = search
-  const listed = all.filter((candidate) => !candidate.isSavedCopy)
   const clusters = groupByCluster(listed)
-  if (clusters.some(({ id }) => id === criteria.clusterId))
-    return listed.filter(({ clusterId }) => clusterId === null || clusterId === criteria.clusterId)
-  // All backups belong to the cluster that answers now, so it was not rebuilt. That is the case when the operator tries
-  // the recovery on a healthy cluster.
-  if (clusters.every(({ id }) => id === criteria.answering?.id)) return omitBackupsAfterLoss(search, listed)
-
   const ours: BackedUpCluster[] = []
   for (const cluster of clusters) {
     const addresses = cluster.id === criteria.answering?.id ? null : await readClusterAddresses(store, cluster, signal)
@@ -425,7 +415,27 @@ export const filterOwnBackups = async (
     // Backups without addresses may be of this cluster, so kdr must not silently leave them out.
     if (addresses === null || isOnlyCandidate || (await isOwnCluster(search, cluster, addresses))) ours.push(cluster)
   }
+  return ours
+}
 
+/**
+ * Returns the listed backups that belong to the cluster to restore. Throws `several-clusters` if kdr cannot tell which
+ * they are.
+ */
+export const filterOwnBackups = async (
+  search: BackupSearch,
+  all: readonly BackupCandidate[],
+): Promise<readonly BackupCandidate[]> => {
+  const { store, criteria } = search
+  const listed = all.filter((candidate) => !candidate.isSavedCopy)
+  const clusters = groupByCluster(listed)
+  if (clusters.some(({ id }) => id === criteria.clusterId))
+    return listed.filter(({ clusterId }) => clusterId === null || clusterId === criteria.clusterId)
+  // All backups belong to the cluster that answers now, so it was not rebuilt. That is the case when the operator tries
+  // the recovery on a healthy cluster.
+  if (clusters.every(({ id }) => id === criteria.answering?.id)) return omitBackupsAfterLoss(search, listed)
+
+  const ours = await listOwnClusters(search, listed)
   const lost = await selectLostCluster(search, ours, listed)
   if (lost === null) throw severalClustersError(clusters, store.location, criteria)
 

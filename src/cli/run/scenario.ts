@@ -19,14 +19,14 @@ const listScenarioFlags = ({ flags, rebuilds }: Scenario): readonly string[] => 
   ...(rebuilds ? RESTORE_FLAG_NAMES : []),
 ]
 
-/** The scenario flags that `kdr recover` takes without a scenario too. They only say how brokers start. */
-const START_FLAGS = ['maxStarts', 'parallelPods'] as const
+/** The scenario flags that `kdr recover` takes without a scenario too. They only say how nodes start. */
+const START_FLAGS = ['maxStarts', 'parallelPods', 'clusterId'] as const
 
 /** Returns the given start flags that this scenario takes, as options and as words of a command. */
 export const pickStartFlags = ({ flags }: Scenario, given: TypedScenarioChoices) => {
   const names = START_FLAGS.filter((name) => name in flags && given[name] !== undefined)
   return {
-    options: pick(given, names) as { readonly maxStarts?: number; readonly parallelPods?: true },
+    options: pick(given, names) as Pick<ScenarioChoices, (typeof START_FLAGS)[number]>,
     words: names.flatMap((name) => [toFlagName(name), ...(given[name] === true ? [] : [`${given[name]}`])]),
   }
 }

@@ -3,9 +3,10 @@
 // its broker addresses. The choice itself is made in src/backup/choose.
 import type { BackupCriteria } from '../../backup/choose/candidates.ts'
 import { explainReadFailure } from '../../backup/choose/rebuild.ts'
+import { findStoredClusterId } from '../../backup/choose/stored-cluster-id.ts'
 import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options.ts'
 import { omitUndefined } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
+import { KdrError, onCode } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { findStore } from '../backups.ts'
@@ -88,6 +89,20 @@ export const buildBackupCriteria = async (
     now: ports.clock.now(),
     command,
   }
+}
+
+/** Reads the id that this cluster has in the store. Returns null if there is no such id, or no store yet. */
+export const readStoredClusterId = async (ports: OperationPorts, world: World, signal: AbortSignal) => {
+  const chosen = ports.stores.choose()
+  // `isOwn` recognises the backups of Strimzi, whose clusters have no StatefulSet.
+  const { isOwn: _, ...criteria } = await buildBackupCriteria(ports, world, chosen, {
+    name: null,
+    toTime: null,
+    lost: false,
+  })
+  return chosen
+    .use((store) => findStoredClusterId({ store, criteria, opener: null, signal }, world.name))
+    .catch(onCode(null, 'no-such-store'))
 }
 
 /** Wraps `source`, so that its error for a damaged backup or a wrong key names the next best backup. */

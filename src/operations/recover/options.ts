@@ -39,7 +39,7 @@ export const resolveScenario = (id: string | undefined, otherHint?: Message | nu
 /** Builds the options of a scenario's run. `settings` is null if there is no cluster, as in `kdr show --offline`. */
 export const buildScenarioOptions = (
   settings: ClusterSettings | null,
-  { broker, ifNeeded = false, ifStalled, maxStarts, parallelPods, gone = [], goneVolumes }: ScenarioChoices,
+  { broker, ifNeeded = false, ifStalled, maxStarts, parallelPods, gone = [], goneVolumes, clusterId }: ScenarioChoices,
   {
     schemas = null,
     snapshot = null,
@@ -54,7 +54,7 @@ export const buildScenarioOptions = (
     gone: gone.filter((each) => typeof each === 'number'),
     schemas,
     snapshot,
-    ...omitUndefined({ ifStalled, maxStarts, parallelPods, goneVolumes, rebuild, data }),
+    ...omitUndefined({ ifStalled, maxStarts, parallelPods, goneVolumes, clusterId, rebuild, data }),
     thresholds: { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) },
     stability: settings?.stabilityInterval ?? DEFAULT_STABILITY_WAIT_MS,
   }

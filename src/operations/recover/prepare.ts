@@ -38,10 +38,15 @@ import { buildResumedOptions, buildScenarioOptions, confirmStoppedConnect, withC
 const buildDiskRecoverySources = (ports: OperationPorts, world: World, began: Instant): ScenarioSources => {
   const [cluster, { clock }] = [world.name, world.ports]
   const compare = (now: Survey) => compareWithStore(ports, world, now, ports.interrupt.signal)
+  const ofVolumes = world.ports.platform.rebuild?.planMissingSets && {
+    findStoredClusterId: async (signal: AbortSignal) =>
+      (await import('./choose-backup.ts')).readStoredClusterId(ports, world, signal),
+  }
   try {
     const chosen = ports.stores.choose()
     return {
       ...NO_SCENARIO_SOURCES,
+      ...ofVolumes,
       compareWithStore: compare,
       useStore: (work) => chosen.use(work),
       findNewestBackup: (clusterId, signal) =>
@@ -56,6 +61,7 @@ const buildDiskRecoverySources = (ports: OperationPorts, world: World, began: In
     return {
       ...NO_SCENARIO_SOURCES,
       ...(!hasCode(error, 'no-store') && {
+        ...ofVolumes,
         findNewestBackup: () => Promise.reject(error),
         findPartitionBackups: () => Promise.reject(error),
         compareWithStore: compare,

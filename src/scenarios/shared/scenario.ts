@@ -32,6 +32,7 @@ import type { GroupFindingsReader } from '../../steps/checks/repair-records.ts'
 import { findEarlierRecoveries } from '../../steps/data/earlier-recoveries.ts'
 import { type DataRecoveryOptions, listNamedTopics, type RecoveryStoreOpener } from '../../steps/data-context.ts'
 import type { ZkSnapshotFiles } from '../../steps/quorum/snapshot.ts'
+import type { StoredClusterIdFinder } from '../../steps/rebuild/foreign-volumes.ts'
 import type { StoreUser } from '../../steps/rebuild/protection.ts'
 import type { ScramPasswordLookup } from '../../steps/rebuild/users-and-configs.ts'
 import type { SchemaManifestFile } from '../../steps/registry/assess.ts'
@@ -101,6 +102,8 @@ export interface RecoveryOptions {
   readonly gone: readonly number[]
   /** Kept volumes that are not to be bound again. */
   readonly goneVolumes?: readonly string[]
+  /** The cluster id that kept volumes must have, in place of the one in the store. */
+  readonly clusterId?: string
   /** The most brokers that start together. There is no limit by default. */
   readonly maxStarts?: number
   /** True if kdr may recreate an OrderedReady StatefulSet only to start its brokers in groups. */
@@ -156,6 +159,8 @@ export interface ScenarioSources {
   readonly sharing?: ShardedLoadSetup
   /** Finds the newest backup in the store. Omitted if there is no store. */
   readonly findNewestBackup?: NewestBackupFinder
+  /** Omitted if there is no store, or the platform binds no kept volumes. */
+  readonly findStoredClusterId?: StoredClusterIdFinder
   /** Finds the backups that have the records of lost partitions. */
   readonly findPartitionBackups?: PartitionBackupFinder
   /** Finds the newest survey that is saved in the store. */

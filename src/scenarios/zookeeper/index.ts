@@ -398,6 +398,7 @@ export const zookeeperScenario: DrilledScenario = {
     snapshot:
       "a copy of one ZooKeeper server's data, if every ZooKeeper disk is empty: " +
       'folders or .tar.gz files, separated by commas',
+    clusterId: 'start on kept volumes with this cluster id, although the newest backup or saved state has another',
     maxStarts: 'start at most this many brokers together; 1 starts them one by one (default: no limit)',
     ifNeeded: 'if every node of the quorum serves again, verify the cluster instead of refusing',
   },
@@ -407,6 +408,7 @@ export const zookeeperScenario: DrilledScenario = {
     '--cluster prod --if-needed',
     '--cluster prod --snapshot ./zk1-data.tar.gz',
     '--cluster prod --max-starts 5',
+    '--cluster prod --cluster-id 5L6g3nShT-eMCtK--X86sw',
   ],
   diagnosis: {
     rules: [

@@ -38,6 +38,7 @@ import { compareSnapshotWithDisks } from '../../steps/quorum/snapshot.ts'
 import { confirmFailedQuorum } from '../../steps/quorum/stopped-nodes.ts'
 import { repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
+import { refuseForeignVolumes } from '../../steps/rebuild/foreign-volumes.ts'
 import { createMissingSets } from '../../steps/rebuild/missing-sets.ts'
 import { warnOfOldDisks } from '../../steps/rebuild/old-disks.ts'
 import { checkProtectionAfterLostSets } from '../../steps/rebuild/protection.ts'
@@ -60,6 +61,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
     confirmFailure: decisions.confirmed.parts,
     inspectBrokers: [
       inspectSilentBrokers(() => hasMetadata() || (isCase(QUORUM_CASES.allDataLost) && options.snapshot !== null)),
+      ...refuseForeignVolumes(sources.findStoredClusterId, options.clusterId),
       decisions.replicasBefore.step,
       ...warnOfOldDisks(sources.findNewestBackup),
     ],

@@ -4,6 +4,7 @@ import { compact, unique } from '../../collections.ts'
 import { createReceipt, nothingUnless, perform, type Task, type TaskResolution } from '../../engine/task.ts'
 import { findUndeclaredSets, listNodesToCreate } from '../../judgement/diagnosis/missing-sets.ts'
 import { noToolManagesClusterGuard } from '../../judgement/guards/platform.ts'
+import { describeAge } from '../../judgement/readiness/check.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { known } from '../../model/known.ts'
 import { formatLocation } from '../../model/location.ts'
@@ -13,7 +14,7 @@ import type { Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectPart } from '../../survey/projection.ts'
-import { minutes, plural, seconds } from '../../units.ts'
+import { formatUtcTime, type Instant, minutes, plural, seconds } from '../../units.ts'
 
 export const MISSING_SETS_TASK_ID = 'create-missing-sets'
 
@@ -72,6 +73,12 @@ const projectSetsCreated = (now: Survey, { sets, bindings }: MissingSetsTarget):
   )
 }
 
+/** The age tells the volume of an earlier installation from that of the lost cluster. */
+const describeVolumeAge = (createdAt: Instant | null, now: Survey | null | undefined): string => {
+  if (createdAt == null) return ''
+  return now ? `, ${describeAge(now.takenAt, createdAt)}` : `, created ${formatUtcTime(createdAt)}`
+}
+
 /** `gone` names the kept volumes that the operator has given up. */
 export const createMissingSets = (gone: readonly string[] = []): Task => {
   const receipt = createReceipt<readonly string[]>()
@@ -85,7 +92,7 @@ export const createMissingSets = (gone: readonly string[] = []): Task => {
     budget: { expected: seconds(10) },
     guards: [noToolManagesClusterGuard()],
     resolve: (world) => resolveMissingSets(world, gone),
-    preview: ({ creations, bindings, givenUp, bindCommand, location }) => ({
+    preview: ({ creations, bindings, givenUp, bindCommand, location }, _, now) => ({
       sentence: `${compact([
         bindings.length > 0 && `bind ${plural(bindings.length, 'kept volume')}`,
         givenUp.length > 0 && `leave ${plural(givenUp.length, 'kept volume')} unused`,
@@ -93,7 +100,9 @@ export const createMissingSets = (gone: readonly string[] = []): Task => {
       ]).join(' and ')}${location === null ? '' : `, in ${location}`}`,
       changes: compact([
         creations.length > 0 && `create ${creations.join(', ')}`,
-        ...bindings.map(({ volume, claim }) => `${claim} gets ${volume}`),
+        ...bindings.map(
+          ({ volume, claim, createdAt }) => `${claim} gets ${volume}${describeVolumeAge(createdAt, now)}`,
+        ),
         ...givenUp.map((volume) => `${volume} keeps its data, but no node gets it (--gone)`),
         'no broker and no node of the quorum starts yet',
       ]),

@@ -21,7 +21,7 @@ import {
   STRANDED_PHASE,
   type VolumeBacking,
 } from '../../../model/node.ts'
-import { getKeptClaimName, isGivenUp } from '../read/missing-sets.ts'
+import { getKeptClaimName, getVolumeCreationTime, isForeign, isGivenUp, isRebound } from '../read/missing-sets.ts'
 import { buildClaimName, type ExpectedPod, getContainerEnv, getPodTemplate } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
 import { findByName, listVisibleObjects } from '../resources.ts'
@@ -173,6 +173,10 @@ export const getClaimBacking = (
   const volume = bound ?? kept[0] ?? released
   const phase = claim === undefined ? getAbsentClaimPhase(snapshot, released) : getClaimPhase(claim)
   const node = findVolumeKubeNode(volume, snapshot)
+  const listRivals = () =>
+    listReleasedVolumes(name, namespace, snapshot).flatMap((each) =>
+      isForeign(entry.statefulSet, each) ? [] : (each.metadata?.name ?? []),
+    )
 
   return {
     claim: name,
@@ -180,6 +184,9 @@ export const getClaimBacking = (
     volume: claim?.spec?.volumeName ?? volume?.metadata?.name ?? null,
     reclaim: volume?.spec?.persistentVolumeReclaimPolicy ?? null,
     node,
+    ...(isRebound(claim, entry.statefulSet) && {
+      rebound: { createdAt: getVolumeCreationTime(bound), rivals: listRivals() },
+    }),
     ...(kept.length > 0 && { phase: KEPT_PHASE, kept: kept.map(({ metadata }) => metadata?.name ?? '') }),
   }
 }

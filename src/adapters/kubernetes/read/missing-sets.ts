@@ -2,9 +2,10 @@
 // manifest or else from its volume claims. So kdr judges the cluster as one that was scaled down, and starts its nodes
 // as after a power cut. A volume is "kept" if it has outlived its claim.
 import type { V1PersistentVolume, V1PersistentVolumeClaim, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
-import { unique } from '../../../collections.ts'
+import { compact, unique } from '../../../collections.ts'
 import { known } from '../../../model/known.ts'
 import { type NodeRole, parsePodOrdinal } from '../../../model/node.ts'
+import { formatUtcTime, type Instant } from '../../../units.ts'
 import { getDeclaredReplicas } from '../objects.ts'
 import { hasRebuildMark, isClusterWorkload } from '../rebuild/statefulsets.ts'
 import { findByName, getControllerRef, listVisibleObjects } from '../resources.ts'
@@ -173,8 +174,37 @@ export const listBindableVolumes = (
 /** The annotation with the volumes that `--gone` has named, so that no later run binds them. */
 export const GIVEN_UP_ANNOTATION = 'kdr.dev/given-up-volumes'
 
+/** The annotation with the kept volumes on which kdr has found another cluster. */
+export const FOREIGN_ANNOTATION = 'kdr.dev/foreign-volumes'
+
+export const listAnnotatedVolumes = (statefulSet: V1StatefulSet | null, annotation: string): readonly string[] =>
+  compact(statefulSet?.metadata?.annotations?.[annotation]?.split(',') ?? [])
+
 export const isGivenUp = (statefulSet: V1StatefulSet | null, { metadata }: V1PersistentVolume): boolean =>
-  statefulSet?.metadata?.annotations?.[GIVEN_UP_ANNOTATION]?.split(',').includes(metadata?.name ?? '') === true
+  listAnnotatedVolumes(statefulSet, GIVEN_UP_ANNOTATION).includes(metadata?.name ?? '')
+
+export const isForeign = (statefulSet: V1StatefulSet | null, { metadata }: V1PersistentVolume): boolean =>
+  listAnnotatedVolumes(statefulSet, FOREIGN_ANNOTATION).includes(metadata?.name ?? '')
+
+/**
+ * The annotation of a claim that kdr has created for a kept volume. It has the generation of the StatefulSet at that
+ * time. The first scale-up raises the generation, so the mark outlasts a run that was cut off, but no start of a node.
+ */
+export const REBOUND_ANNOTATION = 'kdr.dev/bound-at-generation'
+
+export const formatGeneration = ({ metadata }: V1StatefulSet): string => `${metadata?.generation ?? 1}`
+
+export const isRebound = (claim: V1PersistentVolumeClaim | undefined, statefulSet: V1StatefulSet | null): boolean =>
+  statefulSet?.spec?.replicas === 0 &&
+  claim?.metadata?.annotations?.[REBOUND_ANNOTATION] === formatGeneration(statefulSet)
+
+export const getVolumeCreationTime = (volume: V1PersistentVolume | undefined): Instant | null =>
+  volume?.metadata?.creationTimestamp === undefined ? null : new Date(volume.metadata.creationTimestamp).getTime()
+
+export const describeKeptVolume = (volume: V1PersistentVolume): string => {
+  const createdAt = getVolumeCreationTime(volume)
+  return `${volume.metadata?.name}${createdAt === null ? '' : ` (created ${formatUtcTime(createdAt)})`}`
+}
 
 /** Returns the roster with the nodes of missing StatefulSets, and with the volumes that are kept for its nodes. */
 export const listRoster = (

@@ -8,6 +8,7 @@
 // Meanwhile each StatefulSet has a rebuild mark, an annotation that names the new cluster's claims. So if kdr is
 // killed, the next call continues where it stopped.
 import type { V1PersistentVolume, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import { compact } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import { advise, kdrNext, type Message } from '../../../model/advice.ts'
 import { known, unknown } from '../../../model/known.ts'
@@ -21,6 +22,7 @@ import type { KubeClient } from '../client.ts'
 import { formatClientKubectl } from '../kubectl-commands.ts'
 import { findApiResource, type KubeManifest, toWorkloadRef } from '../objects.ts'
 import type { PodInspector } from '../read/inspector.ts'
+import { isForeign, isGivenUp } from '../read/missing-sets.ts'
 import { readPodNodes } from '../read/nodes.ts'
 import { isStatefulSetClaim, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
 import { listResourcePage, listResources } from '../resources.ts'
@@ -56,25 +58,25 @@ export const formatBindCommand = (client: KubeClient, volumes: readonly string[]
 
 type UnboundVolume = UnusedVolume & { readonly claim: string }
 
-/** Describes a volume without a claim. `isOurs` says that its former claim belonged to a StatefulSet of the cluster. */
-const toUnboundVolume = (client: KubeClient, volume: V1PersistentVolume, isOurs: boolean): UnboundVolume => {
+/** Describes a volume without a claim. `owner` is the StatefulSet of the cluster to which its former claim belonged. */
+const toUnboundVolume = (client: KubeClient, volume: V1PersistentVolume, owner?: V1StatefulSet): UnboundVolume => {
   const { metadata, spec, status } = volume
   const claim = spec?.claimRef?.name ?? ''
   const what =
     status?.phase === 'Available'
       ? `Available, and kept for volume claim ${claim}`
       : `${status?.phase}, formerly of volume claim ${claim}`
+  const doubts = compact([
+    owner === undefined && `no StatefulSet is left to show whether volume claim ${claim} belonged to this cluster`,
+    owner !== undefined && isForeign(owner, volume) && 'an earlier run has found another cluster on it',
+    owner !== undefined && isGivenUp(owner, volume) && 'an earlier run has given it up',
+  ])
 
   return {
     name: metadata?.name ?? '',
     claim,
     what,
-    state: isOurs
-      ? known('intact', VOLUMES_SOURCE)
-      : unknown(
-          `no StatefulSet is left to show whether volume claim ${claim} belonged to this cluster`,
-          VOLUMES_SOURCE,
-        ),
+    state: doubts[0] === undefined ? known('intact', VOLUMES_SOURCE) : unknown(doubts[0], VOLUMES_SOURCE),
     giveBack: formatBindCommand(client, [metadata?.name ?? '']),
   }
 }
@@ -98,9 +100,9 @@ export const listUnboundVolumes = async (
   )
   return unbound.flatMap((volume) => {
     const claim = volume.spec?.claimRef?.name ?? ''
-    const isOurs = statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, claim))
+    const owner = statefulSets.find((statefulSet) => isStatefulSetClaim(statefulSet, claim))
     // If no StatefulSet is left, kdr cannot tell whose claim it was, so every such volume of the namespace counts.
-    return isOurs || statefulSets.length === 0 ? [toUnboundVolume(client, volume, isOurs)] : []
+    return owner !== undefined || statefulSets.length === 0 ? [toUnboundVolume(client, volume, owner)] : []
   })
 }
 

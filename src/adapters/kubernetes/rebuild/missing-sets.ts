@@ -7,23 +7,27 @@
 // No StatefulSet is scaled, and no claim replaced. Until the last StatefulSet exists, the diagnosis asks
 // for this work, so a call that was cut off needs no record.
 import type { V1PersistentVolume, V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
-import { compact, omitUndefined } from '../../../collections.ts'
+import { compact } from '../../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../../errors.ts'
 import { advise, kdr, shellLine } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { MissingSetsPlan, MissingSetsQuery } from '../../../model/rebuild.ts'
 import { poll } from '../../../ports/retry.ts'
-import { formatDuration, formatInstant, minutes, seconds } from '../../../units.ts'
+import { formatDuration, minutes, seconds } from '../../../units.ts'
 import { hasKafkaRole } from '../../nodes/environment.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { formatClientKubectl } from '../kubectl-commands.ts'
 import { createKubeObject, type KubeManifest, toWorkloadRef } from '../objects.ts'
 import {
+  describeKeptVolume,
+  formatGeneration,
   GIVEN_UP_ANNOTATION,
   getKeptClaimName,
+  getVolumeCreationTime,
   listBindableVolumes,
   listKeptVolumes,
+  REBOUND_ANNOTATION,
   toStandIn,
   usesClaim,
 } from '../read/missing-sets.ts'
@@ -103,7 +107,11 @@ const findObjectsToCreate = async (
 }
 
 /** Builds the claim for a kept volume. Size and class are the volume's, which may have grown since it was declared. */
-const buildClaimForKeptVolume = (volume: V1PersistentVolume, owner: V1StatefulSet | KubeManifest): KubeManifest => {
+const buildClaimForKeptVolume = (
+  volume: V1PersistentVolume,
+  owner: V1StatefulSet | KubeManifest,
+  user: V1StatefulSet | undefined,
+): KubeManifest => {
   const name = getKeptClaimName(volume)
   const { metadata, spec } = owner as V1StatefulSet
   const template = spec?.volumeClaimTemplates?.find((each) =>
@@ -112,10 +120,14 @@ const buildClaimForKeptVolume = (volume: V1PersistentVolume, owner: V1StatefulSe
   const declared = (template ?? (owner.kind === 'PersistentVolumeClaim' ? owner : {})) as V1PersistentVolumeClaim
   const { accessModes, volumeMode, capacity, storageClassName = '' } = volume.spec ?? {}
   const labels = { ...declared.metadata?.labels, ...(template && spec?.selector?.matchLabels) }
+  const annotations = {
+    ...declared.metadata?.annotations,
+    ...(user && { [REBOUND_ANNOTATION]: formatGeneration(user) }),
+  }
   const claim = {
     apiVersion: 'v1',
     kind: 'PersistentVolumeClaim',
-    metadata: { name, labels, ...omitUndefined({ annotations: declared.metadata?.annotations }) },
+    metadata: { name, labels, annotations },
     spec: {
       accessModes: declared.spec?.accessModes ?? accessModes,
       volumeMode,
@@ -165,6 +177,9 @@ const findWork = async (
     ...found.objects.toReversed().flatMap((each) => listVolumesOf(each).map((volume) => [volume, each] as const)),
   ])
 
+  // A StatefulSet that kdr creates begins with the first generation, whatever its manifest says.
+  const users = [...existing, ...sets.map((each) => ({ ...each, metadata: { name: each.metadata.name } }))]
+  const findUser = (volume: V1PersistentVolume) => users.find((each) => usesClaim(each, getKeptClaimName(volume)))
   const chosen = [...owners].filter(([volume]) => !query.gone.includes(nameVolume(volume)))
   return {
     ...found,
@@ -172,14 +187,9 @@ const findWork = async (
     sets,
     existing,
     volumes: chosen.map(([volume]) => volume),
-    claims: chosen.map(([volume, owner]) => buildClaimForKeptVolume(volume, owner)),
+    claims: chosen.map(([volume, owner]) => buildClaimForKeptVolume(volume, owner, findUser(volume))),
     givenUp: [...owners.keys()].filter((volume) => query.gone.includes(nameVolume(volume))),
   }
-}
-
-const describeKeptVolume = (volume: V1PersistentVolume): string => {
-  const created = new Date(volume.metadata?.creationTimestamp ?? 0).getTime()
-  return `${nameVolume(volume)} (created ${formatInstant(created)})`
 }
 
 /** Returns why kdr must not begin, or null if it may. */
@@ -238,7 +248,11 @@ export const planMissingSets = async (
 
   return {
     creations: [...namespaces, ...objects].map(nameManifest),
-    bindings: volumes.map((volume) => ({ volume: nameVolume(volume), claim: getKeptClaimName(volume) })),
+    bindings: volumes.map((volume) => ({
+      volume: nameVolume(volume),
+      claim: getKeptClaimName(volume),
+      createdAt: getVolumeCreationTime(volume),
+    })),
     givenUp: work.givenUp.map(nameVolume),
     bindCommand: toFree.length === 0 ? null : formatBindCommand(client, toFree),
     problem: await findProblem(client, work, query, signal),

@@ -26,6 +26,7 @@ import { isNamespaceLost, readNamespace } from './namespaces.ts'
 import { findKubeObstacles } from './obstacles.ts'
 import { openKubeApplications } from './open-applications.ts'
 import { type KubeRebuildContext, planKubeRebuild } from './plan.ts'
+import { releaseVolumes } from './release-volumes.ts'
 
 export interface KubeRebuild {
   readonly reader: RebuildReader
@@ -134,6 +135,7 @@ export const openKubeRebuild = (
       ...applications.writer,
       createMissing: (objects, signal) => createMissingObjects(client, deployment, objects, signal),
       createMissingSets: (request, signal) => applyMissingSets(context, deployment, request, signal),
+      releaseVolumes: (release, signal) => releaseVolumes(client, release, signal),
       deploy: (files, request, signal) =>
         source === null
           ? deployKubeCluster(context, inspector, files, request, signal)

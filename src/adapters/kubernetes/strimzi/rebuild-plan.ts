@@ -8,6 +8,7 @@ import type { SavedDeploymentSource } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
 import { getKubectlScope } from '../kubectl-commands.ts'
 import { findApiResource } from '../objects.ts'
+import { describeKeptVolume } from '../read/missing-sets.ts'
 import { badDeploymentError } from '../rebuild/manifests.ts'
 import { isClaimLost } from '../rebuild/statefulsets.ts'
 import { listResources } from '../resources.ts'
@@ -233,7 +234,8 @@ const toChange = (change: DeploymentChange['change'], what: string): DeploymentC
 const listStrimziChanges = (state: StrimziRebuildState, namespaceName: string): readonly DeploymentChange[] => {
   const { name, saved, kafka, mark, isPaused, namespace, kept, lostClaims, missingClaims, missing } = state
   const isTerminating = namespace?.metadata.deletionTimestamp !== undefined
-  const findVolume = (claim: string) => kept.find((volume) => getVolumeClaim(volume) === claim)?.metadata?.name
+  const findVolume = (claim: string) =>
+    kept.filter((volume) => getVolumeClaim(volume) === claim).map(describeKeptVolume)[0]
   const topics = missing.filter(({ kind }) => kind === 'KafkaTopic')
   const changes = compact([
     isTerminating &&

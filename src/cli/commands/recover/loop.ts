@@ -235,7 +235,7 @@ const runRecovery = async (
   }
 
   const entry = resolveScenario(scenario)
-  const { maxStarts, parallelPods, ...others } = readRecoveryChoices(invocation, entry)
+  const { maxStarts, parallelPods, clusterId, ...others } = readRecoveryChoices(invocation, entry)
   const goneVolumes = options.gone?.map(String)
   const choices = {
     ...others,

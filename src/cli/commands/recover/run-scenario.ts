@@ -21,7 +21,7 @@ export const readRecoveryChoices = (invocation: InvocationOf<typeof spec>, { reb
   const { options } = invocation
   const { deployment, restoreRetention, fence, connectStopped, streamsStateEmpty } = options
   return {
-    ...pick(options, ['ifNeeded', 'ifStalled', 'maxStarts', 'parallelPods', 'backup']),
+    ...pick(options, ['ifNeeded', 'ifStalled', 'maxStarts', 'parallelPods', 'clusterId', 'backup']),
     ...(deployment && { deployment: deployment.map((path) => resolve(path)) }),
     ...(rebuilds && {
       restore: {

@@ -79,7 +79,7 @@ it('names a deleted namespace before any verdict, and changes nothing in a dry r
   expect(diagnosis.out).toMatch(new RegExp(`^Warning: namespace ${NAMESPACE} is being deleted\n`))
   expect(diagnosis.out).toMatch(/Next: +kdr recover --c/)
   const dry = expectExit(await kdr(admin, 'recover', '--dry-run'), 0)
-  expect(flattenOutput(dry)).toContain('keep 2 volumes')
+  expect(flattenOutput(dry)).toContain('keep 3 volumes')
   expect(readPolicies()).toEqual(['Delete', 'Retain', 'Delete', 'Delete'])
 })
 
@@ -94,7 +94,7 @@ it('stops waiting for a pod that can no longer be created', async () => {
 
 it('prints one command for all volumes if it may not change them', async () => {
   const refused = expectExit(await kdr(account, 'recover', ...GRANT), 5)
-  const patch = `patch pv ${volumes.get('kafka-0')} ${volumes.get('zookeeper-0')} -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`
+  const patch = `patch pv ${['kafka-0', 'redis-0', 'zookeeper-0'].map((pod) => volumes.get(pod)).join(' ')} -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`
   expect(refused.out.split('\n').filter((line) => line.includes('kubectl'))).toEqual([
     expect.stringMatching(/^ *kubectl /),
   ])
@@ -105,9 +105,9 @@ it('keeps the volumes without a Lease, and removes no finalizer', async () => {
   await applyYaml(namespace.client, KEEP_ROLE)
   expectExit(await kdr(account, 'recover'), 4)
   const kept = expectExit(await kdr(account, 'recover', ...GRANT), 20)
-  expect(flattenOutput(kept)).toContain('3 volumes are kept')
+  expect(flattenOutput(kept)).toContain('4 volumes are kept')
   expect(flattenOutput(kept)).toContain(`wait until namespace ${NAMESPACE} has gone`)
-  expect(readPolicies()).toEqual(['Retain', 'Retain', 'Retain', 'Delete'])
+  expect(readPolicies()).toEqual(['Retain', 'Retain', 'Retain', 'Retain'])
   expect(kubectl('-n', NAMESPACE, 'get', 'pvc', 'data-kafka-1', '-o', 'jsonpath={.metadata.finalizers}')).toContain(
     'pvc-protection',
   )

@@ -12,11 +12,14 @@ useDisasterLab(lab, (opened) => {
   setting = opened
 })
 
-it.each(['broker', 'controller'])('creates the deleted pool %s again, with its ids and every record', async (pool) => {
-  await setting.writeRecords()
-  await setting.whileAllowedToRebuild(async () =>
+const createBackup = () =>
+  setting.whileAllowedToRebuild(async () =>
     expectExit(await setting.sandbox.kdr(['backup', 'create', ...setting.flags]), 0),
   )
+
+it.each(['broker', 'controller'])('creates the deleted pool %s again, with its ids and every record', async (pool) => {
+  await setting.writeRecords()
+  await createBackup()
   // Only the volumes have these records.
   await setting.writeRecords()
   const readIdentity = () => [lab.read('pods', '.items[*].spec.hostname'), lab.read('pvc', '.items[*].metadata.uid')]
@@ -30,5 +33,18 @@ it.each(['broker', 'controller'])('creates the deleted pool %s again, with its i
     setting.recover(setting.followAdvice({ next: ['recover', 'complete-loss'] })),
   )
   expect(readIdentity()).toEqual(before)
+  await setting.expectNothingLost()
+})
+
+it('restores the backup into new pools if the volumes went with the old ones', async () => {
+  await setting.writeRecords()
+  await createBackup()
+  const volumes = lab.read('pvc', '.items[*].spec.volumeName').split(' ')
+  lab.kubectl('delete', 'kafkanodepools,pvc', '--all')
+  lab.kubectl('delete', 'pv', ...volumes)
+
+  const args = setting.followAdvice(await setting.diagnose('complete-loss'), 'delete', 'lose-data')
+  await setting.whileAllowedToRebuild(() => setting.recover([...args, '--accept-loss', 'all']))
+  expect(lab.read('kafkanodepools', '.items[*].status.nodeIds')).toBe('[0] [1]')
   await setting.expectNothingLost()
 })

@@ -39,6 +39,11 @@ const RUNS: readonly CommandRow[] = [
     () => import('./commands/runs/abandon/abandon.ts'),
   ],
   [
+    'translate <run> [positions...]',
+    'translate offsets that are stored outside Kafka, after a restore with new offsets',
+    () => import('./commands/runs/translate.ts'),
+  ],
+  [
     'sync',
     'send runs that the backup store has missed, and fetch those of colleagues',
     () => import('./commands/runs/sync.ts'),

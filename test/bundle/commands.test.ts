@@ -142,6 +142,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`protect ${CONFIG} --allow delete`, 4, '--confirm'],
   [`readiness install protect ${CONFIG} --for systemd`, 0, 'Restart=always'],
   [`runs sync ${CONFIG}`, 0, 'has 0 runs'],
+  [`runs translate none orders ${CONFIG}`, 2, 'is no position'],
   ['runs list', 0, `kdr runs resume ${KILLED}`],
   [`runs show ${KILLED}`, 0, 'Single broker failure on rel'],
   [`runs report ${KILLED}`, 0, 'Lessons learned'],

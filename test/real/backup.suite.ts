@@ -202,7 +202,7 @@ export const describeBackups = (kafka: LabVersion, extent: 'all' | 'round-trip' 
       ])
       expectExit(dry, 0)
       expect(dry.out.replace(/\s+/g, ' ')).toContain(
-        'reset consumers that store offsets outside Kafka (Flink, Connect sinks)',
+        'you must translate positions that are stored outside Kafka (Flink, Connect sinks)',
       )
       expect((await backups.snapshot(target)).topics).toEqual([])
     })

@@ -65,13 +65,13 @@ interface TranslatedGroupOffset {
 
 /**
  * Returns the offset to commit in the target, which is always within the existing records. `positionArchive` is the
- * archive that has the group's offset. In the plan, `base` is the offset of the first restored record, and `gone`
+ * archive that has the group's offset, or null for a position from elsewhere. In the plan, `base` is the offset of the first restored record, and `gone`
  * counts the restored records that Kafka has deleted since.
  */
 export const translateGroupOffset = async (
   { how, base, records, gone }: PartitionRestorePlan,
   stored: StoredPartition,
-  positionArchive: RestoreArchive,
+  positionArchive: RestoreArchive | null,
   { offset, archivedIndex }: Pick<ArchivedGroupOffset, 'offset' | 'archivedIndex'>,
   toTime: Instant | null,
   signal: AbortSignal,
@@ -80,7 +80,7 @@ export const translateGroupOffset = async (
     if (how === 'preserved') return countDenseRecordsBefore(stored, BigInt(offset))
     // `archivedIndex`, the backup's own count of the records before the offset, is wrong in an archive that was merged
     // from several backups. It still refers to the last of them.
-    const isCounted = archivedIndex !== null && positionArchive.manifest.merged === undefined
+    const isCounted = archivedIndex !== null && positionArchive?.manifest.merged === undefined
     if (!isCounted || toTime !== null) return countInChainBefore(stored, BigInt(offset), toTime, signal)
     // `archivedIndex` counts only the records of its own archive, so add those of the earlier archives.
     return (

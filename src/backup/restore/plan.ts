@@ -94,6 +94,10 @@ export type PartitionRestorePlan = PartitionRecords | (PartitionRecords & { read
 export const countPlaceholders = (plan: PartitionRestorePlan): number =>
   'placeholders' in plan ? plan.placeholders : 0
 
+/** Lists the topics in which loaded records have other offsets than in the backup. */
+export const listRenumberedTopics = (plans: readonly PartitionRestorePlan[]): readonly string[] =>
+  unique(plans.flatMap(({ target, how, records }) => (how === 'mapped' && records > 0 ? [target] : [])))
+
 /** What earlier restores have left in the cluster (see earlier-loads.ts). */
 export interface EarlierLoads {
   /** The topics that stay as they are, because a restore with other choices has opened them to clients. */
@@ -606,7 +610,7 @@ const describeMovedRecords = (count: number): string =>
 
 const describeNewOffsets = (count: number, total: number): string =>
   `${count} of ${plural(total, 'partition')} get new offsets: ` +
-  'reset consumers that store offsets outside Kafka (Flink, Connect sinks)'
+  'you must translate positions that are stored outside Kafka (Flink, Connect sinks)'
 
 /** Returns notes on why this cluster cannot give the records their old offsets, although Apache Kafka could. */
 const describeUnfilled = (input: RestorePlanInput, topics: readonly TopicRestorePlan[]): readonly string[] => {

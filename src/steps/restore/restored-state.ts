@@ -1,11 +1,13 @@
 // Brings to the ending of a restore what its backups could not supply, such as records of the chosen moment, and what
 // is not as it was: records that expire, and new offsets.
+
 import { describeBorrowedParts, describeParts } from '../../backup/moment/describe.ts'
 import { countExpiringRecords } from '../../backup/restore/expiry.ts'
 import type { NotRestoredItem, RestoreChain } from '../../backup/restore/options.ts'
+import { listRenumberedTopics } from '../../backup/restore/plan.ts'
 import { pickPortableConfigs } from '../../backup/restore/topic-configs.ts'
-import { compact, joinTruncated, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
-import type { Message } from '../../model/advice.ts'
+import { compact, joinTruncated, joinTruncatedBy, sumBy } from '../../collections.ts'
+import { kdr, type Message } from '../../model/advice.ts'
 import { findBrokerDefaults } from '../../model/contents.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type FollowUp, type Shortfall, shortfall } from '../../model/verdict.ts'
@@ -78,19 +80,19 @@ export const findExpiring = async (restore: RestoreContext, world: ReadWorld, no
   }
 }
 
-export const listStateFollowUps = (restore: RestoreContext): readonly FollowUp<Message>[] => {
+export const listStateFollowUps = (restore: RestoreContext, run: string | undefined): readonly FollowUp<Message>[] => {
   const { plan, chosen } = restore
   const { borrowed, postponed } = chosen.value()
   const unknown = borrowed.flatMap(({ part, from, names }) => (part === 'settings' && from === null ? names : []))
-  const renumbered = plan.value().partitions.filter(({ how, records }) => how === 'mapped' && records > 0)
+  const renumbered = listRenumberedTopics(plan.value().partitions)
   const { leftOut } = plan.value()
   return compact([
     leftOut && adviseOnLeftOut(restore.options, leftOut),
     renumbered.length > 0 && {
       text:
-        `the records of ${unique(renumbered.map(({ target }) => target)).join(', ')} have new offsets: ` +
-        'reset the positions that are stored outside Kafka, as by Flink or a Connect sink',
-      command: null,
+        `the records of ${renumbered.join(', ')} have new offsets: ` +
+        'translate the positions that are stored outside Kafka, as by Flink or a database',
+      command: kdr('runs', 'translate', run ?? 'RUN'),
     },
     ...describeBorrowedParts(borrowed).map((text) => ({ text: `check for later changes: ${text}`, command: null })),
     unknown.length > 0 && {

@@ -33,6 +33,7 @@ import {
 } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import type { Message } from '../../model/advice.ts'
 import { advise, kdrNext, spellCommands } from '../../model/advice.ts'
 import { isSameRecordContent } from '../../model/batches/records.ts'
 import { hasLoadModeConfigs, keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
@@ -40,7 +41,7 @@ import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { findTopicId } from '../../model/facts.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
-import { type Shortfall, shortfall } from '../../model/verdict.ts'
+import { type FollowUp, type Shortfall, shortfall } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -396,8 +397,10 @@ export const reportRestore = (
   restore: RestoreContext,
   groupPlan: Pick<Decision<GroupRestorePlan>, 'value'>,
   comparison: RestoreComparison,
-): Task =>
-  decide<RestoreReport & { readonly shortfalls: readonly Shortfall[] }>({
+): Task => {
+  // The target is the JSON report, so it has no place for the follow-ups.
+  let followUps: readonly FollowUp<Message>[] = []
+  return decide<RestoreReport & { readonly shortfalls: readonly Shortfall[] }>({
     id: RESTORE_REPORT_TASK_ID,
     title: 'List what was restored and what was not',
     isRoutine: ({ notRestored }) => notRestored.length === 0,
@@ -496,10 +499,11 @@ export const reportRestore = (
         'restore-report.json',
         () => `${JSON.stringify(spellCommands(report, world.selection), null, 2)}\n`,
       )
+      followUps = listStateFollowUps(restore, world.history?.own ?? undefined)
       return { target: { ...report, shortfalls } }
     },
     shortfalls: (_, { shortfalls }) => shortfalls,
-    followUps: () => listStateFollowUps(restore),
+    followUps: () => followUps,
     preview: ({ notRestored }) => `write the report; ${plural(notRestored.length, 'item')} cannot be restored`,
     migrate: (journalled) => ({ expiring: 0, leftOut: null, ...journalled }),
     summary: ({ records, expiring, topics, notRestored }) => {
@@ -510,3 +514,4 @@ export const reportRestore = (
       return `${restored}; not restored: ${names.join(', ')}${more}`
     },
   }).step
+}

@@ -46,7 +46,7 @@ it('gives no record a lower offset, ends the log at its old end, and translates 
   const { exit, verdict } = await executeRun(compose())
   expect([exit, await readOffsets()]).toEqual(['ok', RAISED])
   expect(verdict?.followUps?.map(({ text }) => text)).toContainEqual(
-    expect.stringMatching(/^the records of ledger have new offsets: reset the positions that are stored outside Kafka/),
+    expect.stringMatching(/^the records of ledger have new offsets: translate the positions/),
   )
   const [group] = await target.ports.backup.groupOffsets(['billing'], NO_ABORT)
   expect(group?.offsets[0]?.offset).toBe(5n)

@@ -233,7 +233,9 @@ export const openPartitionFeed = (
  */
 const FILLER_BATCH_RECORDS = 100_000
 
-let cachedFillerBatch: Buffer | null = null
+const wholeFillerBatches = new Map<number | undefined, Buffer>()
+const getWholeFillerBatch = (timestamp?: number): Buffer =>
+  wholeFillerBatches.getOrInsertComputed(timestamp, () => buildFillerBatch(FILLER_BATCH_RECORDS, timestamp))
 
 /** Returns the most memory that a filler feed of this length takes, in bytes: 60 KB for each whole batch under way. */
 export const estimateFillerMemory = (count: bigint): number =>
@@ -242,21 +244,20 @@ export const estimateFillerMemory = (count: bigint): number =>
 /** Returns what a filler feed of this length takes on a broker's disk. Less than one batch counts as nothing. */
 export const estimateFillerBytes = (count: number): number => {
   if (count < FILLER_BATCH_RECORDS) return 0
-  cachedFillerBatch ??= buildFillerBatch(FILLER_BATCH_RECORDS)
-  return Math.round((count / FILLER_BATCH_RECORDS) * cachedFillerBatch.length)
+  return Math.round((count / FILLER_BATCH_RECORDS) * getWholeFillerBatch().length)
 }
 
 /** Opens a feed of `count` filler records. These empty records use up offsets, so that the real ones keep theirs. */
-export const openFillerFeed = (count: bigint): BatchFeed => {
+export const openFillerFeed = (count: bigint, timestamp?: number): BatchFeed => {
   let left = count
   let current: OutgoingBatch | null = null
 
   const next = (): OutgoingBatch | null => {
     if (left <= 0n) return null
-    if (left < BigInt(FILLER_BATCH_RECORDS)) return { batch: buildFillerBatch(Number(left)), count: Number(left) }
-    cachedFillerBatch ??= buildFillerBatch(FILLER_BATCH_RECORDS)
+    if (left < BigInt(FILLER_BATCH_RECORDS))
+      return { batch: buildFillerBatch(Number(left), timestamp), count: Number(left) }
     // The sender writes its sequence number into each batch, so each piece needs its own copy.
-    return { batch: Buffer.from(cachedFillerBatch), count: FILLER_BATCH_RECORDS }
+    return { batch: Buffer.from(getWholeFillerBatch(timestamp)), count: FILLER_BATCH_RECORDS }
   }
 
   return {

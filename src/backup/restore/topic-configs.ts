@@ -213,6 +213,11 @@ export const buildLoadModeConfigs = (
   }
 }
 
+/** Whether a topic with these settings takes and keeps a record of any time. Not every cluster allows them. */
+export const takesAnyTimestamp = (load: TopicConfigValues): boolean =>
+  load['retention.ms'] === '-1' &&
+  (load['message.timestamp.before.max.ms'] ?? load['message.timestamp.difference.max.ms']) === LONG_MAX
+
 /**
  * Returns the changes that turn the settings `have` into `want`, with null for a setting to remove. Of the settings
  * that `want` lacks, only those in `removable` are removed.

@@ -42,11 +42,16 @@ export const patchForProduce = (
 export const FILLER_CODEC = CODEC_ZSTD
 /** Timestamp limits do not apply to records without a timestamp. */
 const NO_TIMESTAMP = -1
+/**
+ * Kafka closes a segment by the age of its first batch, and the cleaner skips the open one. After filler without a
+ * timestamp, that age counts from the load. After filler with this one, the first real record begins a new segment.
+ */
+export const EARLIEST_TIMESTAMP = 0
 /** Attributes, timestamp delta, null key, null value, no headers. */
 const FILLER_FIXED_BYTES = 5
 
 /** One batch of `count` records without a producer id. With zstd, 100,000 records take 60 KB. */
-export const buildFillerBatch = (count: number): Buffer => {
+export const buildFillerBatch = (count: number, timestamp: number = NO_TIMESTAMP): Buffer => {
   const writer = new RecordWriter(count * 10)
   for (let delta = 0; delta < count; delta += 1) {
     const length = FILLER_FIXED_BYTES + sizeOfVarint(delta)
@@ -55,8 +60,8 @@ export const buildFillerBatch = (count: number): Buffer => {
   return buildRecordBatch({
     codec: FILLER_CODEC,
     count,
-    firstTimestamp: NO_TIMESTAMP,
-    maxTimestamp: NO_TIMESTAMP,
+    firstTimestamp: timestamp,
+    maxTimestamp: timestamp,
     payload: writer.finish(),
   })
 }

@@ -4,7 +4,13 @@
 import { openRestoreChain } from '../../backup/open/restore-chain.ts'
 import { minOffset } from '../../backup/format/offsets.ts'
 import type { OpenedStore } from '../../backup/read/opened-store.ts'
-import { findSourceEnd, listStoredPartitions, type StoredPartition } from '../../backup/read/stored-partitions.ts'
+import { withBorrowedBuffer } from '../../backup/read/read-entries.ts'
+import {
+  findSourceEnd,
+  listStoredPartitions,
+  readStoredSegment,
+  type StoredPartition,
+} from '../../backup/read/stored-partitions.ts'
 import { withTopicLoads } from '../../backup/recover/topic-loads.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'
@@ -117,6 +123,20 @@ const repeatNotedLoad = async (load: FinishedLoad, opened: OpenedStore, topic: s
   })
 }
 
+/** Returns a view of the partition in which positions that follow each other read their segment only once. */
+const cacheLastSegment = (stored: StoredPartition): StoredPartition => {
+  let last: { readonly at: number; readonly bytes: Buffer } | undefined
+  const segments = Array.from(stored.segments, (each, at) => {
+    const segment: typeof each.archive.segment = async (_row, _segment, signal) => {
+      if (last?.at !== at)
+        last = { at, bytes: await withBorrowedBuffer(readStoredSegment(each, signal), (bytes) => Buffer.from(bytes)) }
+      return { bytes: last.bytes, release: () => {} }
+    }
+    return { ...each, archive: { ...each.archive, segment } }
+  })
+  return { ...stored, segments }
+}
+
 const PARALLEL_TRANSLATIONS = 4
 
 /** Returns the positions in their order. Throws the errors of the store. */
@@ -139,17 +159,24 @@ export const translatePositions = async (
         : { partitions: inChain.get(topic) ?? [], toTime: load.options.toTime, findEnd: findSourceEnd },
     )
 
-  return mapConcurrently(planned, PARALLEL_TRANSLATIONS, async ({ old, plan }): Promise<TranslatedPosition> => {
+  const translated: TranslatedPosition[] = []
+  const byPartition = Map.groupBy(
+    planned.map((each, index) => ({ ...each, index })),
+    ({ plan }) => plan,
+  )
+  await mapConcurrently([...byPartition], PARALLEL_TRANSLATIONS, async ([plan, own]) => {
     const { partitions, toTime, findEnd } = sources.get(plan.topic) as OldRecords
-    const stored = partitions[plan.partition]
-    if (stored === undefined)
-      throw new KdrError(`the backup lacks ${formatPartition(plan)}`, { code: 'no-such-backup' })
+    const found = partitions[plan.partition]
+    if (found === undefined) throw new KdrError(`the backup lacks ${formatPartition(plan)}`, { code: 'no-such-backup' })
+    const [stored, end] = [own.length > 1 ? cacheLastSegment(found) : found, findEnd(found)]
     // The plan also counts the appended records, so kdr has to count the old ones.
     const counted = load.appended.has(plan.target) ? { ...plan, how: 'mapped' as const } : plan
-    const end = findEnd(stored)
-    const position = { offset: String(minOffset(old.offset, end)), archivedIndex: null }
-    const { offset } = await translateGroupOffset(counted, stored, null, position, toTime, signal)
-    const outside = (old.offset > end && 'after') || (old.offset < stored.first && 'before') || null
-    return { old, new: { ...old, topic: plan.target, offset }, outside }
+    for (const { old, index } of own.toSorted((one, other) => Number(one.old.offset - other.old.offset))) {
+      const position = { offset: String(minOffset(old.offset, end)), archivedIndex: null }
+      const { offset } = await translateGroupOffset(counted, stored, null, position, toTime, signal)
+      const outside = (old.offset > end && 'after') || (old.offset < stored.first && 'before') || null
+      translated[index] = { old, new: { ...old, topic: plan.target, offset }, outside }
+    }
   })
+  return translated
 }

@@ -6,7 +6,7 @@
 // old offsets have gaps, as from transactions, the base offset is so high that no record moves to a lower offset.
 
 import { estimateFillerBytes, estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
-import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
+import { isFillerRecord, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions } from '../../backup/restore/load.ts'
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
@@ -14,11 +14,13 @@ import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { createBacklogFinder } from '../../backup/restore/share-backlog.ts'
 import { LoadSpaceWatch } from '../../backup/restore/space-watch.ts'
 import { LOAD_TASK_ID, PRESERVE_OFFSETS_TASK_ID } from '../../backup/restore/task-ids.ts'
+import { hasPolicy, takesAnyTimestamp } from '../../backup/restore/topic-configs.ts'
 import { joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { act, type Task, type TaskResolution, type WriteTask } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, type Message } from '../../model/advice.ts'
-import type { OffsetExtent } from '../../model/contents.ts'
+import { EARLIEST_TIMESTAMP } from '../../model/batches/rewrite.ts'
+import { findBrokerDefaults, type OffsetExtent } from '../../model/contents.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
@@ -27,11 +29,14 @@ import { formatBytes, formatExactUtcTime, minutes, plural } from '../../units.ts
 import { createClientWriteFinder } from './client-writes.ts'
 import {
   checkLoadProgress,
+  computeCompareConcurrency,
   countUnloadedRecords,
   describeUnreadableOffsets,
   findTargetExtent,
   formatTargetPartition,
   getPlannedEndOffset,
+  getStoredPartition,
+  indexTopicPlans,
   listLoadWarnings,
   listPartitionsBeforeBaseOffset,
   maxBigInt,
@@ -102,6 +107,29 @@ const withPlannedProducer = (world: WriteWorld, { plan }: RestoreContext): Write
 
 const needsFiller = ({ base }: PartitionRestorePlan): boolean => base > 0n
 
+/**
+ * Lists the partitions whose filler must get a segment of its own, so that it does not delay the cleaner. A first record
+ * without a timestamp would stay in that segment, and expire with it.
+ */
+const listCompactedFills = async (
+  world: WriteWorld,
+  restore: RestoreContext,
+  now: Survey,
+  plans: readonly PartitionRestorePlan[],
+  signal: AbortSignal,
+): Promise<ReadonlySet<PartitionRestorePlan>> => {
+  const compacted = plans.filter(({ target }) => {
+    const { final = {}, load = {} } = indexTopicPlans(restore.plan.value()).get(target) ?? {}
+    return hasPolicy('compact', final, findBrokerDefaults(now.contents)) && takesAnyTimestamp(load)
+  })
+  if (compacted.length === 0) return new Set()
+  const stored = await openStoredPartitions(restore, world, signal)
+  const firsts = await mapConcurrently(compacted, computeCompareConcurrency(stored.values()), (plan) =>
+    readBackupRecord(getStoredPartition(stored, plan), 0, restore.options.toTime, signal),
+  )
+  return new Set(compacted.filter((_, at) => (firsts[at]?.timestamp ?? -1) > EARLIEST_TIMESTAMP))
+}
+
 /** Writes filler up to each partition's base offset, and deletes it again. */
 const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const plans = restore.plan.value().partitions.filter(needsFiller)
@@ -114,6 +142,7 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
     assertOnlyFiller(world, plan, findTargetExtent(now, plan) ?? { start: 0n, end: 0n }, signal),
   )
 
+  const compacted = await listCompactedFills(world, restore, now, pending, signal)
   const fills = pending.flatMap((plan): PartitionToLoad[] => {
     const { end } = findTargetExtent(now, plan) ?? { end: plan.base }
     if (end >= plan.base) return []
@@ -125,7 +154,7 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
         next: end,
         end: plan.base,
         memory: estimateFillerMemory(count),
-        feed: () => openFillerFeed(count),
+        feed: () => openFillerFeed(count, compacted.has(plan) ? EARLIEST_TIMESTAMP : undefined),
       },
     ]
   })

@@ -5,7 +5,7 @@ import { describeBorrowedParts, describeParts } from '../../backup/moment/descri
 import { countExpiringRecords } from '../../backup/restore/expiry.ts'
 import type { NotRestoredItem, RestoreChain } from '../../backup/restore/options.ts'
 import { listRenumberedTopics } from '../../backup/restore/plan.ts'
-import { pickPortableConfigs } from '../../backup/restore/topic-configs.ts'
+import { hasPolicy, pickPortableConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact, joinTruncated, joinTruncatedBy, sumBy } from '../../collections.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { findBrokerDefaults } from '../../model/contents.ts'
@@ -20,6 +20,7 @@ import {
   getStoredPartition,
   openStoredPartitions,
   type RestoreContext,
+  restoresData,
   sumPlannedRecords,
 } from './context.ts'
 import { adviseOnLeftOut } from './left-out-records.ts'
@@ -80,11 +81,27 @@ export const findExpiring = async (restore: RestoreContext, world: ReadWorld, no
   }
 }
 
-export const listStateFollowUps = (restore: RestoreContext, run: string | undefined): readonly FollowUp<Message>[] => {
+/** A backup keeps the values that tombstones and newer records have replaced since, so they are back at first. */
+const listCompactedTopics = (restore: RestoreContext, now: Survey): readonly string[] => {
+  const { topics, partitions } = restore.plan.value()
+  const filled = new Set(partitions.flatMap(({ target, records }) => (records > 1 ? [target] : [])))
+  return topics.flatMap(({ target, final }) =>
+    restoresData(restore) && filled.has(target) && hasPolicy('compact', final, findBrokerDefaults(now.contents))
+      ? [target]
+      : [],
+  )
+}
+
+export const listStateFollowUps = (
+  restore: RestoreContext,
+  now: Survey,
+  run: string | undefined,
+): readonly FollowUp<Message>[] => {
   const { plan, chosen } = restore
   const { borrowed, postponed } = chosen.value()
   const unknown = borrowed.flatMap(({ part, from, names }) => (part === 'settings' && from === null ? names : []))
   const renumbered = listRenumberedTopics(plan.value().partitions)
+  const compacted = listCompactedTopics(restore, now)
   const { leftOut } = plan.value()
   return compact([
     leftOut && adviseOnLeftOut(restore.options, leftOut),
@@ -93,6 +110,11 @@ export const listStateFollowUps = (restore: RestoreContext, run: string | undefi
         `the records of ${renumbered.join(', ')} have new offsets: ` +
         'translate the positions that are stored outside Kafka, as by Flink or a database',
       command: kdr('runs', 'translate', run ?? 'RUN'),
+    },
+    compacted.length > 0 && {
+      text: 'erased values are readable until Kafka compacts these topics again',
+      topics: compacted,
+      command: null,
     },
     ...describeBorrowedParts(borrowed).map((text) => ({ text: `check for later changes: ${text}`, command: null })),
     unknown.length > 0 && {

@@ -499,7 +499,7 @@ export const reportRestore = (
         'restore-report.json',
         () => `${JSON.stringify(spellCommands(report, world.selection), null, 2)}\n`,
       )
-      followUps = listStateFollowUps(restore, world.history?.own ?? undefined)
+      followUps = listStateFollowUps(restore, now, world.history?.own ?? undefined)
       return { target: { ...report, shortfalls } }
     },
     shortfalls: (_, { shortfalls }) => shortfalls,

@@ -1,7 +1,9 @@
 // A position that is stored outside Kafka skips no record of a restored transactional topic.
+
 import { expect, it } from 'vitest'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { BATCH_FIELD_OFFSET } from '../../../src/model/batches/batch.ts'
 import { makeBatch, makeFakePartition, makeTransactionMarker, TRANSACTIONAL_BIT } from '../../helpers/fake-cluster.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -94,4 +96,30 @@ it('resumes a run with the layout that it began with', async () => {
 
   target.state.security.may = () => true
   expect([(await executeRun(compose(), first.run)).exit, await readOffsets()]).toEqual(['ok', PACKED])
+})
+
+it.each([
+  ['compact', 0],
+  ['delete', -1],
+])('with the policy %s, gives the filler the timestamp %i, and names only a compacted topic', async (policy, stamp) => {
+  const store = createMemoryStore()
+  const source = new ProtectedStore(store)
+  const log = { ...makeFakePartition(makeBatch(5, 8)), logStart: 5n }
+  source.cluster.topic('ledger', log).configs = { 'retention.ms': '-1', 'cleanup.policy': policy }
+  const files = { 'log.message.timestamp.before.max.ms': '3600000' }
+  const target = openSimulation({ topics: [], faults: { files } })
+  const { deps } = composeRestore(target, store, { name: (await source.backUp('full')).name })
+  const { produceRaw } = deps.write.restore
+  const stamps: number[] = []
+  const watch: typeof produceRaw = (rows, signal) => {
+    for (const { topic, batch } of rows)
+      if (topic === 'ledger') stamps.push(Number(batch.readBigInt64BE(BATCH_FIELD_OFFSET.maxTimestamp)))
+    return produceRaw(rows, signal)
+  }
+  const { exit, why, verdict } = await executeRun({
+    ...deps,
+    write: { ...deps.write, restore: { ...deps.write.restore, produceRaw: watch } },
+  })
+  expect([exit, stamps[0]], why).toEqual(['ok', stamp])
+  expect(JSON.stringify(verdict.followUps ?? []).includes('until Kafka compacts')).toBe(policy === 'compact')
 })

@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import type { KafkaRecord } from '../../src/ports/kafka.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { createSandbox, type LabClients, openLabClients, startCustomLab } from '../real/harness.ts'
 import { expectExit, flattenOutput } from '../real/kdr-run.ts'
@@ -100,13 +101,16 @@ it("removes it at once with the manual's settings", async () => {
 })
 
 it('names the topics in the ending', () => {
-  expect(ending).toContain('until Kafka compacts these topics again (defaults, plain, stamped, trimmed)')
+  expect(ending).toContain('until Kafka compacts these topics again (topics defaults, plain, stamped, trimmed)')
 })
 
 it('translates positions on another machine, after the recovery of a topic with gaps', async () => {
   const topic = 'defaults'
-  const read = async (from: bigint) =>
-    (await clients.kafka.fetch({ topic, partition: 0 }, from, { maxBytes: 1 << 20, maxWait: 0 }, NO_ABORT)).records
+  const read = async (from: bigint): Promise<readonly KafkaRecord[]> => {
+    const limits = { maxBytes: 1 << 20, maxWait: 0 }
+    const { records, next } = await clients.kafka.fetch({ topic, partition: 0 }, from, limits, NO_ABORT)
+    return next === from ? [] : [...records, ...(await read(next))]
+  }
   await send(topic, 'bob', 'newer')
   await sleep(1500)
   await send(topic, 'carol', 'last')

@@ -13,7 +13,7 @@ export interface ConsumerPosition {
 
 const SEPARATOR = String.raw`\s*[,;:\t|]\s*`
 const toLinePattern = (...fields: readonly string[]): RegExp =>
-  new RegExp(`^(?:(.*?)${SEPARATOR})??${fields.map((field) => `"?(${field})"?`).join(SEPARATOR)}$`, 'i')
+  new RegExp(`^(?:(.*?)${SEPARATOR})??${fields.map((field) => `"?(${field})"?`).join(SEPARATOR)}[,;]*$`, 'i')
 
 // No topic name has a separator or a quote, so the last three fields are clear whatever the group's name is.
 const POSITION = toLinePattern(String.raw`[\w.-]+`, String.raw`\d{1,9}`, String.raw`\d{1,19}`)

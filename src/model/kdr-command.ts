@@ -34,6 +34,7 @@ export const COMMAND_SELECTORS = {
   'runs handover': ['argument', ...ON_STORE, 'timeout'],
   'runs resume': ['argument', ...ON_CLUSTER, 'deployment'],
   'runs abandon': ['argument', ...ON_CLUSTER, 'deployment'],
+  'runs translate': ['config', 'store'],
   'runs sync': ['config', 'store'],
   objectives: ['config', 'store'],
   contacts: ['name', 'config'],

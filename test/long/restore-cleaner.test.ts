@@ -121,10 +121,10 @@ it('translates positions on another machine, after the recovery of a topic with 
   await send(topic, 'appended', 'later')
   const grants = ['--non-interactive', '--allow', 'change,delete', '--confirm', clients.endpoints[0] ?? '']
   const recovered = flattenOutput(expectExit(await kdr('recover', 'topic', topic, ...grants), 0))
-  const [, run = ''] = /kdr runs translate (\S+)/.exec(recovered) ?? []
+  const [printed = ''] = /runs translate \S+ --store \S+/.exec(recovered) ?? []
 
   const other = createSandbox()
-  const args = ['runs', 'translate', run, '--from-file', '-', '-o', 'csv', '--store', path.join(sandbox.home, 'store')]
+  const args = [...printed.split(' '), '--from-file', '-', '-o', 'csv']
   const input = [0, 2, 3, 5, 6, 9].map((offset) => `${topic},0,${offset}\n`).join('')
   const { out } = expectExit(await other.kdr(args, { input }).finally(other.clear), 0)
   const next = out

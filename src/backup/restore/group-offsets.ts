@@ -65,8 +65,8 @@ interface TranslatedGroupOffset {
 
 /**
  * Returns the offset to commit in the target, which is always within the existing records. `positionArchive` is the
- * archive that has the group's offset, or null for a position from elsewhere. In the plan, `base` is the offset of the first restored record, and `gone`
- * counts the restored records that Kafka has deleted since.
+ * archive that has the group's offset, or null for a position from elsewhere. In the plan, `base` is the offset of the
+ * first restored record, and `gone` counts the restored records that Kafka has deleted since.
  */
 export const translateGroupOffset = async (
   { how, base, records, gone }: PartitionRestorePlan,

@@ -101,7 +101,7 @@ it("removes it at once with the manual's settings", async () => {
 })
 
 it('names the topics in the ending', () => {
-  expect(ending).toContain('until Kafka compacts these topics again (topics defaults, plain, stamped, trimmed)')
+  expect(ending).toContain('until Kafka compacts them (topics defaults, plain, stamped, trimmed)')
 })
 
 it('translates positions on another machine, after the recovery of a topic with gaps', async () => {

@@ -112,7 +112,7 @@ export const listStateFollowUps = (
       command: kdr('runs', 'translate', run ?? 'RUN'),
     },
     compacted.length > 0 && {
-      text: 'erased values are readable until Kafka compacts these topics again',
+      text: 'erased values are back until Kafka compacts them',
       topics: compacted,
       command: null,
     },

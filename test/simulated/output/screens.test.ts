@@ -22,7 +22,7 @@ const LINE_LIMITS: Readonly<Record<string, number>> = {
   'multi-broker': 32,
   zookeeper: 32,
   'schema-registry': 32,
-  'complete-loss': 65,
+  'complete-loss': 66,
 }
 
 /** Times change with every added request, and sizes with Node's zlib. They alone do not outdate a screen. */

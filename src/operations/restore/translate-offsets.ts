@@ -1,8 +1,8 @@
 // Translates positions in the topics of before a restore into positions in the restored topics, as the restore has done
 // for consumer groups. The run's journal says where each partition begins, and its backups which old offsets had records.
 
-import { openRestoreChain } from '../../backup/open/restore-chain.ts'
 import { minOffset } from '../../backup/format/offsets.ts'
+import { openRestoreChain } from '../../backup/open/restore-chain.ts'
 import type { OpenedStore } from '../../backup/read/opened-store.ts'
 import { withBorrowedBuffer } from '../../backup/read/read-entries.ts'
 import {

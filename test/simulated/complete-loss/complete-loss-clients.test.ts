@@ -54,7 +54,10 @@ describe('a producer that writes during a rebuild without ACLs', () => {
       await loss.write('people')
       const second = await loss.run({ resume: first.run })
       expect(second, second.why).toMatchObject({ exit: 'ok', opened: ['empty,people', 'billing,orders'] })
-      expect(second.verdict.followUps?.find(({ kind }) => kind)).toMatchObject({ kind: 'restart-clients', topics: ['orders'] })
+      expect(second.verdict.followUps?.find(({ kind }) => kind)).toMatchObject({
+        kind: 'restart-clients',
+        topics: ['orders'],
+      })
       expect(loss.acknowledged).toHaveLength(3)
       await loss.expectAllRecords()
       expect(await loss.readOffsets()).toEqual([55n, 56n, 57n])

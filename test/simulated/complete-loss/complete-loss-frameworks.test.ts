@@ -334,7 +334,10 @@ describe('the DENY ACLs that keep clients out during a rebuild', () => {
 
   it('are not mentioned for a cluster without an authorizer', async () => {
     const { verdict } = await (await openLiveLoss()).run()
-    expect(verdict.followUps).toMatchObject([{ text: expect.stringContaining('compacts') }, { kind: 'restart-clients' }])
+    expect(verdict.followUps).toMatchObject([
+      { text: expect.stringContaining('compacts') },
+      { kind: 'restart-clients' },
+    ])
   })
 
   it('are named in the summary of a run that is interrupted while they exist', async () => {

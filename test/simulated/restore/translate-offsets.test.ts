@@ -1,5 +1,5 @@
 // kdr runs translate: a position from outside Kafka leads to the record that it meant before the restore.
-import { numbered } from '../data-recovery-setup.ts'
+
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
@@ -13,6 +13,7 @@ import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { ProtectedStore } from '../../helpers/protected-store.ts'
 import { useCommandLine } from '../command-line.ts'
+import { numbered } from '../data-recovery-setup.ts'
 import { openSimulation } from '../harness.ts'
 import { onceAt, openLiveLoss } from '../live-clients-setup.ts'
 import { stageCluster } from '../lost-data-setup.ts'

@@ -11,7 +11,7 @@ import { scanBackupStore } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import type { OpenedStore } from '../read/opened-store.ts'
 import { createArchiveOpener } from '../read/read-archive.ts'
-import { readAllNotes } from '../store/reset-notes.ts'
+import { tryReadNotes } from '../store/reset-notes.ts'
 import { skipDamagedFile } from './cluster-states.ts'
 import { isSameLife, type SeenLife } from './lives.ts'
 import { findNotedBackup } from './noted-losses.ts'
@@ -106,7 +106,7 @@ export const findLastAcls = async (
   { clusterId, lives, omitOwn }: AclSearch,
   signal: AbortSignal,
 ) => {
-  const [{ backups }, notes] = [await scanBackupStore(store, signal), await readAllNotes(store, signal)]
+  const [{ backups }, notes] = [await scanBackupStore(store, signal), await tryReadNotes(store, signal)]
   const clusterIds = [clusterId, ...listProvenIds({ backups, notes }, clusterId)]
   const own = backups.filter((backup) => clusterIds.includes(backup.cluster_id) && !isSavedCopy(backup))
   const times = own.map(({ date }) => parseInstant(date))

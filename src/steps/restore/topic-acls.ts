@@ -6,7 +6,7 @@ import type { RestoreChain, RestoreOptions } from '../../backup/restore/options.
 import { compact, joinTruncated, joinTruncatedBy, unique } from '../../collections.ts'
 import { type Decision, decide, type TaskResolution } from '../../engine/task.ts'
 import { chooseTopicAcls, isAboutReading, listWiderAcls } from '../../judgement/topic-acls.ts'
-import { ANY_USER, indexAcls, narrowAcl } from '../../model/acls.ts'
+import { type AclLookup, ANY_USER, indexAcls, narrowAcl } from '../../model/acls.ts'
 import { type AclBinding, describeAcl, parseAclKey, toAclKey } from '../../model/contents.ts'
 import { listVisibleTopics } from '../../model/facts.ts'
 import { omitFenceAcls } from '../../model/fence-acls.ts'
@@ -30,10 +30,10 @@ import { listOriginalLives, type OriginalLife } from './deleted-originals.ts'
 import { listPastRestores } from './earlier-restores.ts'
 import { explainNoAcls, forecastAccess, mayAllowEveryone } from './permissions.ts'
 import {
-  adviseOnRefusedTopic,
+  adviseOnRefusedTopics,
   allowsEveryone,
+  createWiderAclFinder,
   describeWiderAcls,
-  findWiderAcls,
   type TopicNames,
 } from './wider-access.ts'
 
@@ -114,12 +114,15 @@ const lifeCache = new WeakMap<
   { readonly topics: ReadonlySet<string>; readonly lives: readonly OriginalLife[] }
 >()
 
-/** Returns, by topic, the lives that decide who may read its records. A topic that still exists has none. */
+/**
+ * Returns, by topic, the lives that decide who may read its records. A topic that still exists has none, nor
+ * has one of another cluster. `granted` has the ACLs of the backup if the restore may create them.
+ */
 const readDecidingLives = async (
   restore: AclSources,
   world: ReadWorld,
   request: Pick<Parameters<typeof listOriginalLives>[0], 'now' | 'topics' | 'omitOwn'>,
-  mayGrant: boolean,
+  granted: AclLookup | null,
 ) => {
   const signal = world.clock.deadline(minutes(10))
   const chain = await openChosenChain(restore, world, signal)
@@ -130,11 +133,15 @@ const readDecidingLives = async (
     lifeCache.set(chain, cached)
   }
   const ofChain = new Set(restore.options.isTopicRecovery ? [] : chain.formerLives?.map(({ topic }) => topic))
-  // Another cluster, or one that was reset, gets the ACLs of the backup, unless that has recorded their loss.
   const decides = (lives: readonly OriginalLife[], topic: string) =>
-    lives.some(({ isOwn, areEarlier }) => isOwn && restoresData(restore) && (areEarlier || !mayGrant)) ||
+    (restoresData(restore) && lives.some(({ isOwn }) => isOwn)) ||
     (ofChain.has(topic) && lives.some(({ all }) => all.length > 0))
-  const byTopic = Map.groupBy(cached.lives, ({ topic }) => topic)
+  // After a reset, the ACLs of the backup come back, unless that has recorded their loss.
+  const settle = (life: OriginalLife): OriginalLife =>
+    granted === null || life.areEarlier || ofChain.has(life.topic)
+      ? life
+      : { ...life, deciding: [...life.deciding, ...granted('TOPIC', life.topic)], all: [] }
+  const byTopic = Map.groupBy(cached.lives.map(settle), ({ topic }) => topic)
   return new Map([...byTopic].filter(([topic, lives]) => request.topics.has(topic) && decides(lives, topic)))
 }
 
@@ -175,7 +182,8 @@ const resolveAcls = async (
   const login = await world.backup.principal()
   const mayGrant = !(await mayBeRevoked(restore, world, now, metadata))
   const sources = new Set(planned.map(({ topic }) => topic))
-  const lives = await readDecidingLives(restore, world, { now, topics: sources, omitOwn }, mayGrant)
+  const [lookUp, lookUpLive] = [indexAcls(backedUp), indexAcls(liveAcls)]
+  const lives = await readDecidingLives(restore, world, { now, topics: sources, omitOwn }, mayGrant ? lookUp : null)
   const former = new Map(Array.from(lives, ([topic, own]) => [topic, own.flatMap(({ all }) => all)]))
   const existing = new Set(metadata.topics.flatMap(({ name, id }) => (id && liveIds.has(id) ? [name] : [])))
   const living = existing.difference(former)
@@ -194,7 +202,6 @@ const resolveAcls = async (
 
   const unread = isCopy ? [] : [...lives].flatMap(([topic, own]) => (own.some((one) => one.isUnread) ? topic : []))
   const gone = [...(isCopy ? sources.difference(living) : new Set(lives.keys()).difference(new Set(unread)))]
-  const [lookUp, lookUpLive] = [indexAcls(backedUp), indexAcls(liveAcls)]
   const orOpen = (acls: readonly AclBinding[]) => (acls.length === 0 && allowsEveryone(now) ? [ALLOW_ALL] : acls)
   // A topic may get the records of several topics of one name. Only a reader of them all may read it.
   const listReaders = (topic: string) =>
@@ -248,11 +255,9 @@ const resolveAcls = async (
     isUnchecked: unread.length > 0,
     copy,
   }
-  const advice = unique(findWiderAcls(now, plan, planned).map(({ topic }) => topic)).map((topic) => ({
-    topic,
-    steps: adviseOnRefusedTopic(world, now, plan, topic, { ...restore.options, ...restore.findBackup?.(topic) }),
-  }))
-  return { target: { ...plan, copy: copy && { ...copy, advice } } }
+  if (copy === null) return { target: plan }
+  const getSource = (topic: string) => ({ ...restore.options, ...restore.findBackup?.(topic) })
+  return { target: { ...plan, copy: { ...copy, advice: adviseOnRefusedTopics(world, now, plan, planned, getSource) } } }
 }
 
 const describeAclPlan = ({ beforeLoad, afterLoad, withheld, unread }: AclPlan): string => {
@@ -298,11 +303,11 @@ export const createRefusalFinder =
     const acls = await resolveAcls(restore, topics, world, now)
     // The task that chooses the ACLs reports any obstacle.
     if (!('target' in acls)) return []
-    const wider = findWiderAcls(now, acls.target, topics).filter(({ isGone }) => isGone)
+    const wider = topics.flatMap(createWiderAclFinder(now, acls.target)).filter(({ isGone }) => isGone)
     const byTopic = Map.groupBy(wider, ({ topic }) => topic)
     if (byTopic.size === topics.length) return []
     return (acls.target.copy?.advice ?? []).flatMap(({ topic, steps }) => {
       const own = byTopic.get(topic) ?? []
-      return own[0] ? { topic: own[0].target, why: `wider-copy refuses: ${describeWiderAcls(now, own)}`, steps } : []
+      return own[0] ? { topic: own[0].target, why: `wider-copy refuses: ${describeWiderAcls(own)}`, steps } : []
     })
   }

@@ -23,10 +23,12 @@ import { mayAllowEveryone } from './permissions.ts'
 
 export type TopicNames = Pick<TopicRestorePlan, 'topic' | 'target'>
 
-export interface WiderAcl extends TopicNames {
+interface WiderAcl extends TopicNames {
   readonly acl: AclBinding
   /** Whether the original was deleted. */
   readonly isGone: boolean
+  /** Whether the original exists without an ACL, and kdr cannot see if that opens it. */
+  readonly mayBeOpen: boolean
 }
 
 export const allowsEveryone = (now: Survey): boolean =>
@@ -38,75 +40,82 @@ const indexPlannedAcls = (now: Survey, planned: readonly string[]) => {
   return indexAcls([...omitFenceAcls(keys.known ? [...keys.value].map(parseAclKey) : []), ...planned.map(parseAclKey)])
 }
 
-/** Lists the ACLs through which anybody but kdr's login could read these topics, and not their originals. */
-export const findWiderAcls = (now: Survey, planned: AclPlan, topics: readonly TopicNames[]): readonly WiderAcl[] => {
-  if (planned.copy === null) return []
-  const { login, gone, backedUp } = planned.copy
-  const live = indexPlannedAcls(now, planned.beforeLoad)
-  const [old, goneTopics] = [indexAcls(backedUp.map(parseAclKey)), new Set(gone)]
-  const isOpen = allowsEveryone(now)
-  return topics.flatMap(({ topic, target }) => {
-    const [original, isGone] = [live('TOPIC', topic), goneTopics.has(topic)]
+/** Returns the function that lists the ACLs through which anybody but kdr's login could read a topic, and not its original. */
+export const createWiderAclFinder = (now: Survey, { copy, beforeLoad }: AclPlan) => {
+  const live = indexPlannedAcls(now, beforeLoad)
+  const [old, gone] = [indexAcls(copy?.backedUp.map(parseAclKey) ?? []), new Set(copy?.gone)]
+  const [isOpen, mayOpen] = [allowsEveryone(now), mayAllowEveryone(now) !== false]
+  return ({ topic, target }: TopicNames): readonly WiderAcl[] => {
+    const [original, isGone] = [live('TOPIC', topic), gone.has(topic)]
     // Kafka keeps the ACLs of a deleted topic, so those that name it count beside the backup's.
     const counts = isGone ? original.some(({ resourceName }) => resourceName !== '*') : original.length > 0 || !isOpen
+    const mayBeOpen = !isGone && original.length === 0 && mayOpen
     return compact([counts && original, isGone && old('TOPIC', topic)])
       .flatMap((acls) => listWiderAcls(live('TOPIC', target), acls))
-      .flatMap((acl) => (acl.principal === login ? [] : [{ topic, target, acl, isGone }]))
-  })
+      .flatMap((acl) => (acl.principal === copy?.login ? [] : [{ topic, target, acl, isGone, mayBeOpen }]))
+  }
 }
 
-export const describeWiderAcls = (now: Survey, wider: readonly WiderAcl[]): string => {
-  const live = indexPlannedAcls(now, [])
+export const describeWiderAcls = (wider: readonly WiderAcl[]): string => {
   const acls = joinTruncatedBy(unique(wider.map(({ acl }) => acl)), describeAcl, 10)
-  const doubts = wider.map(({ topic, isGone }) => {
-    if (isGone) return 'for records of a deleted topic, its last ACLs in the backups count too'
-    const mayBeOpen = live('TOPIC', topic).length === 0 && mayAllowEveryone(now) !== false
-    return mayBeOpen && `kdr cannot see whether ${ALLOW_EVERYONE_KEY} opens the original to all`
-  })
-  const because = `clients that no ACL lets read the original could read the restored records, through ${acls}`
-  return [because, ...unique(compact(doubts))].join('; ')
+  return compact([
+    `clients that no ACL lets read the original could read the restored records, through ${acls}`,
+    wider.some(({ isGone }) => isGone) && 'for records of a deleted topic, its last ACLs in the backups count too',
+    wider.some(({ mayBeOpen }) => mayBeOpen) &&
+      `kdr cannot see whether ${ALLOW_EVERYONE_KEY} opens the original to all`,
+  ]).join('; ')
 }
 
-const COPY_PREFIXES = ['restored.', 'closed.', ...Array.from({ length: 20 }, (_, at) => `${at + 2}.restored.`)]
+const COPY_PREFIXES = ['restored.', ...Array.from({ length: 20 }, (_, at) => `${at + 2}.restored.`)]
 
 /**
- * Says how to get the records of a refused topic without giving anybody more access. To delete the ACL is no such way:
- * if it is the last one of a topic, that may open the topic to all. `source` restores the topic's old records.
+ * Says for each refused topic how to get its records without giving anybody more access. To delete the ACL is no such
+ * way: if it is the last one of a topic, that may open the topic to all. `getSource` restores a topic's old records.
  */
-export const adviseOnRefusedTopic = (
+export const adviseOnRefusedTopics = (
   { platform }: Pick<ReadWorld, 'platform'>,
   now: Survey,
   planned: AclPlan,
-  topic: string,
-  source: RestoreOptions,
-): WayOn => {
+  topics: readonly TopicNames[],
+  getSource: (topic: string) => RestoreOptions,
+) => {
+  const [findWider, live] = [createWiderAclFinder(now, planned), indexPlannedAcls(now, planned.beforeLoad)]
+  const created = indexAcls(planned.beforeLoad.map(parseAclKey))
   const taken = new Set(listVisibleTopics(now).map(({ name }) => name))
-  // A copy gets the DENY ACLs of the original, so these keep their clients out.
-  const denied = indexPlannedAcls(now, planned.beforeLoad)('TOPIC', topic).filter((acl) => acl.permission === 'DENY')
-  const [best] = COPY_PREFIXES.filter((prefix) => !taken.has(prefix + topic))
-    .map((prefix) => {
-      const wider = findWiderAcls(now, planned, [{ topic, target: prefix + topic }]).map(({ acl }) => acl)
-      return { prefix, principals: unique(listWiderAcls([...wider, ...denied], []).map(({ principal }) => principal)) }
-    })
-    .sort((one, other) => one.principals.length - other.principals.length)
-  // A DENY for all would lock out kdr too.
-  if (best === undefined || best.principals.includes(ANY_USER)) {
-    const command = kdr('backup', 'read', source.name, '--topic', topic, '--store', source.store)
-    return [{ text: `read ${topic} from the store instead`, command }]
-  }
 
-  const target = best.prefix + topic
-  const deny = ['--add', ...best.principals.flatMap((principal) => ['--deny-principal', principal])]
-  return compact([
-    best.principals.length > 0 && {
-      text: `first keep the new readers out of ${target}`,
-      command: shellLine(platform.commands.kafka('kafka-acls', [...deny, '--operation', 'Read', '--topic', target])),
-    },
-    {
-      text: `restore ${topic} as ${target}, which no new client can read`,
-      command: formatRestoreOfTopics({ ...source, topicPrefix: best.prefix, groups: false }, 'all', [topic]),
-    },
-  ])
+  const listSteps = ({ topic, target: refused }: TopicNames): WayOn => {
+    // Any copy gets these too, so they keep their clients out.
+    const denied = [...live('TOPIC', topic), ...created('TOPIC', refused)].filter((acl) => acl.permission === 'DENY')
+    const [best] = COPY_PREFIXES.filter((prefix) => !taken.has(prefix + topic))
+      .map((prefix) => {
+        const wider = findWider({ topic, target: prefix + topic }).map(({ acl }) => acl)
+        return {
+          prefix,
+          principals: unique(listWiderAcls([...wider, ...denied], []).map(({ principal }) => principal)),
+        }
+      })
+      .sort((one, other) => one.principals.length - other.principals.length)
+    const source = getSource(topic)
+    // A DENY for all would lock out kdr too.
+    if (best === undefined || best.principals.includes(ANY_USER)) {
+      const command = kdr('backup', 'read', source.name, '--topic', topic, '--store', source.store)
+      return [{ text: `read ${topic} from the store instead`, command }]
+    }
+
+    const target = best.prefix + topic
+    const deny = ['--add', ...best.principals.flatMap((principal) => ['--deny-principal', principal])]
+    return compact([
+      best.principals.length > 0 && {
+        text: `first keep the new readers out of ${target}`,
+        command: shellLine(platform.commands.kafka('kafka-acls', [...deny, '--operation', 'Read', '--topic', target])),
+      },
+      {
+        text: `restore ${topic} as ${target}, which no new client can read`,
+        command: formatRestoreOfTopics({ ...source, topicPrefix: best.prefix, groups: false }, 'all', [topic]),
+      },
+    ])
+  }
+  return topics.flatMap((each) => (findWider(each).length === 0 ? [] : { topic: each.topic, steps: listSteps(each) }))
 }
 
 const formatSteps = (steps: WayOn): Message =>
@@ -141,7 +150,7 @@ export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
         guarded.has(target) && live('TOPIC', target).length === 0 ? target : [],
       )
       const because = `the last ACL of ${joinTruncated(opened)} has gone since the plan, so all clients could read it`
-      const wider = findWiderAcls(now, planned, topics)
+      const wider = topics.flatMap(createWiderAclFinder(now, planned))
       const refused = new Set(wider.map(({ topic }) => topic))
       const advice = planned.copy.advice
         .filter(({ topic }) => refused.has(topic))
@@ -155,7 +164,7 @@ export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
           ? null
           : buildRefusal(
               'wider-copy',
-              describeWiderAcls(now, wider),
+              describeWiderAcls(wider),
               unique(wider.map(({ target }) => target)),
               joinAdvice(advice, '; ') || 'such an ACL is new: run the same command again, which says how to go on',
               FORCEABLE,

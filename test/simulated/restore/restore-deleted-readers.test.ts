@@ -2,7 +2,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ALLOW_EVERYONE_KEY, toAclKey } from '../../../src/model/contents.ts'
 import { unknown } from '../../../src/model/known.ts'
-import { hours, minutes } from '../../../src/units.ts'
+import { formatInstant, hours, minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { isAllowedByAcls, parseAcl } from '../authorizer.ts'
 import { useCommandLine } from '../command-line.ts'
@@ -21,6 +21,9 @@ const stage = async (history: readonly (readonly string[])[], allowsEveryone = t
   const staged = await stageCluster(openCommandLine())
   const { cluster } = staged
   const { security } = cluster.state
+  // kdr resumes no run of a simulated cluster.
+  const identity = async () => ({ platform: 'process', cluster: 'prod', identity: 'readers' })
+  Object.assign(cluster.ports.platform, { identity })
   cluster.state.hooks.files = { [ALLOW_EVERYONE_KEY]: String(allowsEveryone) }
   onTestFinished(() => void vi.useRealTimers())
   const wait = async (duration: number) => {
@@ -53,7 +56,8 @@ const stage = async (history: readonly (readonly string[])[], allowsEveryone = t
       setAcls(...acls)
       await produce(cluster, ['orders'], 'new')
     },
-    kdr: (line: string) => staged.kdr(`${line.replace('LAST', backups.at(-1) ?? '')} ${GRANTS}`),
+    kdr: (line: string, interruptAt?: RegExp) =>
+      staged.kdr(`${line.replace('LAST', backups.at(-1) ?? '')} ${GRANTS}`, undefined, interruptAt),
     listReaders: (topic: string) =>
       ['shop', 'vendor', 'guest'].filter((user) =>
         isAllowedByAcls([...(security.acls?.values() ?? [])], `User:${user}`, allowsEveryone)('TOPIC', topic, 'READ'),
@@ -66,7 +70,7 @@ const findCopyCommand = (text: string): string =>
 
 const RECOVER = 'recover topic orders'
 const RESTORE = 'backup restore LAST all --topic orders --existing recreate'
-const COPY = `${RESTORE} --topic-prefix copy.`
+const COPY = 'backup restore LAST all --topic orders --topic-prefix copy.'
 
 describe.each([
   [RECOVER, 'orders'],
@@ -120,6 +124,24 @@ describe.each([RECOVER, RESTORE])('%s', (line) => {
       RECORDS,
     ])
     if (flag === '') expect((await kdr(findCopyCommand(text))).code).toBe(0)
+  })
+
+  it('still leaves the refused topic out after a resume', async () => {
+    const { cluster, drop, kdr, reuse } = await stage([[SHOP]])
+    await reuse(VENDOR)
+    await drop('payments')
+    const both = line.replace('orders', line === RECOVER ? 'orders payments' : 'orders --topic payments')
+    const first = await kdr(both, /1 topic created/)
+    const { code, text } = await kdr(/kdr (runs resume \S+)/.exec(first.text)?.[1] ?? first.text)
+    expect([code, readValues(cluster, 'orders'), readValues(cluster, 'payments')], text).toEqual([20, ['new'], RECORDS])
+    expect((await kdr(findCopyCommand(text))).code).toBe(0)
+  })
+
+  it('refuses a reused name in a cluster that has lost all its other topics and ACLs', async () => {
+    const { cluster, drop, kdr, reuse } = await stage([[SHOP]])
+    await drop('payments', 'people')
+    await reuse(VENDOR)
+    expect([(await kdr(line)).code, readValues(cluster, 'orders')]).toEqual([5, ['new']])
   })
 
   it('only warns if kdr may not read the ACLs', async () => {
@@ -177,6 +199,20 @@ it('closes the topics of a cluster that has lost all ACLs, and then all topics',
   await drop('orders', 'payments', 'people')
   expect([(await kdr(RESTORE)).code, listReaders('orders')]).toEqual([0, []])
 })
+
+it.each([`${RECOVER} --to-time TIME`, `${RESTORE} --to-time TIME`, `${COPY} --from-time 2020-01-01T00:00:00Z`])(
+  'closes the topic after a teardown with %s',
+  async (line) => {
+    const { backUp, cluster, drop, kdr, listReaders, wait } = await stage([[SHOP], [], []])
+    const time = formatInstant(cluster.ports.clock.now())
+    await wait(minutes(1))
+    await drop('orders')
+    await backUp()
+    const { text } = await kdr(line.replace('TIME', time))
+    const target = line.includes('copy.') ? 'copy.orders' : 'orders'
+    expect([readValues(cluster, target), listReaders(target)], text).toEqual([RECORDS, []])
+  },
+)
 
 it('leaves the copy of an existing topic open, as its original is', async () => {
   const { kdr, listReaders } = await stage([[SHOP], []])

@@ -198,7 +198,10 @@ const resolveAcls = async (
     login,
   })
   const create = topics.flatMap((each) => each.create)
-  const withheld = unique(topics.flatMap((each) => each.withheld.map(toAclKey))).map(parseAclKey)
+  // Beside a copy, a grant on a reused name would let the old clients read the new topic.
+  const reused = new Set(isCopy ? listVisibleTopics(now).map(({ name }) => name) : []).difference(existing)
+  const named = topics.filter((_, at) => !reused.has(planned[at]?.topic ?? ''))
+  const withheld = unique(named.flatMap((each) => each.withheld.map(toAclKey))).map(parseAclKey)
 
   const unread = isCopy ? [] : [...lives].flatMap(([topic, own]) => (own.some((one) => one.isUnread) ? topic : []))
   const gone = [...(isCopy ? sources.difference(living) : new Set(lives.keys()).difference(new Set(unread)))]

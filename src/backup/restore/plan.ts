@@ -113,7 +113,7 @@ export const NO_EARLIER_LOADS: EarlierLoads = { otherChoice: [], leftovers: [], 
 /** The commands that get the records of a refused topic, and give no client more access. */
 export type WayOn = readonly { readonly text: string; readonly command: Message }[]
 
-export interface RefusedTopic {
+interface RefusedTopic {
   readonly topic: string
   readonly why: string
   readonly steps: WayOn

@@ -9,4 +9,4 @@ declare const SOURCE_DIGEST: string | undefined
 export const IS_BUNDLED = typeof SOURCE_DIGEST === 'string'
 
 /** The version with its build, such as `0.10.0+3fa9c1d2`. Commits between two releases differ only in the build. */
-export const BUILD_VERSION = `${VERSION}+${IS_BUNDLED ? SOURCE_DIGEST : 'source'}`
+export const BUILD_VERSION = `${VERSION}+${IS_BUNDLED ? SOURCE_DIGEST : 'unbuilt'}`

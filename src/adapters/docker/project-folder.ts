@@ -39,7 +39,7 @@ const DATA_MARKERS = ['meta.properties', 'version-2', 'myid']
 const UNNEEDED_NAME_PATTERN = /^(?:\.git|\.gitkeep|\.gitignore|node_modules|lost\+found)$|\.log(?:\.|$)/
 
 /** Lists the names in a folder. null: this user may not, as with the data of a container's own user. */
-const listNames = (folder: string): readonly string[] | null => {
+const listProjectEntries = (folder: string): readonly string[] | null => {
   try {
     return isFolder(folder) ? readdirSync(folder) : []
   } catch (error) {
@@ -62,7 +62,9 @@ const listBoundDataFolders = ({ env, roles, volumes, otherMounts }: ComposeServi
 export const findSurvivingData = (service: ComposeService, folder: ProjectFolder | null): readonly string[] => {
   const withUsual = (path: string) => [path, folder?.usual ? movePath(path, folder.path, folder.usual) : path]
   const isData = (name: string) => name === 'meta.properties' || name === 'version-2' || isTopicPartitionFolder(name)
-  return unique(listBoundDataFolders(service).flatMap(withUsual)).filter((path) => listNames(path)?.some(isData))
+  return unique(listBoundDataFolders(service).flatMap(withUsual)).filter((path) =>
+    listProjectEntries(path)?.some(isData),
+  )
 }
 
 /** Lists the paths of this machine that the services mount or are built from, each under a key that no folder changes. */
@@ -93,7 +95,7 @@ const createMissingFinder = (services: readonly ComposeService[]) => {
     if (depth > 0 && realpathSync(from) !== join(realpathSync(dirname(from)), basename(from)))
       return existsSync(to) ? [] : [{ from, to }]
 
-    const [names, present] = [listNames(from), listNames(to)]
+    const [names, present] = [listProjectEntries(from), listProjectEntries(to)]
     if (names === null || present === null || names.some((name) => DATA_MARKERS.includes(name))) return []
     const isOwnData = written.includes(from) && !DEFAULT_COMPOSE_FILES.some((name) => names.includes(name))
     if (isOwnData && present.length > 0) return []
@@ -126,7 +128,7 @@ const formatCopyCommand = (missing: readonly PathPair[], copy: string, usual: st
 }
 
 /** Returns why the project cannot run in the usual folder, or undefined if it can. Throws if a file is unreadable. */
-const findProblem = async (
+const findFolderProblem = async (
   { files, readServices }: FolderQuery,
   services: readonly ComposeService[],
   copy: string,
@@ -193,7 +195,7 @@ export const chooseProjectFolder = async (
   const services = await query.readServices(copy)
   // Compose's own error about the deployment follows.
   if (!services.known) return inCopy
-  const problem = await findProblem(query, services.value, copy, usual).catch((error: unknown) => ({
+  const problem = await findFolderProblem(query, services.value, copy, usual).catch((error: unknown) => ({
     why: `kdr cannot compare ${usual} with the deployment: ${errorMessage(error)}`,
     command: null,
   }))

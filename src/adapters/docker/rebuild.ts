@@ -90,7 +90,7 @@ const isDeclaredLost = (
   (roles.includes('broker') && id.known && lost.includes(String(id.value))) ||
   (backing !== null && lost.includes(backing.claim))
 
-const hasData = (volume: NodeVolume): boolean => volume.state.known && !isVolumeProvenEmpty(volume)
+const isVolumeFilled = (volume: NodeVolume): boolean => volume.state.known && !isVolumeProvenEmpty(volume)
 
 const oldVolumeDataError = (
   { view }: DockerRebuildNode,
@@ -125,8 +125,8 @@ const refuseOldVolumeData = (nodes: readonly DockerRebuildNode[], lost: readonly
   }
 
   // If every disk was seen with data, the nodes still form one cluster, and only need to be started.
-  if ([...before, ...nodes].every(({ view }) => view.volumes.every(hasData))) return
-  const withData = disks.find(({ volume }) => hasData(volume))
+  if ([...before, ...nodes].every(({ view }) => view.volumes.every(isVolumeFilled))) return
+  const withData = disks.find(({ volume }) => isVolumeFilled(volume))
   const hint = advise`${kdrNext('diagnose')} shows how to keep the data. If you do not need it, remove the container and the volume`
   if (withData !== undefined) throw oldVolumeDataError(withData.node, withData.volume, 'holds data', hint)
 }

@@ -18,7 +18,7 @@ const toLinePattern = (...fields: readonly string[]): RegExp =>
 // No topic name has a separator or a quote, so the last three fields are clear whatever the group's name is.
 const POSITION = toLinePattern(String.raw`[\w.-]+`, String.raw`\d{1,9}`, String.raw`\d{1,19}`)
 const HEADER = toLinePattern('topic', 'partition', 'offset')
-const MAX_QUOTED_CHARS = 80
+const MAX_QUOTED_POSITION_CHARS = 80
 
 /** Throws a usage error that begins with `where`. */
 export const parsePosition = (text: string, where: string): ConsumerPosition => {
@@ -27,7 +27,7 @@ export const parsePosition = (text: string, where: string): ConsumerPosition => 
   if (topic !== undefined && offset !== undefined && !(group !== null && /^\d+$/.test(topic)))
     return { group, topic, partition: Number(partition), offset: BigInt(offset) }
   throw usageError(
-    `${where} is no position: ${JSON.stringify(text.slice(0, MAX_QUOTED_CHARS))}`,
+    `${where} is no position: ${JSON.stringify(text.slice(0, MAX_QUOTED_POSITION_CHARS))}`,
     text.includes('\0')
       ? 'save the file as UTF-8'
       : 'write the topic, the partition and the offset, with plain whole numbers, as orders,0,1500',

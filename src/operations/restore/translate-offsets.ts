@@ -137,7 +137,7 @@ const cacheLastSegment = (stored: StoredPartition): StoredPartition => {
   return { ...stored, segments }
 }
 
-const PARALLEL_TRANSLATIONS = 4
+const PARALLEL_POSITIONS = 4
 
 /** Returns the positions in their order. Throws the errors of the store. */
 export const translatePositions = async (
@@ -164,7 +164,7 @@ export const translatePositions = async (
     planned.map((each, index) => ({ ...each, index })),
     ({ plan }) => plan,
   )
-  await mapConcurrently([...byPartition], PARALLEL_TRANSLATIONS, async ([plan, own]) => {
+  await mapConcurrently([...byPartition], PARALLEL_POSITIONS, async ([plan, own]) => {
     const { partitions, toTime, findEnd } = sources.get(plan.topic) as OldRecords
     const found = partitions[plan.partition]
     if (found === undefined) throw new KdrError(`the backup lacks ${formatPartition(plan)}`, { code: 'no-such-backup' })

@@ -24,7 +24,7 @@ const CLIENT_SETTINGS_TIMEOUT_MS = minutes(1)
 const READ_BACK = { every: 250, timeout: seconds(30) }
 
 /** Whether the restore has all topics of the backup, under their old names. */
-const isWholeRestore = ({ options }: RestoreContext): boolean =>
+const restoresAllSettings = ({ options }: RestoreContext): boolean =>
   options.topics.length === 0 && options.topicPrefix === null
 
 /**
@@ -33,7 +33,7 @@ const isWholeRestore = ({ options }: RestoreContext): boolean =>
  */
 const selectClientSettings = (restore: RestoreContext, metadata: BackupMetadata): readonly ClientSettings[] => {
   const all = restoresMetadata(restore) ? (metadata.clientSettings ?? []) : []
-  if (isWholeRestore(restore) || all.length === 0) return all
+  if (restoresAllSettings(restore) || all.length === 0) return all
   if (restore.options.topicPrefix !== null) return []
   const topics = indexTopicPlans(restore.plan.value())
   const readers = listGroupsWithOffsets(metadata).filter(({ offsets }) =>
@@ -170,7 +170,7 @@ export const listUnrestoredClientSettings = async (
   world: ReadWorld,
 ): Promise<Record<'lost' | 'changed', readonly NotRestoredItem[]>> => {
   const metadata = await readChosenMetadata(restore, world)
-  const tokens = restoresMetadata(restore) && isWholeRestore(restore) ? await listLostTokens(world, metadata) : []
+  const tokens = restoresMetadata(restore) && restoresAllSettings(restore) ? await listLostTokens(world, metadata) : []
   const wanted = selectClientSettings(restore, metadata)
   if (wanted.length === 0) return { lost: tokens, changed: [] }
 

@@ -87,7 +87,7 @@ const coversSetting = (plan: RestorePlan, { topic, key, value }: MissingOfKind<'
   )
 
 /** Whether the plan has announced that it does not touch this topic. */
-const isLeftAlone = ({ earlier, refused }: RestorePlan, topic: string): boolean =>
+const isOmittedTopic = ({ earlier, refused }: RestorePlan, topic: string): boolean =>
   earlier.otherChoice.includes(topic) || refused.some((each) => each.topic === topic)
 
 /** Returns the test for whether a difference in a topic is explained. */
@@ -98,7 +98,7 @@ const createTopicRule = (facts: RestoreFacts, expected: ExpectedState, found: In
   return (item: TopicItem): boolean => {
     const { topic } = item
     const [isPlanned, live] = [indexTopicPlans(plan).has(topic), found.topics.get(topic)]
-    if (isLeftAlone(plan, topic)) return true
+    if (isOmittedTopic(plan, topic)) return true
     // Its owners may have deleted or recreated an open topic.
     const isOpen = isPlanned && opened.has(topic)
     if (live === undefined) return isOpen
@@ -130,7 +130,7 @@ const createGroupRule = ({ groups, opened, plan, findOpener }: RestoreFacts) => 
       indexTopicPlans(plan).has(row.topic)
         ? opened.has(row.topic) && committed.get(row) === true
         : findOpener(row.topic)?.opened.groups.includes(group)
-    return reported.has(group) || offsets.every((row) => isDeletedSince(row) || isLeftAlone(plan, row.topic))
+    return reported.has(group) || offsets.every((row) => isDeletedSince(row) || isOmittedTopic(plan, row.topic))
   }
 }
 

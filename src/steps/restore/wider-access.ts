@@ -118,14 +118,14 @@ export const adviseOnRefusedTopics = (
   return topics.flatMap((each) => (findWider(each).length === 0 ? [] : { topic: each.topic, steps: listSteps(each) }))
 }
 
-const formatSteps = (steps: WayOn): Message =>
+const formatWayOn = (steps: WayOn): Message =>
   joinAdvice(
     steps.map(({ text, command }) => advise`${text}: ${asNext(command)}`),
     '; then ',
   )
 
 const FORCEABLE = { force: FORCE_AS_CHANGE }
-const MAX_ADVISED_TOPICS = 3
+const MAX_REFUSALS_WITH_ADVICE = 3
 
 export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
   defineGuard({
@@ -154,8 +154,8 @@ export const refuseWiderCopy = (restore: RestoreContext): Guard<unknown> =>
       const refused = new Set(wider.map(({ topic }) => topic))
       const advice = planned.copy.advice
         .filter(({ topic }) => refused.has(topic))
-        .slice(0, MAX_ADVISED_TOPICS)
-        .map(({ steps }) => formatSteps(steps))
+        .slice(0, MAX_REFUSALS_WITH_ADVICE)
+        .map(({ steps }) => formatWayOn(steps))
       return [
         opened.length === 0
           ? null

@@ -40,7 +40,7 @@ interface WorkloadSurroundings {
   readonly configMaps: ReadonlyMap<string, Readonly<Record<string, string>> | string>
 }
 
-const listContainers = ({ spec }: NodeWorkload): readonly V1Container[] => [
+const listPodContainers = ({ spec }: NodeWorkload): readonly V1Container[] => [
   ...(spec?.template?.spec?.containers ?? []),
   ...(spec?.template?.spec?.initContainers ?? []),
 ]
@@ -54,7 +54,7 @@ const listVolumeConfigMaps = ({ configMap, projected }: V1Volume) =>
 const listConfigMapRefs = (workload: NodeWorkload) =>
   compact([
     ...(workload.spec?.template?.spec?.volumes ?? []).flatMap(listVolumeConfigMaps),
-    ...listContainers(workload).flatMap(({ env, envFrom }) => [
+    ...listPodContainers(workload).flatMap(({ env, envFrom }) => [
       ...(env ?? []).map(({ valueFrom }) => valueFrom?.configMapKeyRef),
       ...(envFrom ?? []).map(({ configMapRef }) => configMapRef),
     ]),
@@ -94,7 +94,7 @@ const listEnvFromFacts = ({ envFrom }: V1Container, around: WorkloadSurroundings
   ]
 }
 
-const describeVolume = (volume: V1Volume): string => {
+const describePodVolume = (volume: V1Volume): string => {
   const { name: _, persistentVolumeClaim, configMap, secret, hostPath, ...others } = volume
   if (persistentVolumeClaim) return `claim ${persistentVolumeClaim.claimName}`
   if (configMap) return `ConfigMap ${configMap.name}`
@@ -105,7 +105,7 @@ const describeVolume = (volume: V1Volume): string => {
 }
 
 /** `volume` is undefined for a claim template, which wins over a volume of the same name. */
-const listMounts = ({ spec }: NodeWorkload, { volumeMounts }: V1Container) =>
+const listPodMounts = ({ spec }: NodeWorkload, { volumeMounts }: V1Container) =>
   (volumeMounts ?? []).map(({ name, mountPath, subPath, subPathExpr }) => {
     const isTemplate = spec?.volumeClaimTemplates?.some(({ metadata }) => metadata?.name === name)
     const volume = isTemplate ? undefined : spec?.template?.spec?.volumes?.find((each) => each.name === name)
@@ -113,14 +113,14 @@ const listMounts = ({ spec }: NodeWorkload, { volumeMounts }: V1Container) =>
   })
 
 const listMountFacts = (workload: NodeWorkload, container: V1Container): readonly DeploymentFact[] =>
-  listMounts(workload, container).map(({ name, path, part, volume }) => {
-    const source = volume === undefined ? `claim template ${name}` : describeVolume(volume)
+  listPodMounts(workload, container).map(({ name, path, part, volume }) => {
+    const source = volume === undefined ? `claim template ${name}` : describePodVolume(volume)
     return { name: `mount ${path}`, value: part ? `${part} of ${source}` : source }
   })
 
 /** Returns the settings in mounted ConfigMaps. A file that several containers mount counts once. */
 const listFileFacts = (workload: NodeWorkload, around: WorkloadSurroundings): readonly DeploymentFact[] => {
-  const mounts = listContainers(workload).flatMap((container) => listMounts(workload, container))
+  const mounts = listPodContainers(workload).flatMap((container) => listPodMounts(workload, container))
   const files = mounts.flatMap(({ path, part, volume }) =>
     (volume === undefined ? [] : listVolumeConfigMaps(volume)).flatMap(({ name, items }) =>
       Object.entries(findConfigMapData(around, name) ?? {}).flatMap(([key, text]) => {
@@ -186,7 +186,7 @@ export const toDeployedWorkload = (workload: NodeWorkload, around: WorkloadSurro
   const { first, replicas } = getOrdinalRange(workload)
   const facts = [
     { name: 'number of pods', value: first === 0 ? String(replicas) : `${replicas} from ordinal ${first}` },
-    ...listContainers(workload).flatMap((container) => listContainerFacts(workload, container, around)),
+    ...listPodContainers(workload).flatMap((container) => listContainerFacts(workload, container, around)),
     ...listFileFacts(workload, around),
     ...listSizeFacts(workload, around),
   ]

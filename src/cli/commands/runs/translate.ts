@@ -66,7 +66,7 @@ const readPositionsFile = (file: string): readonly ConsumerPosition[] => {
 }
 
 /** Lists the later runs that have replaced one of these topics again, so that the result is outdated. */
-const listLaterRestores = (store: RunStore, own: RunSummary, load: FinishedLoad, topics: readonly string[]) =>
+const listReplacingRestores = (store: RunStore, own: RunSummary, load: FinishedLoad, topics: readonly string[]) =>
   listRunsOf(store, ...RESTORE_KINDS).flatMap(({ started, lines, run }) => {
     if (started === null || own.started === null || started.at <= own.started.at) return []
     if (toSharedIdentity(started) !== toSharedIdentity(own.started)) return []
@@ -141,7 +141,7 @@ export const run = async (invocation: TranslateInvocation): Promise<ExitName> =>
   }
   const translated = positions.length === 0 ? [] : await translate()
   const renumbered = listRenumberedTopics(load.partitions)
-  const laterRuns = listLaterRestores(runs, summary, load, unique(translated.map((each) => each.new.topic)))
+  const laterRuns = listReplacingRestores(runs, summary, load, unique(translated.map((each) => each.new.topic)))
 
   if (terminal.format === 'json') {
     const document = { run: load.run, renumbered, positions: translated.map(toPositionJson), laterRuns }

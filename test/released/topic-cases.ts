@@ -1,5 +1,7 @@
 // The simulated incidents in which 0.10.0 wrote the journals of `kdr recover topic`.
+
 import { addSimAcls } from '../../src/adapters/simulated/cluster.ts'
+import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
 import type { DataRecoveryOptions } from '../../src/steps/data-context.ts'
 import { parseAcl } from '../simulated/authorizer.ts'
 import { numbered, Shop } from '../simulated/data-recovery-setup.ts'
@@ -37,6 +39,8 @@ export const TOPIC_CASES: readonly TopicCase[] = [
       const acls = new Map()
       addSimAcls(acls, [parseAcl('ALLOW User:app ALL TOPIC *')])
       Object.assign(shop.simulation.state.security, { acls })
+      // The backup has no ACL. So the topic was open to all, and that ACL admits no new reader.
+      shop.simulation.state.hooks.files = { [ALLOW_EVERYONE_KEY]: 'true' }
       return {}
     },
   },

@@ -72,7 +72,7 @@ export const SCHEDULE = [
       'simulated/*/(recover-purged|rolled-back-logs|deleted-schema|recover-data-history|getting-started|prune-trial-topics)',
       'simulated/*/diagnose-(clients|unfinished-restore)',
       'simulated/diagnosis/deleted-topics',
-      'simulated/*/(skipped-ids|restore-writing-client|kraft-names)',
+      'simulated/*/(skipped-ids|restore-writing-client|kraft-names|restore-deleted-readers|last-acls|early-deletions)',
       'simulated/*/(recover-again|recover-groups|wide-topics|repeated-jumps|restore-disk-space)',
     ],
   },

@@ -33,6 +33,7 @@ export interface DataRecoveryOptions {
   /** If set, the topics get their retention back although it deletes restored records. */
   readonly restoreRetention?: true
   readonly leftRetention?: NonNullable<RestoreOptions['leftRetention']>
+  readonly suspendedRetention?: NonNullable<RestoreOptions['suspendedRetention']>
   /** If false, kdr creates no ACLs that keep clients away from the topics. */
   readonly fence?: false
   /** The run that has left the offsets of the group to the operator. */

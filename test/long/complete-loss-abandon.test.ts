@@ -13,6 +13,7 @@ import { parseAcl } from '../simulated/authorizer.ts'
 const TIMEOUT_MS = 900_000
 const ABANDON = ['runs', 'abandon', '--topics', 'delete', ...grantRecovery('prod', 'delete')]
 const RECOVER_PURGED = [...RECOVER, '--restore-purged']
+const RECOVER_RETAINED = [...RECOVER, '--retained-only']
 const ACLS = [parseAcl('ALLOW User:rdkafka WRITE TOPIC *')]
 
 /** The records from before the loss. The producer counts from 0, and never gets that far. */
@@ -132,13 +133,13 @@ it('starts a rebuild again behind its DENY ACLs, while the producer keeps runnin
   const { node, apps, waitForRecords, listTopics } = rebuild
   await waitForRecords('payments')
   apps.produce('rdkafka', 'orders')
-  expect(flattenOutput(expectExit(await node.kdr(RECOVER), 5))).toContain('kdr runs abandon')
+  expect(flattenOutput(expectExit(await node.kdr(RECOVER_RETAINED), 5))).toContain('kdr runs abandon')
 
   const abandoned = flattenOutput(expectExit(await node.kdr(ABANDON), 0))
   expect(abandoned).toMatch(/kdr backup restore \S+ all .*--topic payments/)
   expect([await listTopics(), apps.listAcked('orders'), listNamedCopies(abandoned)]).toEqual([['payments'], [], []])
 
-  expectExit(await node.kdr(RECOVER), 0)
+  expectExit(await node.kdr(RECOVER_RETAINED), 0)
   expect(valueOr(await node.kafka.acls(newDeadline()), []).map(toAclKey)).toEqual(ACLS.map(toAclKey))
   await apps.stop()
   apps.produce('rdkafka', 'orders')
@@ -170,7 +171,7 @@ it('starts a rebuild again without an authorizer, and saves what the producer wr
   // The producer comes back too early, and creates its topic again.
   apps.produce('rdkafka', 'orders')
   await waitForRecords('orders')
-  expectExit(await node.kdr(RECOVER), 6)
+  expectExit(await node.kdr(RECOVER_RETAINED), 6)
   await apps.stop()
   const named = listNamedCopies(flattenOutput(expectExit(await node.kdr(RESUME), 0)))
   expect(named).toEqual(expect.arrayContaining([...copies]))

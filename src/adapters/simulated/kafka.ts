@@ -322,15 +322,13 @@ const describeConfigs = async (
     ...(cluster.security.acls === null ? {} : AUTHORIZER_CONFIGS),
     ...cluster.hooks.files,
   }
+  // Brokers have other names for the retention of topics.
+  const findDefault = (key: string) =>
+    cluster.getBrokerConfigs('')?.get(key.startsWith('retention.') ? `log.${key}` : key)
   // Kafka reports allow.everyone.if.no.acl.found only if the broker's file sets it.
   const knownKeys = keys.filter((key) => key !== ALLOW_EVERYONE_KEY || key in fileConfigs)
   return known(
-    new Map(
-      knownKeys.map((key) => [
-        key,
-        overrides.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? fileConfigs[key] ?? null,
-      ]),
-    ),
+    new Map(knownKeys.map((key) => [key, overrides.get(key) ?? findDefault(key) ?? fileConfigs[key] ?? null])),
     by,
   )
 }
@@ -359,6 +357,7 @@ const DEFAULT_CONFIGS: Readonly<Record<string, string>> = {
   'unclean.leader.election.enable': 'false',
   'min.insync.replicas': '1',
   'cleanup.policy': 'delete',
+  'retention.ms': '604800000',
   'delete.retention.ms': '86400000',
   'authorizer.class.name': '',
 }

@@ -1,7 +1,6 @@
 // Says who could read a topic before it was deleted. A teardown often deletes the ACLs first, and the last backup of
 // the topic has then recorded it as open. So if the topic lost a DENY or its last ACL in the disaster window before that
 // backup, its ACLs from before count.
-import { hasCode } from '../../errors.ts'
 import { CLOSING_PRINCIPAL, indexAcls, narrowAcl } from '../../model/acls.ts'
 import { type AclBinding, toAclKey } from '../../model/contents.ts'
 import { type Instant, parseInstant } from '../../units.ts'
@@ -12,12 +11,12 @@ import { isSavedCopy } from '../read/chain-ids.ts'
 import type { OpenedStore } from '../read/opened-store.ts'
 import { createArchiveOpener } from '../read/read-archive.ts'
 import { tryReadNotes } from '../store/reset-notes.ts'
-import { skipDamagedFile } from './cluster-states.ts'
+import { skipUnreadable } from './cluster-states.ts'
 import { isSameLife, type SeenLife } from './lives.ts'
 import { findNotedBackup } from './noted-losses.ts'
 import { isLoadNote } from './notes.ts'
 import { listProvenIds } from './predecessors.ts'
-import { findLastPassing, listChanges } from './search.ts'
+import { findLastPassing, sampleChanges } from './search.ts'
 import { DISASTER_WINDOW_MS } from './truncations.ts'
 
 type Acls = readonly AclBinding[]
@@ -42,9 +41,6 @@ interface AclState {
 export const lacksAcls = (incomplete: readonly string[]): boolean =>
   incomplete.some((why) => decodeMetadataLack(why)?.part === 'acls')
 
-/** An older chain may have another key. */
-const skipUnreadable = (error: unknown): null => (hasCode(error, 'wrong-key', 'no-key') ? null : skipDamagedFile(error))
-
 const hasLostProtection = (topic: string, before: Acls, after: Acls): boolean => {
   const toKey = (acl: AclBinding) => toAclKey(narrowAcl(acl, topic))
   const kept = new Set(after.map(toKey))
@@ -67,12 +63,6 @@ const judgeStates = ({ name, id }: SeenLife, states: readonly AclState[]): LastA
   return deciding === undefined ? null : { deciding, all: [...all.values()], areEarlier: at > 0 }
 }
 
-/**
- * An ACL may come and go between two backups that agree. So kdr also reads backups that show no change: all of the last
- * few, and earlier ones at gaps of up to this share of their distance from the last. That is about 50 of 10,000.
- */
-const MAX_GAP_SHARE = 1 / 4
-
 /** Yields the states on either side of each change of the ACLs, newest first. */
 async function* listAclStates(
   series: readonly BackupManifest[],
@@ -81,9 +71,7 @@ async function* listAclStates(
   const readAt = (at: number) => read(series[at] as BackupManifest)
   const describe = async (at: number) =>
     JSON.stringify(Array.from((await readAt(at))?.acls?.values() ?? [], (acls) => acls.map(toAclKey).sort()))
-  const isUnchanged = async (from: number, to: number) =>
-    to - from <= (series.length - 1 - to) * MAX_GAP_SHARE && (await describe(from)) === (await describe(to))
-  for await (const at of listChanges(series.length, isUnchanged)) {
+  for await (const at of sampleChanges(series.length, describe)) {
     const state = await readAt(at)
     if (state !== null) yield state
   }

@@ -19,6 +19,20 @@ export async function* listChanges(
   if (count > 1) yield* listBefore(0, count - 1)
 }
 
+/**
+ * A setting may come and go between two states that agree. So kdr also reads states that show no change: all of the
+ * last few, and earlier ones at gaps of up to this share of their distance from the last. That is about 50 of 10,000.
+ */
+const MAX_GAP_SHARE = 1 / 4
+
+/** Like `listChanges`, for a value that may return to what it was. `describe` gives that value at an index. */
+export const sampleChanges = (count: number, describe: (at: number) => Promise<string>): AsyncGenerator<number> =>
+  listChanges(
+    count,
+    async (from, to) =>
+      to - from <= (count - 1 - to) * MAX_GAP_SHARE && (await describe(from)) === (await describe(to)),
+  )
+
 /** Returns the index of the last of `count` items that passes the test, or -1. The items that fail must come last. */
 export const findLastPassing = async (count: number, test: (at: number) => Promise<boolean>): Promise<number> => {
   let [passing, failing] = [-1, count]

@@ -3,7 +3,7 @@
 // - Topics, partitions and records are those that state.ts decides, apart from the rewind of rewind.ts.
 // - Groups come from the next backup, and what it lacks from the one before. After a rewind, they come from its backup.
 // - ACLs, users, quotas and schemas are the newest, because a revoked permission must not come back unasked.
-import { compact } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupMetadata, TopicBackup } from '../format/manifest.ts'
 import { decodeMetadataLack, EXCLUDED_REASON, type MetadataPart } from '../format/stored-reasons.ts'
@@ -70,6 +70,31 @@ export const openLatestState = async (
   if (completed.borrowed.length === 0) return { archives }
   const { metadata, ...borrowing } = settleBorrowing(completed, options)
   return { ...borrowing, archives: withMetadata(archives, metadata, {}) }
+}
+
+/**
+ * Puts earlier chains, oldest first, before the chain of a restore. Each adds only the records of its `topics`, and
+ * the next one continues where it ends.
+ */
+export const prependChains = (
+  earlier: readonly { readonly archives: Archives; readonly topics: ReadonlySet<string> }[],
+  chain: Archives,
+  signal: AbortSignal,
+): Promise<Archives> => {
+  const index = indexArchives([...earlier.flatMap(({ archives }) => archives.map(omitMetadataLacks)), ...chain])
+  const last = index.archives.length - 1
+  const ends = earlier.map((_, at) => sumBy(earlier.slice(0, at + 1), ({ archives }) => archives.length) - 1)
+  const records = index.getManifest(last).topics.map((topic) => {
+    const rows = index.getRows(topic, last)
+    const own = [...ends.filter((_, at) => earlier[at]?.topics.has(topic)), last]
+    return {
+      topic,
+      topicId: rows[0]?.topicId ?? null,
+      partitions: rows.length,
+      spans: own.map((to) => index.findSpan(topic, to)),
+    }
+  })
+  return viewArchives(index, records, signal)
 }
 
 /** Describes each topic as it was at the moment. `before` and `next` are the metadata of the two backups. */

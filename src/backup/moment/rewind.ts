@@ -17,7 +17,7 @@ import { createPartitionFinder } from '../format/manifest-index.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { sumOverSegment } from '../read/segment-parts.ts'
 import { listStoredPartitions, readStoredSegment } from '../read/stored-partitions.ts'
-import { isStreamsTopic } from '../read/topic-selection.ts'
+import { isStreamsInternalTopic } from '../read/topic-selection.ts'
 import type { RestoreArchive, RestoreChain, RewoundTopics } from '../restore/options.ts'
 
 type Archives = RestoreChain['archives']
@@ -113,8 +113,8 @@ const findApplicationTopics = async (request: RewindRequest, signal: AbortSignal
   // The time can split only a transaction that has records in an archive after this one.
   const lastUncut = await findArchiveBefore(request, selected, signal)
   const { producersByTopic } = await findTransactionalTopics(archives, selected, signal, lastUncut + 1)
-  const written = new Set([...producersByTopic.keys(), ...[...selected].filter(isStreamsTopic)])
-  const streamsTopics = [...written].filter(isStreamsTopic)
+  const written = new Set([...producersByTopic.keys(), ...[...selected].filter(isStreamsInternalTopic)])
+  const streamsTopics = [...written].filter(isStreamsInternalTopic)
   const { groups } = await (archives.at(-1) as RestoreArchive).metadata(signal)
   const streamsGroups = groups.filter(({ group }) => streamsTopics.some((topic) => topic.startsWith(`${group}-`)))
   const inputs = streamsGroups.flatMap(({ offsets }) => unique(offsets.map(({ topic }) => topic)))

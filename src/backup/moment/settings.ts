@@ -2,9 +2,9 @@
 // setting changed, and takes the earlier value. It takes a later retention only if that saves restored records. All
 // functions are pure.
 import { compact, sumBy, unique } from '../../collections.ts'
+import { getRetentionBytes, getRetentionMs } from '../../model/retention.ts'
 import type { Instant } from '../../units.ts'
 import type { StoredPartition } from '../read/stored-partitions.ts'
-import { getRetentionBytes, getRetentionMs } from '../restore/topic-configs.ts'
 
 /** A topic's own settings in one backup, and the defaults of the brokers then. */
 interface SavedSettings {

@@ -27,10 +27,10 @@ const raiseRow = (row: PartitionBackup, floor: bigint, beginsLog: boolean): Part
 }
 
 /** Returns the rows of a topic in the archive `at`, whose span continues the archive `after` of another span. */
-const joinRows = (index: ArchiveIndex, { topic, partitions }: TopicRecords, at: number, after: number) => {
+const joinRows = (index: ArchiveIndex, { topic, partitions, spans }: TopicRecords, at: number, after: number) => {
   const floors = index.mapNextStarts(topic, after)
   const logStarts = new Map(index.getRows(topic, after).map((row) => [row.partition, getAnsweredLogStart(row)]))
-  const beginsLog = index.findSpan(topic, at).from === at
+  const beginsLog = spans.some(({ from }) => from === at)
   return index
     .getRows(topic, at)
     .filter(({ partition }) => partition < partitions)

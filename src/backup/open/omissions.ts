@@ -15,6 +15,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { findBackupAfterReset } from '../history/after-reset.ts'
 import { isRestoredTopic } from '../history/cluster-extents.ts'
 import { createCopyCheck, listCopiedTopics } from '../history/copied-topics.ts'
+import { findEarlyDeletions } from '../history/early-deletions.ts'
 import { listLives, type TopicLife } from '../history/lives.ts'
 import { findSettlement, selectRestoreNotes } from '../history/notes.ts'
 import { listClusterHistory } from '../history/predecessors.ts'
@@ -35,7 +36,7 @@ import {
 import { scanStoreFor } from '../read/catalog.ts'
 import { orderBackups } from '../read/chain-ids.ts'
 import { type BackupListing, findReplacedNames, linkBackups } from '../read/links.ts'
-import { type OpenedStore, openStoredTopic } from '../read/opened-store.ts'
+import { type OpenedStore, openStoredTopic, withSharedReads } from '../read/opened-store.ts'
 import { isSelectedForBackup } from '../read/topic-selection.ts'
 import { readFirstRecords } from '../recover/compare-records.ts'
 import { hadAnyRecord } from '../recover/topic-history.ts'
@@ -309,4 +310,17 @@ export const withRebuildOmissions = async (
   const afterReset = await findBackupAfterReset(opened.store, listing, backup, signal)
   const latest = { backup, listing, passedOver: [], otherClusters: [], ...(afterReset?.hasRecords && { afterReset }) }
   return withOmissions(opened, latest, options, signal)
+}
+
+/** Returns the options with the records that were deleted early. A window of time has them anyway. */
+export const withEarlyDeletions = async (
+  opened: OpenedStore,
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<RestoreOptions> => {
+  const { name, what, toTime, fromTime, suspendedRetention: suspended = {} } = options
+  if (what === 'metadata' || fromTime !== undefined) return options
+  const query = { name, toTime, suspended, isWanted: createTopicMatcher(options) }
+  const earlyDeletions = await findEarlyDeletions(withSharedReads(opened), query, signal)
+  return earlyDeletions.length === 0 ? options : { ...options, earlyDeletions }
 }

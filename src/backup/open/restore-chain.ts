@@ -6,14 +6,14 @@ import { advise } from '../../model/advice.ts'
 import type { Instant } from '../../units.ts'
 import { openWindowChains } from '../choose/window-sources.ts'
 import type { ArchiveReference } from '../format/manifest.ts'
-import { openLatestState, openStateAtMoment } from '../moment/open.ts'
+import { openLatestState, openStateAtMoment, prependChains } from '../moment/open.ts'
 import { openReleasedMoment } from '../moment/released.ts'
 import { describeGaps, formatGapRestore, selectGaps, trimOverlaps } from '../read/chain-gaps.ts'
 import { indexArchivePartitions, iterateSegments } from '../read/stored-partitions.ts'
 import { tryKeys } from '../read/try-keys.ts'
 import { filterArchive, keepTimeWindow } from '../restore/archive-view.ts'
 import type { RestoreArchive, RestoreChain, RestoreOptions, WindowSources } from '../restore/options.ts'
-import { applyLogStarts } from '../restore/retained.ts'
+import { applyLogStarts, listRescuedChains } from '../restore/retained.ts'
 import { createTopicMatcher, selectTopicsToRestore } from '../restore/select-topics.ts'
 import { buildWindowCopy } from '../window/copy.ts'
 
@@ -71,7 +71,10 @@ const openState = async (
   // `chosen` has the chains one after the other. Each ends with the backup by whose name it is opened.
   const chains = new Map<string, Archives>()
   let rest = chosen
-  for (const other of unique(compact([earlier, sources?.active, sources?.next])).filter((one) => one !== name)) {
+  const rescued = listRescuedChains(options)
+  for (const other of unique(compact([...rescued.keys(), earlier, sources?.active, sources?.next])).filter(
+    (one) => one !== name,
+  )) {
     const length = rest.findIndex((one) => one.name === other) + 1
     chains.set(other, (await open(other, rest.slice(0, length))).archives)
     rest = rest.slice(length)
@@ -88,6 +91,10 @@ const openState = async (
     toTime === null
       ? await openLatestState(chain.archives, lenders, options, signal)
       : await openStateAtMoment([...chains.values()], lenders, { ...options, toTime, sources }, signal)
+  if (rescued.size > 0) {
+    const before = Array.from(rescued, ([last, topics]) => ({ archives: chains.get(last) ?? [], topics }))
+    return { ...named, ...state, archives: await prependChains(before, state.archives, signal) }
+  }
   // If other chains have all records of the moment, this one supplies only ACLs and the like.
   const hasRecords = toTime === null || [sources.active ?? name, sources.next].includes(name)
   return { ...chain, ...state, ...(chain.gaps && !hasRecords && { gaps: [] }) }
@@ -162,5 +169,9 @@ export const openRestoreChain = async (
   const gaps = chain.gaps?.map((gap) => ({ ...gap, topics: gap.topics.filter((topic) => loaded.has(topic)) }))
   const moment = chain.moment ?? { missing: [], afterLastBackup: null, differences: [] }
   const late = from !== undefined && { moment: { ...moment, missing: [...moment.missing, LATE_RECORDS] } }
-  return { ...chain, ...retained, ...(gaps && { gaps }), ...late }
+  const former = new Map(options.earlyDeletions?.map(({ topic, formerRetention }) => [topic, formerRetention]))
+  const rescued = !options.retainedOnly && {
+    rescued: new Map(retained.deleted.map(({ topic }) => [topic, former.get(topic) ?? {}])),
+  }
+  return { ...chain, ...retained, ...rescued, ...(gaps && { gaps }), ...late }
 }

@@ -38,6 +38,17 @@ export const readOnce = <T>({ reads }: OpenedStore, key: string, read: () => Pro
 export const readManifestOnce = async (opened: OpenedStore, name: string, signal: AbortSignal) =>
   (await readOnce(opened, `manifest ${name}`, () => loadManifestPair(opened.store, name, signal))).manifest
 
+/** Opens the chain of a backup without reading a record. Throws the errors of `openBackupChain`. */
+export const openChainOnce = (opened: OpenedStore, backup: string, signal: AbortSignal) =>
+  readOnce(opened, `chain ${backup}`, async () => {
+    const archives = await openBackupChain(opened.store, backup, opened.keyring, signal)
+    await opened.hold?.(
+      archives.map(({ manifest }) => manifest.name),
+      signal,
+    )
+    return archives
+  })
+
 /** A topic as one backup has it, with the earlier archives of its chain. */
 export interface StoredTopic {
   readonly archive: BackupArchive
@@ -52,16 +63,8 @@ export const openStoredTopic = async (
   topic: string,
   signal: AbortSignal,
 ): Promise<StoredTopic> => {
-  const { store, keyring, hold, openLoad } = opened
-  const loaded = await openLoad?.(backup, signal)
+  const loaded = await opened.openLoad?.(backup, signal)
   if (loaded) return loaded
-  const chain = await readOnce(opened, `chain ${backup}`, async () => {
-    const archives = await openBackupChain(store, backup, keyring, signal)
-    await hold?.(
-      archives.map(({ manifest }) => manifest.name),
-      signal,
-    )
-    return archives
-  })
+  const chain = await openChainOnce(opened, backup, signal)
   return { archive: chain.at(-1) as BackupArchive, chain, partitions: listStoredPartitions(chain, [topic]) }
 }

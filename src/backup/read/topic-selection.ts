@@ -26,17 +26,18 @@ export const topicGlobToRegExp = (glob: string): RegExp => {
   return new RegExp(`^${escaped.replaceAll('*', '.*').replaceAll('?', '.')}$`)
 }
 
-/** Returns whether this is a repartition topic of Kafka Streams, which deletes its records soon after use. */
-export const isRepartitionTopic = (topic: string): boolean => topic.endsWith('-repartition')
+/**
+ * Returns whether this is a repartition topic of Kafka Streams, which deletes its records soon after use. Those of a
+ * foreign-key join have names of their own.
+ */
+export const isRepartitionTopic = (topic: string): boolean =>
+  topic.endsWith('-repartition') || /-subscription-(?:registration|response)(?:-\d+)?-topic$/i.test(topic)
 
 /** Returns whether this is a changelog topic of Kafka Streams. */
 export const isChangelogTopic = (topic: string): boolean => topic.endsWith('-changelog')
 
 /** Returns whether Kafka Streams has created this topic for itself. A reset of its application deletes it. */
-export const isStreamsInternalTopic = (topic: string): boolean =>
-  isRepartitionTopic(topic) ||
-  isChangelogTopic(topic) ||
-  /-subscription-(?:registration|response)(?:-\d+)?-topic$/i.test(topic)
+export const isStreamsInternalTopic = (topic: string): boolean => isRepartitionTopic(topic) || isChangelogTopic(topic)
 
 /** Returns whether a pattern is a complete topic name, without wildcards. */
 export const isLiteralTopicName = (glob: string): boolean => !/[*?]/.test(glob)
@@ -140,6 +141,3 @@ export const getBackupScope = (manifest: Pick<ArchiveManifest, 'chain' | 'left_o
   if (isSavedCopy(manifest)) return 'saved-copy'
   return listTopicsLeftOutOfBackup(manifest).length === 0 ? 'cluster' : 'some-topics'
 }
-
-/** Returns whether the name is that of an internal topic of Kafka Streams. */
-export const isStreamsTopic = (topic: string): boolean => isRepartitionTopic(topic) || isChangelogTopic(topic)

@@ -3,17 +3,18 @@
 
 import { compact, sumBy } from '../../collections.ts'
 import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
+import type { BrokerConfigDefaults } from '../../model/retention.ts'
 import { formatInstant, hours, type Instant, parseInstant } from '../../units.ts'
 import { findRemainder } from '../choose/latest.ts'
 import type { BackupManifest, TopicBackup } from '../format/manifest.ts'
 import { createEndFinder } from '../history/lives.ts'
 import { findSettlement } from '../history/notes.ts'
+import type { SuspendedRetention } from '../history/past-retention.ts'
 import type { TopicStateReader } from '../history/topic-states.ts'
 import { readCutTime } from '../moment/rewind.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { openStoredTopic, readOnce, type StoredTopic } from '../read/opened-store.ts'
 import { openArchive } from '../read/read-archive.ts'
-import type { BrokerConfigDefaults } from '../restore/topic-configs.ts'
 import { type FirstRecord, readFirstRecords } from './compare-records.ts'
 import {
   createStateReader,
@@ -26,7 +27,7 @@ import {
 } from './incarnations.ts'
 import { listStoredExtents } from './purged-records.ts'
 import type { JudgedLife } from './recipe.ts'
-import { hadAnyRecord, listTopicChains, type TopicChain } from './topic-history.ts'
+import { findLastBackup, hadAnyRecord, listTopicChains, type TopicChain } from './topic-history.ts'
 import { countLoadedRecords, type NotedLoad, type StoreWithLoads } from './topic-loads.ts'
 
 export interface TopicSearch {
@@ -39,7 +40,9 @@ export interface TopicSearch {
   readonly deletedSince?: Instant | undefined
   readonly retainedOnly?: true | undefined
   /** Set with `--restore-purged`. The brokers' defaults decide the retention of a topic that has none of its own. */
-  readonly restorePurged?: { readonly defaults: BrokerConfigDefaults } | undefined
+  readonly restorePurged?:
+    | { readonly defaults: BrokerConfigDefaults; readonly suspended: SuspendedRetention }
+    | undefined
   /** The live topic with the first records of some partitions, or null if no topic has this name now. */
   readonly live: {
     readonly id: string | null
@@ -331,8 +334,8 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
   }
 
   /** Yields the chains with this topic id, newest first. The load of the topic counts as the oldest. */
-  async function* listChains(id: string): AsyncGenerator<TopicChain> {
-    yield* listTopicChains(opened, backups, { topic, id }, signal, read)
+  async function* listChains(id: string, among: readonly BackupManifest[] = backups): AsyncGenerator<TopicChain> {
+    yield* listTopicChains(opened, among, { topic, id }, signal, read)
     const loaded = await openLoad(id)
     if (loaded?.stored) yield { first: loaded.last, last: loaded.last, stored: loaded.stored }
   }
@@ -371,6 +374,7 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
   }
 
   return {
+    opened,
     backups,
     findInOtherCluster,
     findKey,
@@ -382,6 +386,7 @@ export const openSearch = async (opened: StoreWithLoads, search: TopicSearch, si
     findUnrepeatedLoad,
     listCandidates,
     listChains,
+    findLast: (id: string, among: readonly BackupManifest[]) => findLastBackup(among, { topic, id }, read),
     ...createRecordComparison(opened, backups, { live, current, listChains }, signal),
     wasSaved,
     findLastBefore,

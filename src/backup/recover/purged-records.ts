@@ -1,12 +1,13 @@
 // Finds the records that `kdr recover topic --restore-purged` puts back at the start of a topic. A record is "purged"
 // if retention or DeleteRecords has deleted it, so that its offset is below the log start offset.
 //
-// Each offset comes from the newest backup that has it, so no record is restored twice. Only backups of the same topic
-// id count, because another topic of that name had other records at these offsets.
+// Each offset comes from the newest backup that has it, so no record is restored twice. purge-search.ts says which
+// backups count: another topic of that name may have had other records at these offsets.
 
 import { compact, joinTruncated, sumBy } from '../../collections.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { type BrokerConfigDefaults, getRetentionBytes, getRetentionMs } from '../../model/retention.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { createNextStartFinder, type PartitionBackup, type TopicBackup } from '../format/manifest.ts'
@@ -14,12 +15,7 @@ import { intersectExtents, maxOffset, minOffset, subtractExtent } from '../forma
 import { decodeGap, GAP_REASONS } from '../format/stored-reasons.ts'
 import { type OpenedStore, openStoredTopic, type StoredTopic } from '../read/opened-store.ts'
 import { indexArchivePartitions } from '../read/stored-partitions.ts'
-import {
-  type BrokerConfigDefaults,
-  getRetentionBytes,
-  getRetentionMs,
-  pickPortableConfigs,
-} from '../restore/topic-configs.ts'
+import { pickPortableConfigs } from '../restore/topic-configs.ts'
 import { type CombinedPartition, countCombinedRecords } from './combined-manifest.ts'
 import {
   type CombinedSegment,
@@ -49,7 +45,10 @@ export interface PurgeSources {
   readonly searched: readonly string[]
   /** The log start offset of each partition when the run began. */
   readonly starts: readonly bigint[]
+  /** The most generous recent retention. */
   readonly retention: Retention
+  /** Its settings that have been lowered since. */
+  readonly formerRetention: Retention
   readonly warnings: readonly string[]
 }
 
@@ -192,6 +191,7 @@ interface PurgeSearch {
   readonly topic: string
   readonly extents: readonly OffsetExtent[]
   readonly retention: Retention
+  readonly formerRetention: Retention
   readonly now: Instant
   /** The id of the oldest chain to use, if the operator has named a backup. */
   readonly oldestChain: string | null
@@ -208,7 +208,7 @@ const describeCutLog = (backup: string, partitions: readonly string[]): string =
  */
 export const choosePurgeSources = async (
   chains: AsyncIterable<TopicChain>,
-  { topic, extents, retention, now, oldestChain }: PurgeSearch,
+  { topic, extents, retention, formerRetention, now, oldestChain }: PurgeSearch,
   signal: AbortSignal,
 ) => {
   const rewrite = createSegmentRewriter(async () => false)
@@ -220,6 +220,7 @@ export const choosePurgeSources = async (
   const [used, searched, warnings, notes]: [TopicChain[], string[], string[], string[]] = [[], [], [], []]
   let hasReachedOldest = false
   let mayHaveOlder = true
+  let hasRetained = false
 
   for await (const chain of chains) {
     const { date, chain: link } = chain.last
@@ -231,11 +232,12 @@ export const choosePurgeSources = async (
 
     const next = await addChain(rewrite, logs, chain.stored, signal)
     const hasRecords = next.some(({ added }) => added.length > 0)
-    const isRetained = (log: CollectedLog) => {
+    const addsRetained = next.some((log) => {
       const retained = findRetained(log, retention, now)
       return log.added.some((segment) => retained.has(segment))
-    }
-    if (hasRecords && used.length > 0 && oldestChain === null && !next.some(isRetained)) {
+    })
+    hasRetained ||= addsRetained
+    if (hasRecords && used.length > 0 && oldestChain === null && !addsRetained) {
       notes.push(`${name} has still older records, which exceed the retention of ${topic}: kdr leaves them out`)
       mayHaveOlder = false
       break
@@ -257,11 +259,20 @@ export const choosePurgeSources = async (
 
   const [oldest] = used
   if (oldest === undefined) return null
-  const sources: PurgeSources = { backups: used.map(({ last }) => last.name), searched, starts, retention, warnings }
+  const sources: PurgeSources = {
+    backups: used.map(({ last }) => last.name),
+    searched,
+    starts,
+    retention,
+    formerRetention,
+    warnings,
+  }
   return {
     sources,
     first: oldest.first,
     notes,
+    /** Whether the retention would keep any of the purged records. */
+    hasRetained,
     hasMissingOffsets: logs.some((log) => listMissing(log).length > 0),
     /** Whether kdr would also have used an older chain, if the store had a usable one. */
     wantsOlder: mayHaveOlder && !hasReachedOldest,

@@ -43,8 +43,11 @@ export interface TopicSources {
 }
 
 /** Reads the sources in a journal. Those of an older kdr lack some fields. */
-export const migrateTopicSources = (journalled: unknown): TopicSources =>
-  ({ purged: null, lives: [], loads: [], unrepeated: null, ...(journalled as object) }) as unknown as TopicSources
+export const migrateTopicSources = (journalled: unknown): TopicSources => {
+  const { purged, ...rest } = journalled as { readonly purged?: object | null }
+  const added = { lives: [], loads: [], unrepeated: null, purged: purged ? { formerRetention: {}, ...purged } : null }
+  return { ...added, ...rest } as unknown as TopicSources
+}
 
 const listRecipeBackupNames = (parts: readonly (TopicPart | null)[]) =>
   parts.flatMap((part) => part?.backup?.name ?? [])

@@ -2,6 +2,7 @@
 // lack records that Kafka has deleted, which only an earlier chain has.
 
 import type { BackupManifest } from '../format/manifest.ts'
+import type { TopicStateReader } from '../history/topic-states.ts'
 import { type OpenedStore, openStoredTopic, type StoredTopic } from '../read/opened-store.ts'
 import { indexArchivePartitions } from '../read/stored-partitions.ts'
 import { type FirstRecord, hasAnyRecord } from './compare-records.ts'
@@ -12,6 +13,15 @@ export interface TopicChain {
   readonly first: BackupManifest
   readonly last: BackupManifest
   readonly stored: StoredTopic
+}
+
+export const findLastBackup = async (
+  backups: readonly BackupManifest[],
+  { topic, id }: { readonly topic: string; readonly id: string },
+  read: TopicStateReader,
+): Promise<BackupManifest | undefined> => {
+  for await (const { key, last } of listIncarnations(backups, topic, read)) if (key === id) return last
+  return undefined
 }
 
 /**
@@ -25,11 +35,7 @@ export async function* listTopicChains(
   signal: AbortSignal,
   read = createStateReader(opened, signal),
 ): AsyncGenerator<TopicChain> {
-  const findLast = async (among: readonly BackupManifest[]) => {
-    for await (const { key, last } of listIncarnations(among, topic, read)) if (key === id) return last
-    return undefined
-  }
-
+  const findLast = (among: readonly BackupManifest[]) => findLastBackup(among, { topic, id }, read)
   let left = backups
   for (let last = await findLast(left); last !== undefined; last = await findLast(left)) {
     const stored = await openStoredTopic(opened, last.name, topic, signal)

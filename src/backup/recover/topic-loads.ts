@@ -142,7 +142,14 @@ const toCombineRequest = (
     continuation,
     original,
     appended,
-    purged: purged && { backups: purged, searched: purged, starts: [], retention: {}, warnings: [] },
+    purged: purged && {
+      backups: purged,
+      searched: purged,
+      starts: [],
+      retention: {},
+      formerRetention: {},
+      warnings: [],
+    },
     lives: [],
     damage: [],
     notes: [],
@@ -201,7 +208,7 @@ const toLoadedTopic = async (
   topic: string,
   load: NotedLoad,
   signal: AbortSignal,
-): Promise<StoredTopic | null> => {
+): Promise<(StoredTopic & Pick<RepeatedLoad, 'hasKeptOffsets'>) | null> => {
   const partitions = listStoredPartitions([combined], [topic])
   const logs = new Map(load.logs.map(([partition, start, end]) => [partition, { start, records: end - start }]))
   const isWhole =
@@ -237,13 +244,13 @@ const toLoadedTopic = async (
   if (
     inPlace.partitions.every(({ first, end, records }, at) => first === starts[at] && end === first + BigInt(records))
   )
-    return inPlace
+    return { ...inPlace, hasKeptOffsets: true }
 
   // The load has given the records other offsets, as if it had appended them to an empty topic.
   const findBacklog = createBacklogFinder(metadata)
   const rewrite = createSegmentRewriter(async (at) => findBacklog(at) !== undefined)
   const moved = await renumberRecords(rewrite, partitions, starts, groups, signal)
-  return build(moved.rows, moved.placed)
+  return { ...build(moved.rows, moved.placed), hasKeptOffsets: false }
 }
 
 /** The records of a load, at the offsets that they had in the former topic. Appended ones follow those. */
@@ -269,7 +276,7 @@ const repeatLoad = async (opened: OpenedStore, topic: string, load: NotedLoad, s
     const repeated = await combineTopic(opened, request, () => {}, signal)
       .then(async ({ archive, borrowing }) => {
         const stored = await toLoadedTopic(archive, topic, load, signal)
-        return stored && { ...stored, borrowing, sources: await toLoadSources(archive, topic, signal) }
+        return stored && { ...stored, borrowing, recipe, sources: await toLoadSources(archive, topic, signal) }
       })
       .catch(onLostSource)
     if (repeated !== null) return repeated
@@ -277,7 +284,12 @@ const repeatLoad = async (opened: OpenedStore, topic: string, load: NotedLoad, s
   return null
 }
 
-type RepeatedLoad = StoredTopic & { readonly sources: LoadSources }
+interface RepeatedLoad extends StoredTopic {
+  readonly recipe: RecoveryRecipe
+  readonly sources: LoadSources
+  /** Whether every record has the offset that it had in the former topic. */
+  readonly hasKeptOffsets: boolean
+}
 
 /** A store that also opens the loads of one topic. */
 export interface StoreWithLoads extends OpenedStore {

@@ -3,7 +3,8 @@
 //
 // - With --backup, the original is the topic in that backup.
 // - With --to-time, it is the incarnation of that time, or the first one of the same incident.
-// - With --restore-purged, it is the live topic or the deleted one. Its backups add the records that Kafka has deleted.
+// - With --restore-purged, it is the live topic or the deleted one. Its backups add the records that Kafka has deleted,
+//   and so do those of the topic from which kdr has restored it.
 // - Otherwise kdr goes back from the live topic through one incident. It stops at an incarnation that was restored from
 //   an earlier one, where the next older one ended more than a day earlier, or at one that was gone before
 //   --deleted-since. It joins no incarnation whose loss was accepted to a later one.
@@ -32,7 +33,7 @@ import {
   type TopicSearch,
 } from './incarnation-finder.ts'
 import type { StoredIncarnation } from './incarnations.ts'
-import { choosePurgeSources, resolveRetention } from './purged-records.ts'
+import { searchPurgedRecords, searchRenumberedLoad } from './purge-search.ts'
 import { type JudgedLife, listPartNames, type TopicSources } from './recipe.ts'
 import { countLoadedRecords, type NotedLoad, withTopicLoads } from './topic-loads.ts'
 
@@ -397,6 +398,50 @@ const findPurgedIncarnation = async (finder: IncarnationFinder, search: TopicSea
   return at === 0 || isOldest || (await finder.wasSaved(original)) ? { original, later, leftOut } : null
 }
 
+const withPurgedRecords = (
+  finder: IncarnationFinder,
+  sources: TopicSources,
+  original: Candidate,
+  chosen: NonNullable<Awaited<ReturnType<typeof searchPurgedRecords>>['chosen']>,
+): TopicSources => {
+  // A backup that kdr cannot use matters only if it may have offsets that the others lack.
+  const olderDamage = chosen.wantsOlder ? finder.listDamage(0, parseInstant(chosen.first.date)) : []
+  return {
+    ...sources,
+    base: finder.toPart({ ...original, last: chosen.first }, false),
+    continuation: sources.original,
+    purged: chosen.sources,
+    notes: [...sources.notes, ...chosen.notes],
+    damage: chosen.hasMissingOffsets ? finder.listDamage(0) : [...olderDamage, ...sources.damage],
+  }
+}
+
+/**
+ * Chooses the sources if a load has left out purged records, and has given the others new offsets. The former topic is
+ * then the original. The loaded one adds only the records that clients have written since, like an interrupted load.
+ */
+const chooseReloadedSources = async (
+  finder: IncarnationFinder,
+  search: TopicSearch,
+  named: BackupManifest | null,
+  signal: AbortSignal,
+): Promise<TopicSources | null> => {
+  const later: Candidate[] = []
+  for await (const each of finder.listCandidates()) {
+    later.push({ ...each, interrupted: true })
+    if (each.interrupted) continue
+    // An unfinished recovery may have saved and replaced the loaded topic.
+    const isWanted = each.last === null || (await finder.wasSaved(each))
+    const found = isWanted ? await searchRenumberedLoad(finder, search, each, named, signal) : null
+    if (found === null) return null
+    const part = finder.toPart(found.original, false)
+    const note = `${search.topic} got new offsets in its restore, so its settings and groups go back to ${part.backup?.name}`
+    const sources = { ...toSources(finder, found.original, later), original: part, lives: [], notes: [note] }
+    return withPurgedRecords(finder, sources, found.original, found.chosen)
+  }
+  return null
+}
+
 /** Chooses the sources for --restore-purged. `named` is a backup of the oldest chain to use. */
 const choosePurgedSources = async (
   finder: IncarnationFinder,
@@ -404,7 +449,7 @@ const choosePurgedSources = async (
   named: BackupManifest | null,
   signal: AbortSignal,
 ): Promise<SearchResult> => {
-  const { topic, live, now, restorePurged } = search
+  const { topic, live } = search
   const refuse = (why: string): SearchResult => ({
     blocked: [why, ...finder.listDamage(0)].join('; '),
     hint: advise`if the topic was deleted: ${kdrWithout('--restore-purged', 'recover', 'topic', topic)};
@@ -419,40 +464,27 @@ const choosePurgedSources = async (
     }
 
   const found = await findPurgedIncarnation(finder, search)
-  if (found === null)
+  const own = found && (await searchPurgedRecords(finder, search, found.original, named, signal))
+  const namedKey = named && (await finder.findKey(named))
+  const reloaded = own?.chosen?.hasRetained ? null : await chooseReloadedSources(finder, search, named, signal)
+  if (reloaded !== null && (named === null || namedKey === reloaded.original.id)) return { target: reloaded }
+  if (found === null || own === null)
     return refuse(
       live === null ? `${topic} does not exist, and no backup has it` : `${topic} has no purged records to restore`,
     )
 
-  const { original, later } = found
-  if (named !== null && (await finder.findKey(named)) !== original.key)
+  if (named !== null && !own.ids.includes(namedKey ?? ''))
     return {
       blocked: `${named.name} is no backup of the purged topic ${topic}: it lacks that topic, or has one with another id`,
       hint: advise`leave out --backup: ${kdr('recover', 'topic', topic, '--restore-purged')}`,
     }
-
-  const retention = resolveRetention(original.configs, restorePurged?.defaults ?? null)
-  const request = { topic, extents: original.extents, retention, now, oldestChain: named?.chain.id ?? null }
-  const chosen = await choosePurgeSources(finder.listChains(original.key), request, signal)
-  if (chosen === null)
+  if (own.chosen === null)
     return refuse(
       `no backup of ${topic}${named === null ? '' : ` from the chain of ${named.name} on`} has a record below its ` +
-        'log start offsets (earlier topics of this name do not count)',
+        'log start offsets (earlier topics of this name count only if kdr has restored it from them)',
     )
-
-  const sources = toSources(finder, original, later, found.leftOut)
-  // A backup that kdr cannot use matters only if it may have offsets that the others lack.
-  const olderDamage = chosen.wantsOlder ? finder.listDamage(0, parseInstant(chosen.first.date)) : []
-  return {
-    target: {
-      ...sources,
-      base: finder.toPart({ ...original, last: chosen.first }, false),
-      continuation: sources.original,
-      purged: chosen.sources,
-      notes: chosen.notes,
-      damage: chosen.hasMissingOffsets ? finder.listDamage(0) : [...olderDamage, ...sources.damage],
-    },
-  }
+  const sources = toSources(finder, found.original, found.later, found.leftOut)
+  return { target: withPurgedRecords(finder, sources, found.original, own.chosen) }
 }
 
 const searchSources = async (

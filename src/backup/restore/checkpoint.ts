@@ -7,7 +7,7 @@ import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { findEdgeBatch, walkBatches } from '../../model/batches/batch.ts'
 import { copyRecord, type DecodedRecord, decodeRecords, isSameRecordContent } from '../../model/batches/records.ts'
-import { EARLIEST_TIMESTAMP } from '../../model/batches/rewrite.ts'
+import { DATED_FILLER_TIMESTAMP } from '../../model/batches/rewrite.ts'
 import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -180,7 +180,7 @@ export type RestoreCheckpoint =
 
 /** Returns whether this is a filler record, as src/model/batches/rewrite.ts builds them. */
 export const isFillerRecord = ({ timestamp, key, value }: DecodedRecord): boolean =>
-  timestamp <= EARLIEST_TIMESTAMP && key === null && value === null
+  timestamp <= DATED_FILLER_TIMESTAMP && key === null && value === null
 
 /**
  * Finds the state of a partition in the target. For each offset at which a restore may have put the first record, it

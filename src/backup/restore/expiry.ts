@@ -4,19 +4,13 @@
 // Kafka deletes whole log segments. These are not the segments of a backup, which are much smaller.
 import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
+import { type BrokerConfigDefaults, describeRetention, getRetentionMs } from '../../model/retention.ts'
 import { days, GIB, type Instant, minutes, plural } from '../../units.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { readStoredSegment, type StoredPartition } from '../read/stored-partitions.ts'
+import type { RestoreChain } from './options.ts'
 import type { RestorePlan, TopicRestorePlan } from './plan.ts'
-import {
-  addExpiringRecords,
-  type BrokerConfigDefaults,
-  describeRetention,
-  type ExpiringRecords,
-  findExpiringRecords,
-  getRetentionMs,
-  type RecordRun,
-} from './topic-configs.ts'
+import { addExpiringRecords, type ExpiringRecords, findExpiringRecords, type RecordRun } from './topic-configs.ts'
 
 /** Records that expire this soon after the load are gone before a consumer has read them. */
 const EXPIRY_GRACE_MS = minutes(1)
@@ -127,6 +121,7 @@ interface ExpiryInput extends ExpiryScope {
   readonly listPartitions: (topic: string) => readonly StoredPartition[]
   /** Says to which loss the operator must agree first: of `any` record, of `most`, or `none`. */
   readonly asksFor: (topic: string) => 'any' | 'most' | 'none'
+  readonly rescued: RestoreChain['rescued']
   /** Whether the topic gets its retention from a Kubernetes resource, which has a question of its own. */
   readonly isDeclared: (target: string) => boolean
 }
@@ -142,13 +137,18 @@ export const planExpiry = async (topics: readonly TopicRestorePlan[], input: Exp
     if (found.records === 0) continue
 
     const losesAny = losesMost || findExpiringRecords(settings, defaults, partitions, now).records > 0
-    const isSuspended = { any: losesAny, most: losesMost, none: false }[asksFor(topic)]
-    if (isSuspended) beyond.push({ topic: target, ...found })
+    const rescued = input.rescued?.get(topic)
+    // A retention that was lowered must not delete the records a second time, whatever the flags say.
+    const isLowered = Object.keys(rescued ?? {}).length > 0
+    const isSuspended = isLowered || { any: losesAny, most: losesMost, none: false }[asksFor(topic)]
+    if (isSuspended) beyond.push({ topic: target, ...found, rescued: rescued ?? null })
 
-    const outcome =
+    const usual =
       isSuspended || isDeclared(target)
         ? 'kdr keeps them until you agree that they expire'
         : 'Kafka deletes them soon after the restore'
+    const former = describeRetention({ ...settings, ...rescued }, defaults) || 'unlimited'
+    const outcome = isLowered ? `it was ${former} before, so kdr leaves it off` : usual
     const limits = describeRetention(settings, defaults)
     notes.push(`at least ${plural(found.records, 'record')} of ${target} exceed its retention of ${limits}: ${outcome}`)
   }

@@ -4,7 +4,7 @@
 import { mapConcurrently } from '../../ports/async.ts'
 import { type BackupMetadata, type GroupBackup, listGroupsWithOffsets, type TopicBackup } from '../format/manifest.ts'
 import { listStoredPartitions } from '../read/stored-partitions.ts'
-import { isChangelogTopic, isStreamsTopic } from '../read/topic-selection.ts'
+import { isChangelogTopic, isStreamsInternalTopic } from '../read/topic-selection.ts'
 import { readBackupRecord } from './checkpoint.ts'
 import type { RestoreChain } from './options.ts'
 
@@ -24,7 +24,7 @@ const hasOwnTopic = ({ group }: GroupBackup, topics: readonly string[]): boolean
  * this also goes by the group's protocol and by the metadata of its commits.
  */
 export const listStreamsGroups = (metadata: BackupMetadata): readonly string[] => {
-  const internal = metadata.topics.map(({ name }) => name).filter(isStreamsTopic)
+  const internal = metadata.topics.map(({ name }) => name).filter(isStreamsInternalTopic)
   const isStreams = (group: GroupBackup) =>
     group.protocolType === 'streams' ||
     hasOwnTopic(group, internal) ||
@@ -78,7 +78,7 @@ export const findConnectOffsetTopics = async (
     const first = await readBackupRecord(stored, 0, null, signal)
     return CONNECT_OFFSETS_KEY.test(first?.key?.toString() ?? '')
   }
-  const candidates = topics.filter(({ name }) => restored.has(name) && !isStreamsTopic(name))
+  const candidates = topics.filter(({ name }) => restored.has(name) && !isStreamsInternalTopic(name))
   const results = await mapConcurrently(candidates, 2, holdsPositions)
   return candidates.flatMap(({ name }, at) => (results[at] ? [name] : []))
 }

@@ -3,10 +3,11 @@
 // to expire, or large records might be refused. All functions are pure.
 import { joinTruncated } from '../../collections.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
+import { type BrokerConfigDefaults, getDefaultRetentionMs } from '../../model/retention.ts'
 import { plural } from '../../units.ts'
 import type { TopicRestorePlan } from './plan.ts'
 import type { TopicToRestore } from './select-topics.ts'
-import { type BrokerConfigDefaults, getDefaultRetentionMs, hasTieredStorage } from './topic-configs.ts'
+import { hasTieredStorage } from './topic-configs.ts'
 
 type InheritedKey = keyof typeof INHERITED_TOPIC_CONFIGS
 

@@ -10,6 +10,8 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { MetadataPart } from '../format/stored-reasons.ts'
+import type { EarlyDeletion } from '../history/early-deletions.ts'
+import type { SuspendedRetention } from '../history/past-retention.ts'
 import type { ChainGap } from '../read/links.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import type { VerifyProgressListener } from '../read/verify-file.ts'
@@ -60,10 +62,12 @@ export interface RestoreOptions {
   /** Leaves out the records that Kafka had deleted by the restored moment. --restore-purged turns it off. */
   readonly retainedOnly?: boolean | undefined
   /**
-   * Whether the operator has accepted with --retained-only that a topic then comes back empty. A run of kdr 0.11.0 or
-   * older lacks the field, and accepts it.
+   * Whether the operator has accepted with --retained-only that records which were deleted early stay out. A run of kdr
+   * 0.11.0 or older lacks the field, and accepts it.
    */
   readonly acceptsEmptied?: boolean
+  /** The topics of which the store has records that were deleted early. */
+  readonly earlyDeletions?: readonly EarlyDeletion[]
   /** Restores the remaining archives of a chain that lacks some. */
   readonly allowGaps?: true | undefined
   /** Turns the retention of the topics back on without asking, even if restored records then expire at once. */
@@ -87,6 +91,8 @@ export interface RestoreOptions {
   readonly isRetentionOnly?: true
   /** The retention settings that earlier runs have left off, by topic id, or by name without an id. */
   readonly leftRetention?: Readonly<Record<string, Readonly<Record<string, string | null>>>>
+  /** Also has the retention that runs have left off, and that was turned on since. */
+  readonly suspendedRetention?: SuspendedRetention
   /** The rates of earlier loads from this store, newest first. Without this field, the plan has no forecast. */
   readonly measuredLoads?: readonly MeasuredLoad[]
   /** The number of workers that load the records together. The default is one. */
@@ -160,7 +166,15 @@ export interface RestorePodOptions {
 
 /** The options that no flag sets: kdr reads them from the store, or they depend on who runs the restore. */
 type StoreOption =
-  'store' | 'sources' | 'earlier' | 'earlierTopics' | 'otherBackups' | 'measuredLoads' | 'leftRetention'
+  | 'store'
+  | 'sources'
+  | 'earlier'
+  | 'earlierTopics'
+  | 'otherBackups'
+  | 'measuredLoads'
+  | 'leftRetention'
+  | 'suspendedRetention'
+  | 'earlyDeletions'
 type CallerOption = 'what' | 'ignoresSchemas' | 'isTopicRecovery' | 'isRetentionOnly'
 
 // Every other option needs a row in the table of flags.
@@ -244,6 +258,8 @@ export interface LeftOutRecords extends DeletedRecords {
   readonly emptied: readonly string[]
   /** The emptied topics whose records were not yet past their retention. */
   readonly unexpired: readonly string[]
+  /** Those of the records that were deleted early. */
+  readonly early: readonly { readonly topic: string; readonly records: number }[]
   /** The groups that had not read all of these records. */
   readonly unreadBy: readonly string[]
 }
@@ -297,6 +313,8 @@ export interface RestoreChain {
   readonly postponed?: readonly string[]
   /** What Kafka had deleted by the restored moment. With `retainedOnly`, `archives` no longer has it. */
   readonly deleted?: readonly DeletedRange[]
+  /** The topics that get deleted records back, each with the retention settings that were more generous before. */
+  readonly rescued?: ReadonlyMap<string, EarlyDeletion['formerRetention']>
   /** The check to run before the first change. It is missing if opening the chain has already read its records. */
   readonly precheck?: ChainPrecheck
 }

@@ -18,6 +18,7 @@ import {
   type TopicContents,
 } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { hasPolicy, hasUnlimitedRetention, UNLIMITED_RETENTION } from '../../model/retention.ts'
 import type { ProducerKind } from '../../ports/kafka-backup.ts'
 import { type Instant, plural } from '../../units.ts'
 import { isExpiredGap } from '../format/manifest.ts'
@@ -34,10 +35,7 @@ import {
   buildFinalTopicConfigs,
   buildLoadModeConfigs,
   type ExpiringRecords,
-  hasPolicy,
-  hasUnlimitedRetention,
   pickUnknownConfigs,
-  UNLIMITED_RETENTION,
 } from './topic-configs.ts'
 
 export interface TopicRestorePlan {
@@ -119,6 +117,15 @@ interface RefusedTopic {
   readonly steps: WayOn
 }
 
+interface BeyondRetention {
+  readonly topic: string
+  /**
+   * Set if the run brings deleted records back into the topic, and so never offers to let them expire. It has the
+   * retention settings that were more generous before. They take the place of the backup's once the retention is on.
+   */
+  readonly rescued: Readonly<Record<string, string>> | null
+}
+
 export interface RestorePlan {
   readonly earlier: EarlierLoads
   readonly topics: readonly TopicRestorePlan[]
@@ -127,7 +134,7 @@ export interface RestorePlan {
    * The topics on which kdr leaves retention off for now, each with the restored records that would otherwise expire at
    * once (see expiry.ts).
    */
-  readonly beyond: readonly (ExpiringRecords & { readonly topic: string })[]
+  readonly beyond: readonly (ExpiringRecords & BeyondRetention)[]
   /** Null unless the restore leaves out records that Kafka had deleted. */
   readonly leftOut: LeftOutRecords | null
   /** The topics that the guard `wider-copy` has taken out of the plan, by their target names. */

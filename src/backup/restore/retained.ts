@@ -104,3 +104,16 @@ export const applyLogStarts = async (
     deleted: ranges.filter(({ records }) => records > 0),
   }
 }
+
+/**
+ * Lists the earlier chains from which --restore-purged takes records that were deleted early, oldest first, by their
+ * last backup and with their topics. A restore to a time has chains of its own, and takes none.
+ */
+export const listRescuedChains = ({ earlyDeletions = [], retainedOnly, toTime }: RestoreOptions) => {
+  const parts = earlyDeletions.flatMap(({ topic, earlier }) => earlier.map((part) => ({ ...part, topic })))
+  const byChain = Map.groupBy(
+    retainedOnly || toTime !== null ? [] : parts.toSorted((a, b) => a.at - b.at),
+    ({ backup }) => backup,
+  )
+  return new Map(Array.from(byChain, ([backup, own]) => [backup, new Set(own.map(({ topic }) => topic))]))
+}

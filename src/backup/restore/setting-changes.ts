@@ -2,7 +2,8 @@
 // functions are pure.
 import { compact } from '../../collections.ts'
 import { INHERITED_TOPIC_CONFIGS, type TopicContents } from '../../model/contents.ts'
-import { type BrokerConfigDefaults, compareRetention, pickPortableConfigs, RETENTION_KEYS } from './topic-configs.ts'
+import { type BrokerConfigDefaults, RETENTION_KEYS } from '../../model/retention.ts'
+import { compareRetention, pickPortableConfigs } from './topic-configs.ts'
 
 /** A change of one topic setting. A value of null stands for the brokers' default. */
 export interface SettingChange {

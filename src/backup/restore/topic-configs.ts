@@ -2,9 +2,17 @@
 // compact or refuse old records. Afterwards, the topic gets the settings of the backup. kdr reports settings that this
 // cluster cannot accept, and records that exceed the retention of their topic, which Kafka would delete minutes after
 // the restore.
+
 import { compact, pick, sumBy } from '../../collections.ts'
 import { hasLoadMarker, LOAD_MARKER } from '../../model/contents.ts'
-import { days, formatBytes, formatDuration, hours, type Instant, KIB, MIB, minutes } from '../../units.ts'
+import {
+  type BrokerConfigDefaults,
+  getRetentionBytes,
+  getRetentionMs,
+  hasPolicy,
+  type TopicConfigValues,
+} from '../../model/retention.ts'
+import { formatBytes, formatDuration, type Instant, KIB, MIB, minutes } from '../../units.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
 import type { NotRestoredItem } from './options.ts'
 
@@ -82,10 +90,6 @@ const TIMESTAMP_LIMIT_KEYS = [
 
 /** The limit for one record after decompression, for brokers and topics since Kafka 4.2.2, and its highest value. */
 const RECORD_LIMIT = { key: 'max.decompressed.message.bytes', max: 2_147_483_639 }
-
-type TopicConfigValues = Readonly<Record<string, string>>
-/** The settings of the target's brokers, or null if they are unknown. */
-export type BrokerConfigDefaults = ReadonlyMap<string, string | null> | null
 
 /** Kafka has these three settings since 3.8 (KIP-390), with the same names for brokers and topics. */
 const COMPRESSION_LEVEL_KEYS: ReadonlySet<string> = new Set([
@@ -231,42 +235,6 @@ export const diffTopicConfigs = (
   ...Object.fromEntries(Object.entries(want).filter(([key, value]) => have.get(key) !== value)),
 })
 
-export const hasPolicy = (
-  policy: 'delete' | 'compact',
-  configs: TopicConfigValues,
-  defaults: BrokerConfigDefaults,
-): boolean => (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').includes(policy)
-
-/**
- * Returns the size limit of a partition in bytes, or null without a limit. If the brokers' defaults are unknown,
- * Kafka's own default counts: no limit.
- */
-export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
-  const bytes = Number(configs['retention.bytes'] ?? defaults?.get('log.retention.bytes') ?? -1)
-  return bytes < 0 || !hasPolicy('delete', configs, defaults) ? null : bytes
-}
-
-/** Returns the brokers' default retention, which is negative for forever. If it is unknown, Kafka's 7 days count. */
-export const getDefaultRetentionMs = (defaults: BrokerConfigDefaults): number => {
-  const readMillis = (key: string, unit: number): number | null => {
-    const value = defaults?.get(key)
-    return value === undefined || value === null || value === '' ? null : Number(value) * unit
-  }
-  return (
-    readMillis('log.retention.ms', 1) ??
-    readMillis('log.retention.minutes', minutes(1)) ??
-    readMillis('log.retention.hours', hours(1)) ??
-    days(7)
-  )
-}
-
-/** Returns how long Kafka keeps records, in milliseconds, or null for forever. */
-export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
-  if (!hasPolicy('delete', configs, defaults)) return null
-  const ms = Number(configs['retention.ms'] ?? getDefaultRetentionMs(defaults))
-  return ms < 0 ? null : ms
-}
-
 /** Compares which records a topic keeps before and after a change of its settings. */
 export const compareRetention = (
   before: TopicConfigValues,
@@ -283,24 +251,6 @@ export const compareRetention = (
     staysCompacted: compacts(after) && compacts(before),
   }
 }
-
-/** Describes the retention, as in `7 d and 1 GiB for each partition`. The text is empty without a limit. */
-export const describeRetention = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): string => {
-  const [age, size] = [getRetentionMs(configs, defaults), getRetentionBytes(configs, defaults)]
-  return compact([
-    age !== null && formatDuration(age),
-    size !== null && `${formatBytes(size)} for each partition`,
-  ]).join(' and ')
-}
-
-export const UNLIMITED_RETENTION = { 'retention.ms': '-1', 'retention.bytes': '-1' }
-export const RETENTION_KEYS: readonly string[] = Object.keys(UNLIMITED_RETENTION)
-
-export const hasUnlimitedRetention = (current: ReadonlyMap<string, string | null>): boolean =>
-  Object.entries(UNLIMITED_RETENTION).every(([key, value]) => current.get(key) === value)
-
-export const pickRetention = (configs: Readonly<Record<string, string | null>>): TopicConfigValues =>
-  Object.fromEntries(RETENTION_KEYS.flatMap((key) => (configs[key] ? [[key, configs[key]]] : [])))
 
 export interface ExpiringRecords {
   readonly records: number

@@ -3,7 +3,7 @@
 // All functions are pure.
 
 import { pushToGroup, unique } from '../../collections.ts'
-import { isStreamsTopic } from '../read/topic-selection.ts'
+import { isStreamsInternalTopic } from '../read/topic-selection.ts'
 
 export interface GroupTopics {
   readonly group: string
@@ -44,7 +44,7 @@ const joinOverlapping = (lists: readonly (readonly string[])[]): readonly (reado
  * Kafka Streams names its internal topics after the application, which is also its group.
  */
 const listTiedTopics = ({ topics, groups, producers }: OrderInput): TopicOrder['tied'] => {
-  const internal = topics.filter(isStreamsTopic)
+  const internal = topics.filter(isStreamsInternalTopic)
   const applications = groups.map(({ group, topics: inputs }) => {
     const own = internal.filter((topic) => topic.startsWith(`${group}-`))
     return own.length === 0 ? [] : unique([...inputs, ...own])

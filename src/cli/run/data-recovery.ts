@@ -135,7 +135,7 @@ const listRestoredRows = ({ backups, saved, restored, purged }: TopicReport): Re
     ['kept', `${plural(restored - purged.records, 'record')} that the topic still had`],
     purged.expiring > 0 && [
       'expiring',
-      `at least ${plural(purged.expiring, 'restored record')} beyond its retention, which Kafka deletes again`,
+      `at least ${plural(purged.expiring, 'restored record')} beyond its retention, which Kafka deletes once that is on`,
     ],
   ])
 }

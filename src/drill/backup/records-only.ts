@@ -5,7 +5,7 @@
 // compared them.
 import type { BackupMetadata, TopicBackup } from '../../backup/format/manifest.ts'
 import type { RestoreArchive } from '../../backup/restore/options.ts'
-import { UNLIMITED_RETENTION } from '../../backup/restore/topic-configs.ts'
+import { UNLIMITED_RETENTION } from '../../model/retention.ts'
 
 const toLabTopic = (topic: TopicBackup): TopicBackup => ({
   ...topic,

@@ -125,14 +125,14 @@ interface JournalledPlan {
     readonly final: Settings
     readonly leftRetention?: Readonly<Record<string, string | null>> | null
   }[]
-  readonly beyond?: readonly { readonly topic: string }[]
+  readonly beyond?: readonly { readonly topic: string; readonly rescued?: Settings | null }[]
 }
 
 const readRestorePlan = (ledger: ChangeLedger) => {
   const { topics = [], beyond = [] } = ledger.listResults<JournalledPlan>('check-target', 'plan-topic').at(-1) ?? {}
   return {
     topics: new Map(topics.map((each) => [each.target, each])),
-    beyond: new Set(beyond.map(({ topic }) => topic)),
+    beyond: new Map(beyond.map(({ topic, rescued }) => [topic, rescued ?? {}])),
   }
 }
 
@@ -153,7 +153,13 @@ const suspendRetention: Rule<Topics> = (ledger, { topics }) => {
   const items = topics.flatMap((name) => {
     const { final = {}, leftRetention } = plan.topics.get(name) ?? {}
     const own = Object.fromEntries(['retention.ms', 'retention.bytes'].map((key) => [key, final[key] ?? null]))
-    return leftRetention || plan.beyond.has(name) ? { name, settings: leftRetention ?? own } : []
+    const settings = { ...(leftRetention ?? own), ...plan.beyond.get(name) }
+    // A topic that had no limit before its retention was lowered has nothing to turn on.
+    const wasUnlimited =
+      settings['retention.ms'] === '-1' &&
+      (settings['retention.bytes'] ?? '-1') === '-1' &&
+      'retention.ms' in (plan.beyond.get(name) ?? {})
+    return (leftRetention || plan.beyond.has(name)) && !wasUnlimited ? { name, settings } : []
   })
   ledger.add('suspended-retention', items)
 }

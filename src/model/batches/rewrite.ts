@@ -46,7 +46,7 @@ const NO_TIMESTAMP = -1
  * Kafka closes a segment by the age of its first batch, and the cleaner skips the open one. After filler without a
  * timestamp, that age counts from the load. After filler with this one, the first real record begins a new segment.
  */
-export const EARLIEST_TIMESTAMP = 0
+export const DATED_FILLER_TIMESTAMP = 0
 /** Attributes, timestamp delta, null key, null value, no headers. */
 const FILLER_FIXED_BYTES = 5
 

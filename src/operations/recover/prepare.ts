@@ -83,12 +83,12 @@ const buildOptions = async (
     return options
   }
   const { backup, data } = choices
-  const { leftRetention } =
+  const { measuredLoads: _, ...retention } =
     data && scenario.id === 'topic' ? await readPastRestoreOptions(ports, ports.stores.at(data.store)) : {}
   return buildScenarioOptions(world.settings, choices, {
     ...pick(choices, ['schemas', 'snapshot']),
     ...(data && {
-      data: { ...(await nameDeletedTopics(ports, world, data)), ...(leftRetention && { leftRetention }) },
+      data: { ...(await nameDeletedTopics(ports, world, data)), ...retention },
     }),
     // For the recovery of the Schema Registry, a backup supplies the file of the schemas.
     ...(backup !== undefined &&

@@ -10,7 +10,7 @@ import { createContentsReader } from '../../backup/choose/candidate-contents.ts'
 import { chooseRebuildBackup, UnusableBackupError } from '../../backup/choose/rebuild.ts'
 import { withSources } from '../../backup/choose/sources.ts'
 import { findMetadataEntry, METADATA_ENTRY_PATHS } from '../../backup/format/layout.ts'
-import { withRebuildOmissions } from '../../backup/open/omissions.ts'
+import { withEarlyDeletions, withRebuildOmissions } from '../../backup/open/omissions.ts'
 import { doubtIndex } from '../../backup/read/catalog-cache.ts'
 import { openBackupChain } from '../../backup/read/chain.ts'
 import { openRemainingChain } from '../../backup/read/chain-gaps.ts'
@@ -98,7 +98,8 @@ const pinBackup = async (
         ...(await readPastRestoreOptions(ports, chosen)),
       }
 
-      const options = await withSources({ store, keyring }, named, criteria.now, signal)
+      const sourced = await withSources({ store, keyring }, named, criteria.now, signal)
+      const options = await withEarlyDeletions({ store, keyring }, sourced, signal)
       const backup = name === null ? await withRebuildOmissions({ store, keyring }, options, signal) : options
       const isWhole = selected.defect === null && restoresEverything(backup)
       const restorableAt = isWhole ? await findRestorableMoment(store, backup.name, signal) : null

@@ -29,6 +29,8 @@ const isSameRestore = (journalled: unknown, options: RestoreOptions): boolean =>
     otherBackups: null,
     measuredLoads: null,
     leftRetention: null,
+    suspendedRetention: null,
+    earlyDeletions: null,
   }
   return isDeepStrictEqual({ ...(journalled as object), ...ignoredFields }, { ...options, ...ignoredFields })
 }

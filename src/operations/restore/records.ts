@@ -25,8 +25,7 @@ const RESTORE_RECORDS_TIMEOUT_MS = seconds(15)
 /** Is called with the error of each source that cannot be read. Unless it throws, the other source is still used. */
 type UnreadHandler = (error: unknown) => void
 
-/** Reads the restore records of this machine and of the store. */
-export const readRestoreRecords = async (
+const readAllRestoreRecords = async (
   { store: runs, clock }: LocalState,
   chosen: StoreAccess | null,
   signal: AbortSignal,
@@ -44,22 +43,31 @@ export const readRestoreRecords = async (
     return []
   })
   const read = await Promise.all([readLocal().catch(skipSource), readStored().catch(skipSource)])
-  return omitReturnedRetention(read.flat())
+  return read.flat()
 }
+
+/** Reads the restore records of this machine and of the store, without the retention that is on again. */
+export const readRestoreRecords = async (...sources: Parameters<typeof readAllRestoreRecords>) =>
+  omitReturnedRetention(await readAllRestoreRecords(...sources))
 
 /** Returns what past restores tell the next one. Of two runs that have left off one retention, the later one counts. */
 export const readPastRestoreOptions = async (
   { localState, interrupt }: OperationPorts,
   chosen: StoreAccess,
   onUnread?: UnreadHandler,
-): Promise<Pick<RestoreOptions, 'measuredLoads' | 'leftRetention'>> => {
-  const records = await readRestoreRecords(localState, chosen, interrupt.signal, onUnread)
-  const left = compact(
-    records.toSorted((a, b) => a.run.localeCompare(b.run)).map((each) => each.heldRetention?.settings),
+): Promise<Pick<RestoreOptions, 'measuredLoads' | 'leftRetention' | 'suspendedRetention'>> => {
+  const read = await readAllRestoreRecords(localState, chosen, interrupt.signal, onUnread)
+  const records = read.toSorted((a, b) => a.run.localeCompare(b.run))
+  const left = compact(omitReturnedRetention(records).map((each) => each.heldRetention?.settings))
+  const suspended = compact(records.map((each) => each.heldRetention)).flatMap(({ topicIds, settings }) =>
+    settings
+      ? Object.entries(settings)
+      : topicIds.map((id): [string, Record<string, string | null> | null] => [id, null]),
   )
   return {
-    measuredLoads: listMeasuredLoads(records),
+    measuredLoads: listMeasuredLoads(read),
     ...(left.length > 0 && { leftRetention: Object.assign({}, ...left) }),
+    ...(suspended.length > 0 && { suspendedRetention: Object.fromEntries(suspended) }),
   }
 }
 

@@ -4,7 +4,7 @@ import { chooseLatest, describeBackupAfterReset } from '../../backup/choose/late
 import { describePassedOver } from '../../backup/choose/passed-over.ts'
 import { withSources } from '../../backup/choose/sources.ts'
 import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
-import { withOmissions } from '../../backup/open/omissions.ts'
+import { withEarlyDeletions, withOmissions } from '../../backup/open/omissions.ts'
 import { describeKnownDamage, findBackup } from '../../backup/read/catalog.ts'
 import { doubtIndex } from '../../backup/read/catalog-cache.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
@@ -91,7 +91,14 @@ export const chooseRestoreOptions = async (
 
     const [keyring, { clock }] = [await chosen.loadKeyring(), ports.localState]
     const current = dryRun || what === 'metadata' || what === 'retention' ? what : { ...stored, name }
-    const options = await withSources({ store, keyring }, { ...stored, name }, clock.now(), signal, current)
+    const sourced = await withSources({ store, keyring }, { ...stored, name }, clock.now(), signal, current)
+    const options = retentionOnly
+      ? sourced
+      : await withEarlyDeletions(
+          { store, keyring },
+          { ...sourced, ...(await readPastRestoreOptions(ports, chosen)) },
+          signal,
+        )
     if (latest === null) return options
     const newer = await describePassedOver({ store, clock }, latest, current, signal)
     const omitted = {
@@ -128,7 +135,5 @@ const chooseRetentionOptions = async (request: RestoreRequest, ports: OperationP
 export const restore = async (request: RestoreRequest, ports: OperationPorts): Promise<RunResult> => {
   if (request.retentionOnly)
     return runPlan(ports, { kind: 'retention', options: await chooseRetentionOptions(request, ports) }, request)
-  const options = await chooseRestoreOptions(request, ports, true)
-  const past = await readPastRestoreOptions(ports, ports.stores.choose(request.backup))
-  return runPlan(ports, { kind: 'restore', options: { ...options, ...past } }, request)
+  return runPlan(ports, { kind: 'restore', options: await chooseRestoreOptions(request, ports, true) }, request)
 }

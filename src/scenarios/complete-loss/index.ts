@@ -138,7 +138,7 @@ export const completeLossScenario: DrilledScenario = {
     gone: 'nodes whose disks are lost for good, by id, name or data directory',
     backup: 'the backup to restore: its name, its path, or latest (default: the newest complete backup)',
     toTime: 'restore only records up to this time, as 2026-11-23T03:15:00Z',
-    retainedOnly: 'accept that a topic comes back empty because Kafka had deleted its records early',
+    retainedOnly: 'accept that records which were deleted early, as by a purge, stay out',
     restorePurged: 'also restore the records that retention or DeleteRecords had already removed from Kafka',
     restoreRetention: 'give each topic its retention without a question; the backup keeps the records that then expire',
     noFence: 'do not keep clients out with DENY ACLs, which make some producers drop records (else restore.fence)',

@@ -11,7 +11,7 @@ import { omitObstructed } from '../../steps/data/each-topic.ts'
 import { findTopicIncidents } from '../../steps/data/find-topic.ts'
 import { findJumpedGroups } from '../../steps/data/jumped-groups.ts'
 import {
-  listEmptyTopicWarnings,
+  listLeftOutWarnings,
   planTopicRestore,
   replaceLiveTopics,
   saveLiveTopics,
@@ -205,7 +205,7 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       createTopic: [
         createRestoredTopics(loading, {
           allowsMismatch: true,
-          listWarnings: () => [...listTopics().flatMap(listLifeLines), ...listEmptyTopicWarnings(listTopics())],
+          listWarnings: () => [...listTopics().flatMap(listLifeLines), ...listLeftOutWarnings(listTopics())],
         }),
         enterLoadMode(loading),
         noteTopicIds(restore),

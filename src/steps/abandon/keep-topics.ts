@@ -3,13 +3,7 @@
 
 import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
-import {
-  describeRetention,
-  diffTopicConfigs,
-  getRetentionBytes,
-  getRetentionMs,
-  hasUnlimitedRetention,
-} from '../../backup/restore/topic-configs.ts'
+import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact, joinTruncated, sumBy, unique } from '../../collections.ts'
 import { KEEP_TOPICS_ID } from '../../engine/abandonment.ts'
 import { act, perform, type Task, type TaskResolution } from '../../engine/task.ts'
@@ -19,6 +13,7 @@ import { advise, kdr, type Message } from '../../model/advice.ts'
 import { findBrokerDefaults } from '../../model/contents.ts'
 import { valueForDisplay } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { describeRetention, getRetentionBytes, getRetentionMs, hasUnlimitedRetention } from '../../model/retention.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'

@@ -1,5 +1,6 @@
 // The task of `kdr recover topic` that reads the backups and the saved copy of each topic, and counts the records to
 // restore, append and remove. The result is one backup in memory, which the tasks of a restore load.
+
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
 import { type OpenedStore, readManifestOnce, readOnce, withSharedReads } from '../../backup/read/opened-store.ts'
@@ -16,16 +17,17 @@ import { listUsableBackupsOnce } from '../../backup/recover/incarnations.ts'
 import { withTopicLoads } from '../../backup/recover/topic-loads.ts'
 import { joinBorrowings } from '../../backup/recover/topic-state.ts'
 import type { RestoreChain } from '../../backup/restore/options.ts'
-import { describeRetention } from '../../backup/restore/topic-configs.ts'
 import { compact, joinTruncated, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
 import { type Decision, decide, type Receipt } from '../../engine/task.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { describeRetention } from '../../model/retention.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { hours, type Instant, parseInstant, plural, seconds } from '../../units.ts'
 import type { DataRecoveryOptions, RecoveryStoreOpener } from '../data-context.ts'
+import { describeEarlyRecords } from '../restore/left-out-records.ts'
 import { countOffsets } from '../restore/live-topic.ts'
 import type { SaveResult } from '../restore/replace-topic.ts'
 import { describeTopicObstacle, type ResolvedTopics, resolveEachTopic, type TopicResolution } from './each-topic.ts'
@@ -144,6 +146,9 @@ export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
       formerLives: topics.flatMap(
         ({ topic }, at) => all[at]?.deletedLives.map((archive) => ({ topic, archive })) ?? [],
       ),
+      rescued: new Map(
+        topics.flatMap(({ topic, sources: { purged } }) => (purged ? [[topic, purged.formerRetention]] : [])),
+      ),
     }
     chains.set(topics, chain)
     return chain
@@ -186,6 +191,11 @@ const explainRepeatedPurge = ({ topic, sources }: TopicIncident, { purged }: Com
     ? null
     : `the retention of ${topic} (${describeRetention(sources.purged.retention, null)}) would delete the ` +
       `${plural(purged.records, 'purged record')} again`
+
+export const describeEarlyLeftOut = (topics: readonly TopicIncident[]): string | false => {
+  const early = topics.flatMap(({ topic, early: records }) => (records > 0 ? { topic, records } : []))
+  return early.length > 0 && `${describeEarlyRecords(early)}: kdr leaves them out, unless you add --restore-purged`
+}
 
 /** Names the groups that had not read all the records which stay out. */
 const describeUnreadLeftOut = (topic: string, { unreadBy }: CombineSummary): string | false =>
@@ -263,6 +273,7 @@ export const combineTopicRecords = (
         const warnings = compact([
           ...summary.warnings,
           repeated,
+          !retainedOnly && describeEarlyLeftOut([incident]),
           !retainedOnly && describeUnreadLeftOut(topic, summary),
           ...listApplicationWarnings(incident, summary),
         ])

@@ -3,7 +3,9 @@
 // "live topic" is the topic of that name which the cluster has now. kdr backs it up before replacing it; that backup is
 // the "saved copy".
 
-import { type OpenedStore, withSharedReads } from '../../backup/read/opened-store.ts'
+import { type EarlyDeletion, findEarlyDeletions } from '../../backup/history/early-deletions.ts'
+import { type OpenedStore, readOnce, withSharedReads } from '../../backup/read/opened-store.ts'
+import { isStreamsInternalTopic } from '../../backup/read/topic-selection.ts'
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
 import { listLifeLines } from '../../backup/recover/describe-lives.ts'
 import { countOffsetsAfterBackup, readLaterSurvey } from '../../backup/recover/later-survey.ts'
@@ -78,6 +80,8 @@ export interface TopicIncident {
   readonly sources: TopicSources
   /** Whether the records below the log start offsets of the last backup stay out. */
   readonly retainedOnly: boolean
+  /** How many of the records that stay out were deleted early. */
+  readonly early: number
   /** The last backup with the topic in a broken chain. Only a restore with --allow-gaps can use it. */
   readonly remainder: string | null
   /** The ids of the later topics that may have records of a restore with other choices. kdr appends none of theirs. */
@@ -145,9 +149,6 @@ const countOffsetsAfter = async (
   )
 }
 
-/** Kafka Streams names its internal topics after the application, which is also its group. */
-const STREAMS_TOPIC_PATTERN = /-(?:changelog|repartition)$/
-
 /** Returns the restore that has loaded the live topic, if it is another run and a resume can still finish it. */
 const findUnfinishedRecovery = ({ history }: ReadWorld, loader: PastRestore | undefined): PastRestore | undefined =>
   loader?.kind === 'topic' &&
@@ -168,6 +169,8 @@ interface SharedFacts {
   readonly listed: Awaited<ReturnType<ReadWorld['backup']['topics']>>
   readonly restores: readonly PastRestore[]
   readonly foundAt: Instant
+  /** Finds the early deletions of all named topics before a backup. */
+  readonly findEarly: (backup: string) => Promise<readonly EarlyDeletion[]>
 }
 
 /**
@@ -213,8 +216,16 @@ const findUnsavedPeriods = async (
 const resolveIncident = async (
   world: ReadWorld,
   topic: string,
-  { toTime, backup, deletedSince, store, retainedOnly: isRetainedAsked, restorePurged }: DataRecoveryOptions,
-  { opened, survey, listed: { clusterId, missing }, restores, foundAt }: SharedFacts,
+  {
+    toTime,
+    backup,
+    deletedSince,
+    store,
+    retainedOnly: isRetainedAsked,
+    restorePurged,
+    suspendedRetention: suspended = {},
+  }: DataRecoveryOptions,
+  { opened, survey, listed: { clusterId, missing }, restores, foundAt, findEarly }: SharedFacts,
   signal: AbortSignal,
 ): Promise<TopicResolution<TopicIncident>> => {
   const openedStore = await withTopicLoads(opened, topic, signal)
@@ -252,7 +263,7 @@ const resolveIncident = async (
       backup,
       deletedSince,
       retainedOnly: isRetainedAsked,
-      restorePurged: restorePurged && { defaults: findBrokerDefaults(survey.contents) },
+      restorePurged: restorePurged && { defaults: findBrokerDefaults(survey.contents), suspended },
       live: liveFacts,
       now: foundAt,
     },
@@ -311,6 +322,7 @@ const resolveIncident = async (
       isIntact: unfinished === undefined,
     }
 
+  const early = retainedOnly && base !== null ? (await findEarly(base)).find((each) => each.topic === topic) : undefined
   const committed = findOffsetsBeyondEnd(survey, topic, live)
   const firstWrite = Math.min(...(liveFacts?.firsts ?? []).map(({ record }) => Number(record.timestamp)))
   const isRewritten = firstWrite > (sources.original.backup?.at ?? foundAt) && firstWrite < foundAt
@@ -324,11 +336,12 @@ const resolveIncident = async (
       afterTime,
       sources,
       retainedOnly,
+      early: early?.records ?? 0,
       remainder: search.remainder ?? null,
       withheld,
       rewrittenAt: isRewritten ? formatInstant(firstWrite) : null,
       ...(await findUnsavedPeriods(openedStore, { topic, clusterId, sources }, committed, signal)),
-      streams: STREAMS_TOPIC_PATTERN.test(topic),
+      streams: isStreamsInternalTopic(topic),
     },
   }
 }
@@ -354,7 +367,21 @@ const resolveIncidents = async (
     survey = await world.survey(undefined, listFacts)
 
   const listed = await world.backup.topics(names, signal)
-  const facts = { opened, survey, listed, restores: listPastRestores(world, survey), foundAt: world.clock.now() }
+  const query = {
+    toTime: null,
+    isWanted: (topic: string) => names.includes(topic),
+    suspended: options.suspendedRetention ?? {},
+  }
+  const findEarly = (name: string) =>
+    readOnce(opened, `early deletions of ${name}`, () => findEarlyDeletions(opened, { ...query, name }, signal))
+  const facts = {
+    opened,
+    survey,
+    listed,
+    restores: listPastRestores(world, survey),
+    foundAt: world.clock.now(),
+    findEarly,
+  }
   const items = names.map((topic) => ({ topic }))
   return resolveEachTopic(world, items, ({ topic }) => resolveIncident(world, topic, options, facts, signal), signal)
 }
@@ -369,6 +396,7 @@ export const migrateTopicIncidents = (
   ) as TopicIncidents
   const added = {
     withheld: [],
+    early: 0,
     chosenAt: null,
     remainder: null,
     rewrittenAt: null,

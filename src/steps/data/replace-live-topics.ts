@@ -43,7 +43,7 @@ import {
 } from '../restore/replace-topic.ts'
 import type { TargetTrial } from '../restore/trial.ts'
 import { validateReplacements } from '../try-replacement.ts'
-import { findSavedCopy, type RecoveredTopic, type SavedCopy } from './combine-records.ts'
+import { describeEarlyLeftOut, findSavedCopy, type RecoveredTopic, type SavedCopy } from './combine-records.ts'
 import { listCommitsSinceCopy } from './commits-since-copy.ts'
 import { describeTopicObstacle, omitObstructed, resolveEachTopic } from './each-topic.ts'
 import type { TopicIncident, TopicIncidents } from './find-topic.ts'
@@ -262,16 +262,17 @@ const describeReplacements = (topics: readonly RecoveredTopic[]): readonly strin
   ])
 }
 
-/** Warns of the topics that come back empty, although their backups have records. */
-export const listEmptyTopicWarnings = (topics: readonly RecoveredTopic[]): readonly string[] => {
+/** Warns of the records that were deleted early, and of topics that come back empty although their backups have some. */
+export const listLeftOutWarnings = (topics: readonly RecoveredTopic[]): readonly string[] => {
   const names = topics.flatMap(({ topic, retainedOnly, restored, deleted }) =>
     retainedOnly && restored === 0 && deleted !== null ? [topic] : [],
   )
-  if (names.length === 0) return []
-  return [
-    `no old record of ${joinTruncated(names, 10)} comes back, because Kafka had deleted them all before the last ` +
-      'backup; to restore them, run the command with --restore-purged',
-  ]
+  return compact([
+    describeEarlyLeftOut(topics),
+    names.length > 0 &&
+      `no old record of ${joinTruncated(names, 10)} comes back, because Kafka had deleted them all before the last ` +
+        'backup; to restore them, run the command with --restore-purged',
+  ])
 }
 
 interface ReplaceSources {
@@ -326,7 +327,7 @@ export const replaceLiveTopics = (
       changes: [
         ...describeReplacements(select(target)),
         ...select(target).flatMap(listLifeLines),
-        ...listEmptyTopicWarnings(select(target)),
+        ...listLeftOutWarnings(select(target)),
       ],
       suffix:
         toTime === null

@@ -3,6 +3,7 @@
 
 import { getBackupStatus } from '../../backup/format/manifest.ts'
 import { listSourceBackups } from '../../backup/recover/recipe.ts'
+import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { compact, joinTruncatedBy, sumBy } from '../../collections.ts'
 import { decide, type Task } from '../../engine/task.ts'
 import { formatRestoreFlag } from '../../model/restore-flags.ts'
@@ -18,6 +19,7 @@ import {
   type TopicsReport,
   type UnsavedPeriod,
 } from '../data-context.ts'
+import { adviseOnRescue, describeEarlyRecords } from '../restore/left-out-records.ts'
 import { listPurgeShortfalls, type RecoveredTopic } from './combine-records.ts'
 import { describeTopicObstacle } from './each-topic.ts'
 
@@ -60,7 +62,7 @@ const toTopicReport = (recovered: RecoveredTopic): TopicReport => {
     restored,
     appended,
     removed,
-    leftOut: retainedOnly ? (recovered.deleted?.records ?? 0) : 0,
+    leftOut: retainedOnly ? Math.max(recovered.deleted?.records ?? 0, recovered.early) : 0,
     purged,
     unsaved,
     groups: groups.map(({ group }) => ({ group, repeats: appended })),
@@ -85,6 +87,25 @@ export const formatRecovery = (options: DataRecoveryOptions, topics: readonly st
   ...listSetSwitches(options).map(({ word }) => word),
   ...formatRestoreFlag(options, 'fence'),
 ]
+
+/** Lists the commands that bring back the records which were deleted early. A copy needs one for each backup. */
+const listRescues = ({ store, toTime }: DataRecoveryOptions, topics: readonly RecoveredTopic[]) => {
+  const isCopy = ({ sources }: RecoveredTopic) => toTime !== null || sources.original.id === null
+  const early = topics.filter((each) => each.early > 0)
+  return Array.from(
+    Map.groupBy(early, (each) => (isCopy(each) ? each.sources.base?.backup?.name : undefined)),
+    ([name, own]) => {
+      const options = {
+        ...DEFAULT_RESTORE_OPTIONS,
+        store,
+        name: name ?? 'latest',
+        topics: own.map(({ topic }) => topic),
+      }
+      const facts = describeEarlyRecords(own.map(({ topic, early: records }) => ({ topic, records })))
+      return adviseOnRescue(options, options.topics, `${facts}, so kdr has left them out`, name === undefined)
+    },
+  )
+}
 
 export interface RecoveryProgress {
   /** The topics that are still part of the run. */
@@ -130,6 +151,7 @@ export const reportTopicRecovery = (options: DataRecoveryOptions, progress: Reco
       }
     },
     migrate: migrateTopicsReport,
+    followUps: () => listRescues(options, progress.listTopics()),
     shortfalls: (_, { notRecovered }) => [
       ...listObstacleShortfalls(options, notRecovered, progress.listRefused?.() ?? []),
       ...progress.listTopics().flatMap((each) => [...listTopicShortfalls(each), ...listCountedLosses(each)]),

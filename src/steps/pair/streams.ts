@@ -4,7 +4,7 @@
 //
 // The clients move from the `source` cluster to the cluster `to`, and the `incoming` mirror copies in that direction.
 // `now` is a survey of the cluster that they move to.
-import { isChangelogTopic, isRepartitionTopic } from '../../backup/read/topic-selection.ts'
+import { isStreamsInternalTopic } from '../../backup/read/topic-selection.ts'
 import { unique } from '../../collections.ts'
 import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { advise, shellLine } from '../../model/advice.ts'
@@ -34,7 +34,7 @@ export const listInexactApplications = (now: Survey, groups: readonly Pick<Rerea
   const isMoveExact = isPlanned && incoming.route.policy === 'identity' && !copiesAborted
 
   const streamsTopics = unique([...moved, ...listTopicsOf(source).keys()]).filter(
-    (topic) => !topic.startsWith('__') && (isChangelogTopic(topic) || isRepartitionTopic(topic)),
+    (topic) => !topic.startsWith('__') && isStreamsInternalTopic(topic),
   )
 
   // Also consider the groups that exist on the target, which the survey has in its part `rights`. `groups` lacks those

@@ -49,7 +49,7 @@ import { surveyUntil } from '../polling.ts'
 import { listMissingRecords } from '../restore/consistency.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { getChainChoices, listPastRestores } from '../restore/earlier-restores.ts'
-import { listLeftOutFacts } from '../restore/left-out-records.ts'
+import { listLeftOutFacts, migrateLeftOut } from '../restore/left-out-records.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { selectTopicsWithoutRecords } from '../restore/topics-without-records.ts'
 import { describeNewerFolders, type NewerFolders } from './backups.ts'
@@ -392,8 +392,8 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
     migrate: (journalled) => ({
       diskWarning: null,
       emptied: [],
-      deleted: null,
       ...journalled,
+      deleted: migrateLeftOut(journalled['deleted']),
       forecast: migrateForecast(journalled['forecast']),
     }),
     preview: (coverage) => `restore ${describeCoverage(coverage)}`,

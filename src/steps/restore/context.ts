@@ -156,7 +156,7 @@ export const protectTask = <T>({ protection }: Pick<RestoreContext, 'protection'
 export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptions) => RestoreContext['open']) => {
   const opened = new Map<string, Promise<RestoreChain>>()
   return (options) => (world, signal, chosen) => {
-    const key = JSON.stringify(pick(options, [...RECORD_OPTIONS, 'sources', 'earlier', 'topics']))
+    const key = JSON.stringify(pick(options, [...RECORD_OPTIONS, 'sources', 'earlier', 'earlyDeletions', 'topics']))
     const cached = opened.get(key)
     if (cached !== undefined) return cached
 

@@ -209,6 +209,7 @@ const planRestoredReturns =
   (restore: RestoreContext, isRebuilt: boolean): ReturnPlanner =>
   async (now, declared, world) => {
     const backupPartitions = await openStoredPartitions(restore, world, world.clock.deadline(minutes(10)))
+    const rescued = new Set(restore.plan.value().beyond.flatMap((each) => (each.rescued ? each.topic : [])))
     return listUnmanagedTopics(declared).flatMap((target) => {
       const plan = indexTopicPlans(restore.plan.value()).get(target)
       if (plan === undefined) return compact([isRebuilt && planLiveReturn(now, declared, target)])
@@ -221,7 +222,9 @@ const planRestoredReturns =
       )
       const configs = declared.topics.get(target)?.configs ?? {}
       const settings = { declared: configs, former: plan.final, defaults: findBrokerDefaults(now.contents) }
-      return [{ topic: target, loss: findDeclaredLoss(settings, nonEmptyPartitions, now.takenAt) }]
+      const loss = findDeclaredLoss(settings, nonEmptyPartitions, now.takenAt)
+      // The declared retention may be the one that has deleted the records which the run has brought back.
+      return loss !== null && rescued.has(target) ? [] : [{ topic: target, loss }]
     })
   }
 

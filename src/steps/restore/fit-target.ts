@@ -21,7 +21,6 @@ import {
   BATCH_HEADROOM_BYTES,
   DEFAULT_MAX_MESSAGE_BYTES,
   findExpiringRecords,
-  getRetentionMs,
   MIN_LOAD_MESSAGE_BYTES,
 } from '../../backup/restore/topic-configs.ts'
 import { compact, unique } from '../../collections.ts'
@@ -37,6 +36,7 @@ import {
   markRetention,
 } from '../../model/contents.ts'
 import { CANARY_TOPIC_PREFIX } from '../../model/partitions.ts'
+import { getRetentionMs } from '../../model/retention.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'

@@ -14,13 +14,14 @@ import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { createBacklogFinder } from '../../backup/restore/share-backlog.ts'
 import { LoadSpaceWatch } from '../../backup/restore/space-watch.ts'
 import { LOAD_TASK_ID, PRESERVE_OFFSETS_TASK_ID } from '../../backup/restore/task-ids.ts'
-import { hasPolicy, takesAnyTimestamp } from '../../backup/restore/topic-configs.ts'
+import { takesAnyTimestamp } from '../../backup/restore/topic-configs.ts'
 import { joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { act, type Task, type TaskResolution, type WriteTask } from '../../engine/task.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, type Message } from '../../model/advice.ts'
-import { EARLIEST_TIMESTAMP } from '../../model/batches/rewrite.ts'
+import { DATED_FILLER_TIMESTAMP } from '../../model/batches/rewrite.ts'
 import { findBrokerDefaults, type OffsetExtent } from '../../model/contents.ts'
+import { hasPolicy } from '../../model/retention.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
@@ -127,7 +128,7 @@ const listCompactedFills = async (
   const firsts = await mapConcurrently(compacted, computeCompareConcurrency(stored.values()), (plan) =>
     readBackupRecord(getStoredPartition(stored, plan), 0, restore.options.toTime, signal),
   )
-  return new Set(compacted.filter((_, at) => (firsts[at]?.timestamp ?? -1) > EARLIEST_TIMESTAMP))
+  return new Set(compacted.filter((_, at) => (firsts[at]?.timestamp ?? -1) > DATED_FILLER_TIMESTAMP))
 }
 
 /** Writes filler up to each partition's base offset, and deletes it again. */
@@ -154,7 +155,7 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
         next: end,
         end: plan.base,
         memory: estimateFillerMemory(count),
-        feed: () => openFillerFeed(count, compacted.has(plan) ? EARLIEST_TIMESTAMP : undefined),
+        feed: () => openFillerFeed(count, compacted.has(plan) ? DATED_FILLER_TIMESTAMP : undefined),
       },
     ]
   })

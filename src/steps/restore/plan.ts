@@ -57,7 +57,7 @@ import {
 } from './earlier-restores.ts'
 import { describeTargetLimits, fitSizeLimits, fitToTarget } from './fit-target.ts'
 import { findTopicsWrittenSince, inspectChosenPartitions } from './inspect-target.ts'
-import { describeDeletedRecords, findLeftOutRecords, listLeftOutFacts } from './left-out-records.ts'
+import { describeDeletedRecords, findLeftOutRecords, listLeftOutFacts, migrateLeftOut } from './left-out-records.ts'
 import { canBuildFiller, refuseMissingLibrary } from './libraries.ts'
 import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
@@ -475,6 +475,7 @@ export const resolveRestorePlan = async (
     listPartitions: (topic) => (partitions.get(topic) ?? []).map(({ stored }) => stored),
     asksFor: (topic) => chooseExpiryQuestion(options, isRebuild || chain.unprovenSettings?.has(topic) === true),
     isDeclared: input.isDeclared,
+    rescued: chain.rescued,
   })
   const backedUpTopics = metadata.topics.map(({ name }) => name)
   const consistency = await judgeRestoreConsistency(chain, planned.plan, signal)
@@ -526,15 +527,20 @@ export const resolveRestorePlan = async (
  * Adds the fields that the journals of older releases lack. `beyond` lists the topics whose retention stays suspended;
  * it is empty because those releases restored every retention at once.
  */
-export const migrateRestorePlan = ({ topics, ...journalled }: Readonly<Record<string, unknown>>) => ({
+export const migrateRestorePlan = ({
+  topics,
+  beyond = [],
+  leftOut,
+  ...journalled
+}: Readonly<Record<string, unknown>>) => ({
   earlier: NO_EARLIER_LOADS,
-  beyond: [],
-  leftOut: null,
   refused: [],
   reporterTopics: [],
   diskWarning: null,
   producer: 'unassigned',
   ...journalled,
+  beyond: (beyond as readonly object[]).map((topic) => ({ rescued: null, ...topic })),
+  leftOut: migrateLeftOut(leftOut),
   forecast: migrateForecast(journalled['forecast']),
   topics: Array.isArray(topics)
     ? topics.map((topic: object) => ({ replaces: null, unsaved: null, leftRetention: null, ...topic }))

@@ -5,10 +5,12 @@ import { describeBorrowedParts, describeParts } from '../../backup/moment/descri
 import { countExpiringRecords } from '../../backup/restore/expiry.ts'
 import type { NotRestoredItem, RestoreChain } from '../../backup/restore/options.ts'
 import { listRenumberedTopics } from '../../backup/restore/plan.ts'
-import { hasPolicy, pickPortableConfigs } from '../../backup/restore/topic-configs.ts'
+import { pickPortableConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact, joinTruncated, joinTruncatedBy, sumBy } from '../../collections.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { findBrokerDefaults } from '../../model/contents.ts'
+import { findTopicId } from '../../model/facts.ts'
+import { hasPolicy } from '../../model/retention.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type FollowUp, type Shortfall, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -104,7 +106,13 @@ export const listStateFollowUps = (
   const compacted = listCompactedTopics(restore, now)
   const { leftOut } = plan.value()
   return compact([
-    leftOut && adviseOnLeftOut(restore.options, leftOut),
+    ...(leftOut
+      ? adviseOnLeftOut(
+          restore.options,
+          leftOut,
+          leftOut.topics.every((topic) => findTopicId(now, topic) !== null),
+        )
+      : []),
     renumbered.length > 0 && {
       text:
         `the records of ${renumbered.join(', ')} have new offsets: ` +

@@ -3,13 +3,7 @@
 // that their run has left off, or else the one that they have in the backup.
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import { createTopicMatcher, selectTopicsToRestore } from '../../backup/restore/select-topics.ts'
-import {
-  describeRetention,
-  diffTopicConfigs,
-  hasUnlimitedRetention,
-  pickRetention,
-  RETENTION_KEYS,
-} from '../../backup/restore/topic-configs.ts'
+import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { joinTruncated, joinTruncatedBy } from '../../collections.ts'
 import { act, type Decision, decide, type Task, type TaskResolution, verify } from '../../engine/task.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
@@ -18,6 +12,7 @@ import { toEvidence } from '../../model/evidence.ts'
 import { findTopicId, listVisibleTopics } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { describeRetention, hasUnlimitedRetention, pickRetention, RETENTION_KEYS } from '../../model/retention.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'

@@ -5,13 +5,7 @@
 // 3. `expireOldRecords` restores the retention of those topics too, if the operator accepts the loss.
 
 import type { RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
-import {
-  diffTopicConfigs,
-  hasUnlimitedRetention,
-  pickRetention,
-  RETENTION_KEYS,
-  UNLIMITED_RETENTION,
-} from '../../backup/restore/topic-configs.ts'
+import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { pick, sumBy } from '../../collections.ts'
 import { findUnblock } from '../../engine/left-changes/check.ts'
 import { act, type Task, type TaskProgress } from '../../engine/task.ts'
@@ -22,6 +16,7 @@ import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { known } from '../../model/known.ts'
 import { formatRetentionReturn } from '../../model/left-changes.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { hasUnlimitedRetention, pickRetention, RETENTION_KEYS, UNLIMITED_RETENTION } from '../../model/retention.ts'
 import type { Survey } from '../../model/survey.ts'
 import { askForRecordLoss } from '../../model/typed-answers.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -286,9 +281,11 @@ export const expireOldRecords = (restore: RestoreContext): Task =>
       const { beyond } = restore.plan.value()
       const nothing = 'no record is beyond the retention of its topic'
       if (beyond.length === 0) return { nothing }
+      const offered = beyond.filter(({ rescued }) => !rescued)
+      if (offered.length === 0) return { nothing: 'the retention stays off where deleted records are back' }
       const now = await world.survey()
       if (now.declarations?.known === false) return { unknown: `the declared topics: ${now.declarations.why}` }
-      const suspended = beyond.filter(
+      const suspended = offered.filter(
         ({ topic }) => findDeclaredTopic(now, topic) === undefined && mayHaveSuspendedRetention(now, topic),
       )
       return suspended.length === 0 ? { nothing } : { target: { topics: suspended } }

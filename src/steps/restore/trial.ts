@@ -12,12 +12,7 @@
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { selectTopicsToRestore } from '../../backup/restore/select-topics.ts'
-import {
-  type BrokerConfigDefaults,
-  buildFinalTopicConfigs,
-  buildLoadModeConfigs,
-  TIERING_KEYS,
-} from '../../backup/restore/topic-configs.ts'
+import { buildFinalTopicConfigs, buildLoadModeConfigs, TIERING_KEYS } from '../../backup/restore/topic-configs.ts'
 import { act, type Task } from '../../engine/task.ts'
 import { errorMessage, hasCode, unlessAborted } from '../../errors.ts'
 import { encodeBatches } from '../../model/batches/records.ts'
@@ -26,6 +21,7 @@ import { RESTORE_CAPABILITIES } from '../../model/capabilities.ts'
 import { CENTURY_MS, markRetention } from '../../model/contents.ts'
 import { listKnownValues } from '../../model/known.ts'
 import { CANARY_TOPIC_PREFIX } from '../../model/partitions.ts'
+import type { BrokerConfigDefaults } from '../../model/retention.ts'
 import type { ProducerIdentity, ProducerKind } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'

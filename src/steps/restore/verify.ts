@@ -73,7 +73,7 @@ import {
 } from './context.ts'
 import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
-import { listLeftOutShortfalls } from './left-out-records.ts'
+import { listLeftOutShortfalls, migrateLeftOut } from './left-out-records.ts'
 import { type LoadSource, type LoadWorld, samplePartitionPlans } from './loader.ts'
 import { findAccessEvidence } from './metadata-only.ts'
 import { listOmittedResources } from './omitted-resources.ts'
@@ -504,7 +504,7 @@ export const reportRestore = (
     shortfalls: (_, { shortfalls }) => shortfalls,
     followUps: () => followUps,
     preview: ({ notRestored }) => `write the report; ${plural(notRestored.length, 'item')} cannot be restored`,
-    migrate: (journalled) => ({ expiring: 0, leftOut: null, ...journalled }),
+    migrate: (journalled) => ({ expiring: 0, ...journalled, leftOut: migrateLeftOut(journalled['leftOut']) }),
     summary: ({ records, expiring, topics, notRestored }) => {
       const restored = `${plural(topics, 'topic')}, ${plural(records - expiring, 'record')}`
       const names = notRestored.slice(0, 5).map(({ what }) => what)

@@ -1,6 +1,6 @@
 // The restores and recoveries of a story, each with the mishap before it and the demands after it.
 import { appendToLeader } from '../../../src/adapters/simulated/controller.ts'
-import { compact } from '../../../src/collections.ts'
+import { compact, unique } from '../../../src/collections.ts'
 import { hours, minutes, seconds } from '../../../src/units.ts'
 import { type CommandResult, GRANTS } from '../typed-story.ts'
 import { COPY_PREFIX } from './access.ts'
@@ -48,14 +48,19 @@ const restoreNewest = async (
   const { name, at, retained, chained } = stage.newest
   const wantsErased = stage.cluster.isDrawn(0.15)
   const records = wantsErased ? chained : retained
-  const isEmptied = topics.some((topic) => listValues(records, topic).length === 0)
   const line = `backup restore ${name} all${flags}${wantsErased ? ' --restore-purged' : ''} ${GRANTS}`
-  const result = await stage.run(line, [...RECOVERED, ...refusals, ...(isEmptied ? [INCOMPLETE] : [])])
+  const result = await stage.run(line, [...(wantsErased ? RECOVERED : stage.listDueCodes(topics)), ...refusals])
   if (refusals.includes(result.code)) return null
   if (wantsErased) stage.tell('restore of erased records')
   for (const topic of topics) {
     if (!wantsErased) stage.judgeErased(prefix + topic, at)
-    stage.judgeRecords(prefix + topic, listValues(records, topic), 'a restore brings back the records of its backup')
+    // An older chain comes back whole if it has a record that was erased early.
+    const present = stage.readValues(prefix + topic)
+    const older = stage.listErased([topic]).filter(({ value }) => present.includes(value))
+    const expected = unique(
+      listValues(wantsErased ? [...records, ...older, ...stage.listErasedEarly([topic])] : records, topic),
+    )
+    stage.judgeRecords(prefix + topic, expected, 'a restore brings back the records of its backup')
   }
   return result
 }
@@ -232,7 +237,9 @@ export const recoverTopics = async (stage: RestoreStage): Promise<void> => {
   const wanted = new Map(topics.map((topic) => [topic, [...listValues(retained, topic), ...stage.readValues(topic)]]))
   stage.saved.push(...stage.cluster.readAll().filter(({ topic }) => recreated.includes(topic)))
   const line = `recover topic ${topics.join(' ')}${force} ${GRANTS}`
-  const runs = written ? await recoverBesideProducer(stage, line, written, wanted) : [await stage.run(line, RECOVERED)]
+  const runs = written
+    ? await recoverBesideProducer(stage, `${line} --retained-only`, written, wanted)
+    : [await stage.run(line, stage.listDueCodes(topics))]
   stage.tell('recovery', cluster.describeLogs())
   for (const [topic, values] of wanted) {
     stage.judgeErased(topic, at)

@@ -99,6 +99,30 @@ export abstract class RestoreStage extends TypedStory {
     this.tell(`${parent === null ? 'full' : 'incremental'} backup`, `${name} ${this.cluster.describeLogs()}`)
   }
 
+  /** Lists the records of these topics that were erased after an earlier backup of the same topic had read them. */
+  listErased(topics: readonly string[]): readonly LedgerRecord[] {
+    const { at, topicIds } = this.newest
+    const stored = this.backups.flatMap((backup) =>
+      backup.retained.filter(
+        ({ topic }) => topics.includes(topic) && backup.topicIds.get(topic) === topicIds.get(topic),
+      ),
+    )
+    const erased = stored.filter(({ value }) => (this.erasedAt.get(value) ?? Infinity) <= at)
+    return [...new Map(erased.map((record) => [record.value, record])).values()]
+  }
+
+  /** Lists those that the retention would have kept at the newest backup, by more than the tolerance for clocks. */
+  listErasedEarly(topics: readonly string[]): readonly LedgerRecord[] {
+    const oldest = this.newest.at - Number(this.configs['retention.ms']) + minutes(2)
+    return this.listErased(topics).filter(({ timestamp }) => timestamp > oldest)
+  }
+
+  /** Returns the exit codes of a run that leaves the erased records out. Exit 9 is a missed target of time or loss. */
+  listDueCodes(topics: readonly string[]): readonly number[] {
+    if (this.listErasedEarly(topics).length > 0) return [20]
+    return this.listErased(topics).length > 0 ? [0, 9, 20] : [0, 9]
+  }
+
   /** Demands that only these `readers` can read the topic. */
   judgeReaders(topic: string, readers: readonly string[]): void {
     for (const client of this.access.listReaders(topic))

@@ -229,12 +229,27 @@ describe('the refusals of --restore-purged', () => {
   })
 
   it.each([{ 'retention.ms': '1000' }, { 'retention.bytes': '10' }])(
-    'refuses while %j would delete the records again, and works once it is corrected',
+    'brings the records back while the topic still has the recent mistake %j, and leaves its retention off',
     async (wrong) => {
       const { shop, whole } = await openPurged()
       await shop.configure(wrong)
+      const { exit, why } = await shop.undoPurge({ restoreRetention: true })
+      expect([exit, await shop.read()], why).toEqual(['ok', whole])
+      const configs = Object.fromEntries(shop.simulation.state.topics.get('orders')?.configs ?? [])
+      expect(configs).toMatchObject({ 'retention.ms': '-1', 'retention.bytes': '-1' })
+    },
+  )
+
+  it.each([{ 'retention.ms': '1000' }, { 'retention.bytes': '10' }])(
+    'refuses while the older setting %j would delete the records again, and works once it is corrected',
+    async (wrong) => {
+      const { shop, whole } = await openPurged()
+      await shop.configure(wrong)
+      await shop.backUp()
+      await shop.simulation.clock.sleep(hours(37))
+      await shop.backUp()
       await expectRefusal(shop, 'purged records again')
-      await shop.configure({ 'retention.ms': '86400000', 'retention.bytes': '-1' })
+      await shop.configure({ 'retention.ms': '604800000', 'retention.bytes': '-1' })
       const { exit, why } = await shop.undoPurge()
       expect([exit, await shop.read()], why).toEqual(['ok', whole])
     },

@@ -432,7 +432,9 @@ describe('records that Kafka had deleted before the last backup', () => {
 
   it('stay out, and are counted', async () => {
     const mall = await openPurged(2n)
-    expect(await mall.recoverWell()).toMatchObject({ topic: 'orders', restored: 3, leftOut: 2 })
+    const { exit, why, report } = await mall.recoverTopic()
+    expect([exit, why]).toEqual(['backupIncomplete', expect.stringMatching(/2 records of orders were deleted early/)])
+    expect(report).toMatchObject({ topic: 'orders', restored: 3, leftOut: 2 })
     expect([await mall.keysOf('orders'), await mall.readOffsets()]).toEqual([OLD.slice(2), OFFSETS])
   })
 

@@ -31,23 +31,29 @@ const stagePurge = async (before: bigint) => {
 }
 
 describe('a restore', () => {
-  it('leaves them out, counts them in its question and its ending, and prints the restore that has them', async () => {
+  it('leaves them out, counts them in its question and its ending, and prints the command that brings them back', async () => {
     const { run, deploy } = await stagePurge(2n)
     const target = deploy()
     const { gates } = JSON.parse((await run(0, 'backup restore latest all --dry-run -o json')).out)
-    expect(gates[0].text.join('\n')).toMatch(/already deleted 2 records .* of orders.*group slow had not read/s)
+    expect(gates[0].text.join('\n')).toMatch(
+      /2 records of orders were deleted early.*--restore-purged.*group slow had not read/s,
+    )
 
-    const { leftOut, verdict } = JSON.parse((await run(0, `${RESTORE} -o json`)).out)
+    const { leftOut, verdict } = JSON.parse((await run(20, `${RESTORE} -o json`)).out)
     expect(readValues(target, 'orders').slice(-2)).not.toContain('b')
     expect(leftOut).toMatchObject({ records: 2, topics: ['orders'], emptied: [], unreadBy: ['slow'] })
+    expect(leftOut.early).toEqual([{ topic: 'orders', records: 2 }])
     const [{ text, command }] = verdict.followUps
-    expect(text).toMatch(/already deleted 2 records .* group slow had not read/)
-    await run(0, `${command.replace(/^kdr /, '')} --allow change`)
-    expect(readValues(target, 'purged.orders')).toEqual([...'abc'])
+    expect(text).toMatch(/2 records of orders were deleted early.* group slow had not read/)
+    await run(0, `${command.replace(/^kdr /, '')} --allow change,delete --confirm prod`)
+    expect(readValues(target, 'orders')).toEqual([...'abc'])
   })
 
   it('exits 20 for a topic that comes back empty before its retention, unless --retained-only accepts that', async () => {
-    const { run, deploy } = await stagePurge(3n)
+    const { run, deploy, cluster, backUp } = await stagePurge(3n)
+    // The purge is then too old to count as an early deletion.
+    await cluster.ports.clock.sleep(hours(37))
+    await backUp(' --incremental')
     deploy()
     expect((await run(20, RESTORE)).text).toMatch(/orders is empty, because/)
     expect((await run(0, `${RESTORE} --retained-only`)).text).toContain('orders comes back empty')
@@ -56,6 +62,7 @@ describe('a restore', () => {
   it.each([
     ['past their retention', 'clicks', '1000'],
     ['of a repartition topic', 'app-join-repartition', '-1'],
+    ['of a foreign-key join', 'app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0000000014-topic', '-1'],
   ])('names a topic that comes back empty, and exits 0, if its records were %s', async (_, topic, retention) => {
     const { run, deploy, cluster, backUp } = await stageCluster(openCommandLine())
     await createTopics(cluster, [topic], { 'retention.ms': retention })
@@ -78,7 +85,7 @@ describe('a restore', () => {
     await backUp(' --incremental')
     const copy = async (flags: string) =>
       JSON.parse((await run(0, `${RESTORE} --topic orders --no-groups --to-time ${time} ${flags} -o json`)).out).records
-    expect(await copy('--topic-prefix a.')).toBe(2)
+    expect(await copy('--topic-prefix a. --retained-only')).toBe(2)
     expect(await copy('--topic-prefix b. --restore-purged')).toBe(4)
     expect(await copy('--topic-prefix c. --from-time 2020-01-01T00:00:00Z')).toBe(4)
   })
@@ -109,7 +116,7 @@ describe('after a restore that has left records out', () => {
     await produce(cluster, ['orders'], 'e')
     await backUp(' --incremental')
     await cluster.write.restore.deleteTopics(['orders'], NO_ABORT)
-    await run(0, `${RESTORE} --topic orders${flags}`)
+    await run(0, `${RESTORE} --retained-only --topic orders${flags}`)
     await cluster.write.restore.deleteTopics(['orders'], NO_ABORT)
     const { out } = await run(0, 'recover topic orders --allow change,delete --confirm prod -o json')
     expect(JSON.parse(out).recovery.restored).toBe(isCut ? 3 : 4)

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
 import { explainDeletion } from '../../../../src/backup/restore/setting-changes.ts'
-import type { BrokerConfigDefaults } from '../../../../src/backup/restore/topic-configs.ts'
 import type { TopicContents } from '../../../../src/model/contents.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
+import type { BrokerConfigDefaults } from '../../../../src/model/retention.ts'
 
 const DEFAULTS: BrokerConfigDefaults = new Map([['log.retention.ms', '1000']])
 const FILLED: TopicContents['partitions'] = [known({ start: 0n, end: 1n }, 'test')]

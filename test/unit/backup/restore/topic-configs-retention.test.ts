@@ -1,6 +1,6 @@
 // The retention of a topic: its own settings override those of the brokers, and count only with cleanup.policy delete.
 import { expect, it } from 'vitest'
-import { getRetentionBytes, getRetentionMs } from '../../../../src/backup/restore/topic-configs.ts'
+import { getRetentionBytes, getRetentionMs } from '../../../../src/model/retention.ts'
 
 const BROKERS = new Map<string, string | null>([
   ['log.retention.hours', '168'],

@@ -58,7 +58,7 @@ export const spec = defineCommand({
         parse: parseTimeFlag,
       },
       '--restore-purged': 'also restore the records that retention or DeleteRecords had already removed from Kafka',
-      '--retained-only': 'accept that a topic comes back empty because Kafka had deleted its records early',
+      '--retained-only': 'accept that records which were deleted early, as by a purge, stay out',
       '--restore-retention':
         'give each topic its retention without a question, even if most restored records then expire',
       ...LOAD_FLAGS,

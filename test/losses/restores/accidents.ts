@@ -239,13 +239,15 @@ class AccidentStory extends TypedStory {
     const { name, at } = this.#backups.at(-1) ?? { name: '', at: 0 }
     const { line, topics, retained, mayAlarm, prefix } = await this.#lose(name)
     const owed = this.#listOwed(topics, at)
+    // Records that went before a backup read them leave a gap, which a rescue reports.
+    const hasGap = [...this.#logs.values()]
+      .flat()
+      .some(({ topic, isBackedUp }) => TOPICS.includes(topic) && !isBackedUp)
+    const rescueCodes = hasGap ? [...RECOVERED, INCOMPLETE] : RECOVERED
     const kept = retained.filter((value) => !value.startsWith(STREAMS_TOPIC))
     if (owed.length > 0 && cluster.isDrawn(0.3)) {
       this.tell('load of purged records')
-      const result = await this.run(`${line} --restore-purged --restore-retention ${GRANTS}`, [
-        ...RECOVERED,
-        INCOMPLETE,
-      ])
+      const result = await this.run(`${line} --restore-purged --restore-retention ${GRANTS}`, rescueCodes)
       return this.#judgeRescue(result, owed, prefix, kept)
     }
 
@@ -267,7 +269,7 @@ class AccidentStory extends TypedStory {
     }
     const before = hit.flatMap((topic) => this.readValues(prefix + topic))
     this.tell('rescue', cluster.describeLogs())
-    this.#judgeRescue(await this.run(`${command} ${GRANTS}`, [...RECOVERED, INCOMPLETE]), owed, target, before)
+    this.#judgeRescue(await this.run(`${command} ${GRANTS}`, rescueCodes), owed, target, before)
   }
 }
 

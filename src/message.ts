@@ -14,7 +14,7 @@ export interface AdvisedCommand {
   readonly isNext?: true
   /** The operator's flags that the command repeats. Until they are set, they come from the typed command. */
   readonly choices?: readonly string[]
-  /** The operator's flags that the advice means to leave out. Its text must say so. */
+  /** The operator's flags, or names in `--gone`, that the advice means to leave out. Its text must say so. */
   readonly omits?: readonly string[]
 }
 

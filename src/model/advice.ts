@@ -208,9 +208,12 @@ export const kdr = (...command: KdrCommand): Advice => formatKdrCommand(command.
 /** Builds a command for the named cluster instead of the selected one, such as the other side of a failover. */
 export const kdrOn = (name: string, ...command: KdrCommand): Advice => formatKdrCommand(command.map(String), { name })
 
-/** Builds a repetition of the operator's command that leaves out one of its flags. The text around it must say so. */
-export const kdrWithout = (flag: string, ...command: KdrCommand): Advice =>
-  adviseCommand({ words: command.map(String), omits: [flag] })
+/**
+ * Builds a repetition of the operator's command that leaves out one of its flags, or some names of its `--gone`. The
+ * text around it must say so.
+ */
+export const kdrWithout = (omitted: string | readonly string[], ...command: KdrCommand): Advice =>
+  adviseCommand({ words: command.map(String), omits: [omitted].flat() })
 
 /** Builds a command for `advise`, and marks it as the next one. It must need no repair and no decision before it. */
 export const kdrNext = (...command: KdrCommand): NextPart => asNext(kdr(...command))

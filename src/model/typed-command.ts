@@ -106,7 +106,7 @@ const listSharedChoices = (advised: SplitCommand, given: SplitCommand): readonly
 
 /**
  * Gives an advised command the `choices` of the `typed` command. A flag that the advice names itself wins, but its
- * `--gone` adds to the nodes that the operator has given up.
+ * `--gone` adds to the nodes that the operator has given up, apart from those that it `omits`.
  */
 export const keepChoices = (command: AdvisedCommand, typed: readonly string[] = []): AdvisedCommand => {
   if (command.choices !== undefined) return command
@@ -118,7 +118,8 @@ export const keepChoices = (command: AdvisedCommand, typed: readonly string[] = 
   const kept = given.flags.filter(({ name }) => shared.includes(name))
   if (kept.length === 0) return command
 
-  const gone = kept.findLast(({ name }) => name === '--gone')?.value?.split(',') ?? []
+  const typedGone = kept.findLast(({ name }) => name === '--gone')?.value?.split(',') ?? []
+  const gone = typedGone.filter((name) => !command.omits?.includes(name))
   const words = command.words.map((word, at) =>
     command.words[at - 1] === '--gone' ? unique([...gone, ...word.split(',')]).join() : word,
   )

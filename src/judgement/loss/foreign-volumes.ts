@@ -1,7 +1,7 @@
 // Compares the kept volumes that kdr has bound with the cluster id that is expected of them, and says how to go on after a
 // mismatch. Volumes that agree with each other prove nothing: all may be left from an earlier installation.
 import { compact, joinTruncated, unique } from '../../collections.ts'
-import { advise, formatKdrCommand, joinAdvice, type Message } from '../../model/advice.ts'
+import { advise, formatKdrCommand, joinAdvice, kdrWithout, type Message } from '../../model/advice.ts'
 import type { SurveyWith } from '../../model/facts.ts'
 import { isKnownAs, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
@@ -107,7 +107,9 @@ export const adviseOnVolumeMismatch = (mismatch: VolumeMismatch, unused: readonl
   const { expected, stored, volumes, mayHaveOwnDisk, release } = mismatch
   if (mayHaveOwnDisk) {
     const named = stored === null ? ['--cluster-id', expected] : []
-    return advise`to go on with the other volumes: ${formatRecover(release.foreign, ...named)}`
+    // The operator may have given up the right volume in favour of a foreign one.
+    const command = kdrWithout(release.rivals, 'recover', ...named, '--gone', release.foreign.join())
+    return advise`to go on with the other volumes: ${command}`
   }
 
   const [id = ''] = groupById(mismatch)[0] ?? []

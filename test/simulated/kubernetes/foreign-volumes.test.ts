@@ -21,12 +21,13 @@ interface Incident {
   /** The node whose disk has a third id. */
   readonly odd?: string
   readonly rivals?: readonly string[]
+  readonly typed?: readonly string[]
 }
 
 const STORED = { id: 'second', source: 'full_backup_1', at: Date.UTC(2026, 10, 23), backup: 'latest' }
 
 describe.each(['zookeeper', 'kraft'] as const)('with %s', (mode) => {
-  const recover = async ({ stored, namesId, isRebound = () => true, odd, rivals = [] }: Incident) => {
+  const recover = async ({ stored, namesId, isRebound = () => true, odd, rivals = [], typed }: Incident) => {
     const opened = openSimulation({ set: true, mode })
     const { state, clock, ports, write, world } = opened
     const id = (await ports.kafka.metadata(NO_ABORT)).clusterId ?? ''
@@ -64,7 +65,7 @@ describe.each(['zookeeper', 'kraft'] as const)('with %s', (mode) => {
       return found && { ...STORED, ...found }
     }
     const scenario = await loadRunbook(zookeeperScenario, { ...NO_SCENARIO_SOURCES, findStoredClusterId })
-    const { deps } = composeRun(simulation, { scenario })
+    const { deps } = composeRun(simulation, { scenario, ...(typed && { selection: { typed } }) })
     const result = await executeRun({ ...deps, options: { ...deps.options, ...(namesId && { clusterId: id }) } })
     const starts = world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start')
     return { id, result, hint: String(spellCommands(result.hint)), releases, starts }
@@ -90,6 +91,12 @@ describe.each(['zookeeper', 'kraft'] as const)('with %s', (mode) => {
     const { hint, releases } = await recover({ stored: () => ({}), rivals: ['pv-newer'] })
     expect(hint).toMatch(/^to go on with the other volumes: kdr recover --gone \S+$/)
     expect(releases[0]?.rivals).toContain('pv-newer')
+  })
+
+  it('takes the volume that was given up for a foreign one out of the typed --gone, and keeps the rest', async () => {
+    const typed = ['recover', '--gone', 'pv-own,pv-other']
+    const { hint } = await recover({ stored: (id) => ({ id }), odd: 'kafka-1', rivals: ['pv-own'], typed })
+    expect(hint).toBe('to go on with the other volumes: kdr recover --gone pv-other,pv-kafka-1')
   })
 
   it.each<[string, Incident]>([

@@ -9,10 +9,12 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { type ArchiveManifest, isGapBackupFault } from '../format/manifest.ts'
+import { isLoadNote } from '../history/notes.ts'
 import { scanStoreFor } from '../read/catalog.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { listTopicsLeftOutOfBackup } from '../read/topic-selection.ts'
+import { readAllNotes } from '../store/reset-notes.ts'
 import { canBelongToCluster, listSavedSurveys, readSavedSurvey } from '../store/saved-surveys.ts'
 
 export interface BackedUpLog extends TopicPartition {
@@ -32,6 +34,8 @@ export interface BackedUpLogs {
   readonly name: string
   readonly clusterId: string | null
   readonly logs: readonly BackedUpLog[]
+  /** The topics that restores have written since the backup, oldest first, with their new ids and offsets. */
+  readonly restored?: readonly { readonly topic: string; readonly id: string; readonly logs: readonly BackedUpLog[] }[]
   /** Returns whether a backup of the whole cluster would have this topic. Kafka's own topics are left out. */
   readonly needsTopic: (topic: string) => boolean
 }
@@ -54,6 +58,34 @@ export const toBackedUpLogs = (manifest: ArchiveManifest): BackedUpLogs => {
     // A topic is needed if a backup that had left it out would count as partial.
     needsTopic: (topic) => listTopicsLeftOutOfBackup({ left_out: [{ topic, why: '' }] }).length > 0,
   }
+}
+
+/** Returns the logs of a backup, and those that the notes of later restores describe. Throws the store's errors. */
+export const readLogsWithRestores = async (
+  store: BackupStoreReader,
+  manifest: ArchiveManifest,
+  signal: AbortSignal,
+): Promise<BackedUpLogs> => {
+  const notes = await readAllNotes(store, signal).catch(onCode([], 'store-denied'))
+  const backedUpAt = parseInstant(manifest.backup_date)
+  const restored = notes
+    .filter((note) => isLoadNote(note) && note.clusterId === manifest.cluster_id && note.at > backedUpAt)
+    .toSorted((one, other) => one.at - other.at)
+    .flatMap(({ topics, lacking, at }) =>
+      topics.flatMap(({ name: topic, id, logs }) => {
+        if (id === null || logs === undefined || lacking?.includes(topic)) return []
+        const common = { topic, topicId: id, until: at, isWhole: false }
+        const loaded = logs.map(([partition, start, end, leaderEpoch]) => ({
+          ...common,
+          partition,
+          start,
+          end,
+          leaderEpoch,
+        }))
+        return { topic, id, logs: loaded }
+      }),
+    )
+  return { ...toBackedUpLogs(manifest), restored }
 }
 
 /** Finds the logs in the newest backup of a cluster, or returns null if the store has no backup of it. */
@@ -80,17 +112,18 @@ export const findNewestBackedUpLogs = async (
 
   // A saved copy, which `kdr recover topic` makes of one topic before it deletes it, is no regular backup.
   const own = orderBackups(backups.filter((one) => one.cluster_id === clusterId && one.topics > 0 && !isSavedCopy(one)))
-  let newestPartial: BackedUpLogs | null = null
+  let newestPartial: ArchiveManifest | null = null
   // A backup that is dated in the future comes from a wrong clock, and not from this run, so it counts.
   const newestFirst = own.filter(({ at }) => at <= run.began || at > run.now).toReversed()
   for (const [index, { backup }] of newestFirst.entries()) {
     if (index >= MAX_PARTIAL_READS && getGeneration(backup) === 0) continue
     const manifests = await loadManifestPair(store, backup.name, signal).catch(onCode(null, 'archive-corrupt'))
     if (manifests === null) continue
-    if (listTopicsLeftOutOfBackup(manifests.manifest).length === 0) return toBackedUpLogs(manifests.manifest)
-    newestPartial ??= toBackedUpLogs(manifests.manifest)
+    if (listTopicsLeftOutOfBackup(manifests.manifest).length === 0)
+      return readLogsWithRestores(store, manifests.manifest, signal)
+    newestPartial ??= manifests.manifest
   }
-  return newestPartial
+  return newestPartial && readLogsWithRestores(store, newestPartial, signal)
 }
 
 /**

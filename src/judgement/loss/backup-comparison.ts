@@ -53,6 +53,21 @@ const isContainedIn = (backedUp: BackedUpLog | undefined, log: ComparedLog): boo
   (log.writtenAt ?? 0) <= backedUp.until
 
 /**
+ * Lists the logs that the disks must have. A restore gives a topic a new id, and maybe new offsets. If the disks have
+ * that id, they must reach as far as the restore has loaded.
+ */
+const listExpectedLogs = (backup: BackedUpLogs, logs: readonly ComparedLog[]): readonly BackedUpLog[] => {
+  const onDisks = new Set(logs.map(({ topicId }) => topicId))
+  const backedUpIds = new Map(backup.logs.map(({ topic, topicId }) => [topic, topicId]))
+  const replacements = new Map(
+    (backup.restored ?? [])
+      .filter(({ topic, id }) => onDisks.has(id) && (backedUpIds.get(topic) ?? id) !== id)
+      .map(({ topic, logs }) => [topic, logs]),
+  )
+  return [...backup.logs.filter(({ topic }) => !replacements.has(topic)), ...[...replacements.values()].flat()]
+}
+
+/**
  * Compares the backup with `logs`, the replicas on all disks. `isCompared` selects the partitions for which `logs` is
  * conclusive: it has their replicas, or proves that there are none.
  */
@@ -65,13 +80,15 @@ export const compareWithBackup = (
   const backedUpLogs = new Map(backup.logs.map((backedUp) => [formatPartition(backedUp), backedUp]))
   const listCopies = (backedUp: BackedUpLog) =>
     (byPartition.get(formatPartition(backedUp)) ?? []).filter((log) => isSameLog(backedUp, log))
-  const lacking = backup.logs.filter(isCompared).flatMap((backedUp) => {
-    const ends = listCopies(backedUp).map((log) => findSharedEnd(backedUp, log))
-    const records = backedUp.end - Math.max(backedUp.start, ...ends)
-    return records > 0
-      ? [{ topic: backedUp.topic, partition: backedUp.partition, records, isAbsent: ends.length === 0 }]
-      : []
-  })
+  const lacking = listExpectedLogs(backup, logs)
+    .filter(isCompared)
+    .flatMap((backedUp) => {
+      const ends = listCopies(backedUp).map((log) => findSharedEnd(backedUp, log))
+      const records = backedUp.end - Math.max(backedUp.start, ...ends)
+      return records > 0
+        ? [{ topic: backedUp.topic, partition: backedUp.partition, records, isAbsent: ends.length === 0 }]
+        : []
+    })
   const unsaved = logs.filter((log) => log.end > 0 && !isContainedIn(backedUpLogs.get(formatPartition(log)), log))
 
   return {

@@ -1,7 +1,7 @@
 // Deals with broker disks that are left after a complete loss. They may be only an old copy, such as a restored
 // snapshot. If the backup has all their records and more, kdr moves their data aside and restores the backup. Otherwise
 // the cluster must be recovered from these disks.
-import { type BackedUpLogs, type NewestBackupFinder, toBackedUpLogs } from '../../backup/choose/newest-logs.ts'
+import { type BackedUpLogs, type NewestBackupFinder, readLogsWithRestores } from '../../backup/choose/newest-logs.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import { act, type Guard, inspect, type Task, type TaskResolution } from '../../engine/task.ts'
@@ -50,7 +50,8 @@ export interface OldDiskInputs {
 
 const readBackedUpLogs = async ({ clock }: ReadWorld, { openStore, backup }: OldDiskInputs): Promise<BackedUpLogs> => {
   const { store } = await openStore()
-  return toBackedUpLogs((await loadManifestPair(store, backup, clock.deadline(minutes(10)))).manifest)
+  const signal = clock.deadline(minutes(10))
+  return readLogsWithRestores(store, (await loadManifestPair(store, backup, signal)).manifest, signal)
 }
 
 const OLD_DISK_LISTING_TIMEOUT_MS = minutes(20)
@@ -189,7 +190,8 @@ export const resolveServingCluster: typeof resolveOldDisks = async (world, now, 
     topicId: now.partitions.value.topic(topic)?.id ?? null,
     end: Number(findTargetExtent(now, { target: topic, partition })?.end ?? 0n),
   }))
-  const lacking = listLackingRecords(compareWithBackup(backup, logs))
+  // A cluster that serves restored topics gets the plain refusal: it may be from an older backup than this one.
+  const lacking = listLackingRecords(compareWithBackup({ ...backup, restored: [] }, logs))
   const hint = kdr('diagnose')
   if (lacking.length === 0) return { blocked: advise`${refusal.blocked}, and is not older than ${backup.name}`, hint }
 

@@ -197,6 +197,34 @@ describe.each(['zookeeper', 'kraft'] as const)('a recovery from the existing dis
   )
 })
 
+describe('a recovery from the disks of a rebuilt cluster that has no newer backup', () => {
+  const openRebuilt = async () => {
+    const setup = await openBackedUp({ mode: 'kraft' })
+    const { clusterId } = setup.simulation.state
+    getDisasters(setup.simulation).loseEverything()
+    // The deployment files name the cluster id.
+    setup.simulation.state.clusterId = clusterId
+    expect((await executeRun(composeRebuild(setup, { applications: [] }).deps)).exit).toBe('ok')
+    return setup
+  }
+
+  it('finds the restored records under their new topic ids', async () => {
+    const setup = await stop(await openRebuilt())
+    const refused = await executeRun(composeRebuild(setup, COMPARING).deps)
+    expect(refused).toMatchObject({ exit: 'refused', why: expect.not.stringContaining('disks lack') })
+    const result = await recoverFromDisks(setup)
+    expect(result, result.why).toMatchObject({ exit: 'ok', rpoRecords: 0 })
+    expect(result.shown).not.toContain('disks lack')
+  })
+
+  it('reports the restored records that the disks lack', async () => {
+    expect(await recoverFromDisks(rollBack(await stop(await openRebuilt())))).toMatchObject({
+      exit: 'breached',
+      why: expect.stringContaining('lack 60 records of orders'),
+    })
+  })
+})
+
 it('does not mistake one lagging replica for disks that are older than the backup', async () => {
   const [simulation, store] = [await openSourceCluster({ mode: 'kraft', combined: 3 }), createMemoryStore()]
   const setup = await stop({ simulation, store, name: '', before: {} }, ['kafka3'])

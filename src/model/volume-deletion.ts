@@ -15,6 +15,14 @@ export interface ClaimedVolume {
   readonly reclaim: string | null
 }
 
+export interface BackupVolume extends ClaimedVolume {
+  /** Set if the volume is released and kept: what to do, so that its claim gets it again. */
+  readonly giveBack?: { readonly text: string; readonly command: string }
+}
+
+export const describeReleasedBackups = ({ claim, volume }: ClaimedVolume): string =>
+  `volume ${volume} has the backups of volume claim ${claim}, but is released`
+
 export interface DeletedClaim extends ClaimedVolume {
   /** The claim has gone already, and Kubernetes keeps trying to delete its volume. */
   readonly isReleased?: true

@@ -40,7 +40,7 @@ import type {
   UnusedVolume,
   VolumeRelease,
 } from '../model/rebuild.ts'
-import type { ClaimedVolume, RetainResult, VolumeDeletion } from '../model/volume-deletion.ts'
+import type { BackupVolume, RetainResult, VolumeDeletion } from '../model/volume-deletion.ts'
 import type { Instant, Millis } from '../units.ts'
 
 /**
@@ -301,7 +301,7 @@ export interface PlatformReader {
    */
   readonly volumeDeletion?: (signal: AbortSignal) => Promise<VolumeDeletion | null>
   /** The volumes that have the backups, where the store is a folder on a volume claim. */
-  readonly backupVolumes?: (signal: AbortSignal) => Promise<readonly ClaimedVolume[]>
+  readonly backupVolumes?: (signal: AbortSignal) => Promise<readonly BackupVolume[]>
   close(): Promise<void>
 }
 

@@ -86,7 +86,7 @@ export const toCommandTarget = ({ namespace, context, kubeconfig, inCluster }: C
   kubeconfig,
 })
 
-export const formatClientKubectl = (client: KubeClient, ...args: Parameters<KubectlFormatter>): string =>
+export const formatClientKubectl = (client: ClientTarget, ...args: Parameters<KubectlFormatter>): string =>
   createKubectlFormatter(toCommandTarget(client))(...args)
 
 /** Where commands must act, and the function that formats kubectl commands for that place. */

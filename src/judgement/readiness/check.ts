@@ -9,7 +9,7 @@ import type { Evidence } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
 import type { NodePrecautions } from '../../model/node.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
-import type { ClaimedVolume } from '../../model/volume-deletion.ts'
+import type { BackupVolume } from '../../model/volume-deletion.ts'
 import type { ExpiryRule } from '../../ports/backup-store.ts'
 import type { BrokerServerInfo, ConfigValues } from '../../ports/kafka.ts'
 import type { DeploymentRefresh, PlatformCommands } from '../../ports/platform.ts'
@@ -109,7 +109,7 @@ export interface ReadinessFacts {
   /** The platform's settings for each node, such as probes and budgets. Null if the platform has no such settings. */
   readonly precautions: Known<readonly NodePrecautions[]> | null
   /** The volumes that have the backups. Null or omitted if the platform has no volume claims. */
-  readonly backupVolumes?: Known<readonly ClaimedVolume[]> | null
+  readonly backupVolumes?: Known<readonly BackupVolume[]> | null
   /** Settings of each broker in effect, by its id. */
   readonly settings: ReadonlyMap<string, Known<ConfigValues>>
   /** Each broker's version and certificate, by its id. Null if kdr has not asked. */

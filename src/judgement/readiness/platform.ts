@@ -18,7 +18,7 @@ import { formatKubectlAt } from '../../model/location.ts'
 import type { ClusterNode, NodePrecautions, NodeRole, NodeVolume } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
-import { formatRetainArguments } from '../../model/volume-deletion.ts'
+import { describeReleasedBackups, formatRetainArguments } from '../../model/volume-deletion.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { formatBytes, formatDuration, minutes, plural } from '../../units.ts'
 import {
@@ -367,6 +367,10 @@ export const checkReclaimPolicy = ({
 }: Pick<ReadinessFacts, 'survey' | 'backupVolumes'>): CheckOutcome | null => {
   const nodes = listActiveDataNodes(survey)
   if (survey.target.platform !== 'kubernetes' || !nodes.known) return null
+
+  const released = backupVolumes?.known ? backupVolumes.value.find(({ giveBack }) => giveBack) : undefined
+  if (released?.giveBack !== undefined)
+    return failCheck(describeReleasedBackups(released), released.giveBack.text, [released.giveBack.command], 'medium')
 
   const ofBackups = backupVolumes?.known ? backupVolumes.value.filter(({ reclaim }) => reclaim === 'Delete') : []
   const reclaimed = listNodesWithVolume(nodes.value, ({ backing }) => backing?.reclaim === 'Delete')

@@ -64,7 +64,7 @@ const describeBackupsAfterRebuild = (
   if (state === 'paused') return `${seen}, and ${name} may stay PAUSED`
   if (protect === 'waiting') return `${seen}; ${name} runs, but has not finished one yet`
   if (backup !== null) return `running again; ${seen}`
-  return advise`${protect === 'unknown' ? 'kdr could not look for new ones' : seen}. To make one, run ${createCommand}`
+  return advise`${protect === 'unknown' ? 'kdr could not look for new backups' : seen}. To make one, run ${createCommand}`
 }
 
 const adviseOnProtect = ({ state, protect }: BackupsAfterRebuild, restored?: Restored): FollowUp<Message> | null => {

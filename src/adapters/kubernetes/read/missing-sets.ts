@@ -26,7 +26,7 @@ import type { KubeSnapshot } from './snapshot.ts'
 export const getKeptClaimName = ({ spec }: V1PersistentVolume): string => spec?.claimRef?.name ?? ''
 
 /** Kubernetes keeps trying to delete a released volume with the policy Delete, also in the phase Failed. */
-const willStay = ({ metadata, spec, status }: V1PersistentVolume): boolean =>
+export const willStay = ({ metadata, spec, status }: V1PersistentVolume): boolean =>
   metadata?.deletionTimestamp === undefined &&
   (spec?.persistentVolumeReclaimPolicy === 'Retain' || status?.phase === 'Available')
 

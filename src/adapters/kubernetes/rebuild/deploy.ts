@@ -19,7 +19,7 @@ import { poll } from '../../../ports/retry.ts'
 import { seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
-import { formatClientKubectl } from '../kubectl-commands.ts'
+import { type ClientTarget, formatClientKubectl } from '../kubectl-commands.ts'
 import { findApiResource, type KubeManifest, toWorkloadRef } from '../objects.ts'
 import type { PodInspector } from '../read/inspector.ts'
 import { isForeign, isGivenUp } from '../read/missing-sets.ts'
@@ -51,7 +51,7 @@ const UNBOUND_PHASES = ['Released', 'Available', 'Failed']
 const VOLUMES_SOURCE = 'PersistentVolumes'
 
 /** Returns the command that frees these volumes. Each keeps the name of its claim, so that no other claim gets it. */
-export const formatBindCommand = (client: KubeClient, volumes: readonly string[]): string => {
+export const formatBindCommand = (client: ClientTarget, volumes: readonly string[]): string => {
   const patch = '{"spec":{"persistentVolumeReclaimPolicy":"Retain","claimRef":{"uid":null,"resourceVersion":null}}}'
   return formatClientKubectl(client, `patch pv ${volumes.join(' ')} --type merge -p '${patch}'`, 'cluster')
 }

@@ -12,11 +12,13 @@ import { hasCode, KdrError, onCode } from '../../../errors.ts'
 import { advise, kdr, shellLine } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { MissingSetsPlan, MissingSetsQuery } from '../../../model/rebuild.ts'
+import { describeReleasedBackups } from '../../../model/volume-deletion.ts'
 import { poll } from '../../../ports/retry.ts'
 import { formatDuration, minutes, seconds } from '../../../units.ts'
 import { hasKafkaRole } from '../../nodes/environment.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
+import { selectBackupVolumes } from '../disks/backup-claims.ts'
 import { formatClientKubectl } from '../kubectl-commands.ts'
 import { createKubeObject, type KubeManifest, toWorkloadRef } from '../objects.ts'
 import {
@@ -186,6 +188,7 @@ const findWork = async (
     manifests,
     sets,
     existing,
+    backupVolumes: selectBackupVolumes(client, listVisibleObjects(snapshot.volumes), snapshot.pods),
     volumes: chosen.map(([volume]) => volume),
     claims: chosen.map(([volume, owner]) => buildClaimForKeptVolume(volume, owner, findUser(volume))),
     givenUp: [...owners.keys()].filter((volume) => query.gone.includes(nameVolume(volume))),
@@ -268,6 +271,11 @@ export const planMissingSets = async (
         command: null,
       },
       ...(planHelmAdoptions(context, files, planned).followUps ?? []),
+      ...work.backupVolumes.map(
+        ({ giveBack, ...kept }) =>
+          giveBack !== undefined &&
+          !toFree.includes(kept.volume) && { ...giveBack, text: `${describeReleasedBackups(kept)}: ${giveBack.text}` },
+      ),
     ]),
   }
 }

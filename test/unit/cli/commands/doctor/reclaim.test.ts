@@ -1,15 +1,16 @@
 // `kdr doctor` shows whether the volumes outlast their claims.
-import { expect, it } from 'vitest'
+import { describe, expect, it } from 'vitest'
+import { selectBackupVolumes } from '../../../../../src/adapters/kubernetes/disks/backup-claims.ts'
 import { checkVolumesOutlast } from '../../../../../src/cli/commands/doctor/platform.ts'
 import type { PlatformKind } from '../../../../../src/model/node.ts'
-import type { ClaimedVolume } from '../../../../../src/model/volume-deletion.ts'
+import type { BackupVolume } from '../../../../../src/model/volume-deletion.ts'
 import { NO_ABORT } from '../../../../helpers/no-abort.ts'
 import { changeVolume, makeHealthySurvey } from '../../../../helpers/survey.ts'
 
 const check = (
   policies: readonly (string | null)[],
   platform: PlatformKind = 'kubernetes',
-  backupVolumes = async (): Promise<readonly ClaimedVolume[]> => [],
+  backupVolumes = async (): Promise<readonly BackupVolume[]> => [],
 ) => {
   const survey = policies.reduce((now, reclaim, at) => {
     const backing = { claim: `data-${at}`, phase: 'Bound', volume: `pv-${at}`, reclaim, node: null }
@@ -46,4 +47,32 @@ it('covers the volume with the backups', async () => {
   ])
   expect(await withBackups(listed('Retain'))).toMatchObject([{ result: 'PASS' }])
   expect(await withBackups(() => Promise.reject(new Error('timed out')))).toMatchObject([{ result: 'UNKNOWN' }])
+})
+
+describe('a kept volume with backups', () => {
+  const CLIENT = { namespace: 'kafka', context: 'test', kubeconfig: null, inCluster: true }
+  const toVolume = (name: string, phase: string, day: number) => ({
+    metadata: { name, creationTimestamp: new Date(Date.UTC(2026, 0, day)) },
+    spec: { persistentVolumeReclaimPolicy: 'Retain', claimRef: { namespace: 'kafka', name: 'kdr-backups' } },
+    status: { phase },
+  })
+  const checkWith = async (...volumes: ReturnType<typeof toVolume>[]) =>
+    (await check(['Retain', 'Retain', 'Retain'], 'kubernetes', async () => selectBackupVolumes(CLIENT, volumes, [])))[0]
+
+  it('is named while it is released, with the command that frees it for its claim', async () =>
+    expect(await checkWith(toVolume('pv-old', 'Released', 1))).toMatchObject({
+      result: 'FAIL',
+      detail: 'volume pv-old has the backups of volume claim kdr-backups, but is released',
+      fix: expect.stringMatching(/:\nkubectl patch pv pv-old [^&]*"uid":null[^&]*$/),
+    }))
+
+  it('gets its claim back only after the new volume of that claim is kept too', async () =>
+    expect(await checkWith(toVolume('pv-old', 'Released', 1), toVolume('pv-new', 'Bound', 2))).toMatchObject({
+      fix: expect.stringMatching(/patch pv pv-new .*Retain.* && .*patch pv pv-old .* && .*delete pvc kdr-backups/),
+    }))
+
+  it('is no finding once the claim has gone back to the older volume', async () =>
+    expect(await checkWith(toVolume('pv-old', 'Bound', 1), toVolume('pv-new', 'Released', 2))).toMatchObject({
+      result: 'PASS',
+    }))
 })

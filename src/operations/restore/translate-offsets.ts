@@ -1,9 +1,9 @@
 // Translates positions in the topics of before a restore into positions in the restored topics, as the restore has done
 // for consumer groups. The run's journal says where each partition begins, and its backups which old offsets had records.
 
-import { minOffset } from '../../backup/format/offsets.ts'
+import { maxOffset, minOffset } from '../../backup/format/offsets.ts'
 import { openRestoreChain } from '../../backup/open/restore-chain.ts'
-import type { OpenedStore } from '../../backup/read/opened-store.ts'
+import { type OpenedStore, openStoredTopic } from '../../backup/read/opened-store.ts'
 import { withBorrowedBuffer } from '../../backup/read/read-entries.ts'
 import {
   findSourceEnd,
@@ -11,11 +11,12 @@ import {
   readStoredSegment,
   type StoredPartition,
 } from '../../backup/read/stored-partitions.ts'
-import { withTopicLoads } from '../../backup/recover/topic-loads.ts'
-import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
+import { type StoreWithLoads, withTopicLoads } from '../../backup/recover/topic-loads.ts'
+import { countInChainBefore, translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan, RestorePlan } from '../../backup/restore/plan.ts'
 import { type RestoreRun, readRestoreRun } from '../../backup/restore/restore-run.ts'
+import type { RecoveryRecipe } from '../../backup/store/load-origin.ts'
 import { joinTruncated, unique } from '../../collections.ts'
 import type { JournalLine } from '../../engine/journal.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
@@ -70,6 +71,63 @@ interface OldRecords {
   readonly partitions: readonly StoredPartition[]
   readonly toTime: Instant | null
   readonly findEnd: (stored: StoredPartition) => bigint
+  readonly replaced: ReplacedTopic | null
+}
+
+/**
+ * The topic that --restore-purged has replaced by loading its former topic again (see purge-search.ts). Positions are
+ * those in this topic, and not in the former one.
+ */
+interface ReplacedTopic {
+  /** Its saved copy. */
+  readonly saved: readonly StoredPartition[]
+  /** By partition, the offset of its first loaded record, and the one that this record had in the former topic. */
+  readonly starts: ReadonlyMap<number, { readonly own: bigint; readonly former: bigint }>
+}
+
+const lackingBackupsError = ({ store }: OpenedStore, run: string, topic: string): KdrError =>
+  new KdrError(`${store.location} lacks the backups from which run ${run} has restored ${topic}`, {
+    code: 'no-such-backup',
+    exit: 'usage',
+    hint: 'name the store of that run with --store. If a prune has deleted them, name a second copy of the store',
+  })
+
+const openReplacedTopic = async (
+  store: StoreWithLoads,
+  run: string,
+  topic: string,
+  { purged, appended: [part] }: RecoveryRecipe,
+  signal: AbortSignal,
+): Promise<ReplacedTopic | null> => {
+  const load = purged !== null && part?.interrupted ? store.loads.find(({ id }) => id === part.id) : undefined
+  if (load === undefined || part === undefined) return null
+  const formers = (await store.tryOpenLoad(load.name, signal))?.sources.partitions
+  const starts = load.logs.flatMap(([partition, own]) => {
+    const former = formers?.[partition]?.first
+    return former === undefined ? [] : [[partition, { own: BigInt(own), former }] as const]
+  })
+  if (starts.length < load.logs.length) throw lackingBackupsError(store, run, topic)
+  return { saved: (await openStoredTopic(store, part.backup.name, topic, signal)).partitions, starts: new Map(starts) }
+}
+
+/**
+ * The new topic has the loaded records of the replaced one without a hole, and ends with those that clients have
+ * written. So a count from its start is exact for the first kind, and one from its end for the second. The other count
+ * is never lower.
+ */
+const translateInReplaced = async (
+  plan: PartitionRestorePlan,
+  stored: StoredPartition,
+  { saved, starts }: ReplacedTopic,
+  offset: bigint,
+  signal: AbortSignal,
+): Promise<bigint> => {
+  const [copy, start] = [saved[plan.partition], starts.get(plan.partition)]
+  const unread = copy ? copy.records - (await countInChainBefore(copy, offset, null, signal)) : 0
+  const fromEnd = plan.base + BigInt(plan.records - unread)
+  if (start === undefined) return fromEnd
+  const purged = BigInt(await countInChainBefore(stored, start.former, null, signal))
+  return minOffset(fromEnd, plan.base + purged + maxOffset(0n, offset - start.own))
 }
 
 /** Returns the plan of each position. Throws a usage error if the run has not loaded one of the partitions. */
@@ -111,16 +169,18 @@ const openChainOfRun = async (
 }
 
 /** Combines the sources of a topic again, as the note of its load describes them. */
-const repeatNotedLoad = async (load: FinishedLoad, opened: OpenedStore, topic: string, signal: AbortSignal) => {
+const repeatNotedLoad = async (
+  load: FinishedLoad,
+  opened: OpenedStore,
+  topic: string,
+  signal: AbortSignal,
+): Promise<OldRecords> => {
   const store = await withTopicLoads(opened, topic, signal)
   const noted = store.loads.find(({ id }) => id === load.topics.get(topic)?.id)
   const repeated = noted && (await store.tryOpenLoad(noted.name, signal))
-  if (repeated) return repeated.sources.partitions
-  throw new KdrError(`${opened.store.location} lacks the backups from which run ${load.run} has restored ${topic}`, {
-    code: 'no-such-backup',
-    exit: 'usage',
-    hint: 'name the store of that run with --store. If a prune has deleted them, name a second copy of the store',
-  })
+  if (!repeated) throw lackingBackupsError(opened, load.run, topic)
+  const replaced = await openReplacedTopic(store, load.run, topic, repeated.recipe, signal)
+  return { partitions: repeated.sources.partitions, toTime: null, findEnd: ({ end }) => end, replaced }
 }
 
 /** Returns a view of the partition in which positions that follow each other read their segment only once. */
@@ -155,8 +215,8 @@ export const translatePositions = async (
     sources.set(
       topic,
       chain === null
-        ? { partitions: await repeatNotedLoad(load, opened, topic, signal), toTime: null, findEnd: ({ end }) => end }
-        : { partitions: inChain.get(topic) ?? [], toTime: load.options.toTime, findEnd: findSourceEnd },
+        ? await repeatNotedLoad(load, opened, topic, signal)
+        : { partitions: inChain.get(topic) ?? [], toTime: load.options.toTime, findEnd: findSourceEnd, replaced: null },
     )
 
   const translated: TranslatedPosition[] = []
@@ -165,13 +225,18 @@ export const translatePositions = async (
     ({ plan }) => plan,
   )
   await mapConcurrently([...byPartition], PARALLEL_POSITIONS, async ([plan, own]) => {
-    const { partitions, toTime, findEnd } = sources.get(plan.topic) as OldRecords
+    const { partitions, toTime, findEnd, replaced } = sources.get(plan.topic) as OldRecords
     const found = partitions[plan.partition]
     if (found === undefined) throw new KdrError(`the backup lacks ${formatPartition(plan)}`, { code: 'no-such-backup' })
     const [stored, end] = [own.length > 1 ? cacheLastSegment(found) : found, findEnd(found)]
     // The plan also counts the appended records, so kdr has to count the old ones.
     const counted = load.appended.has(plan.target) ? { ...plan, how: 'mapped' as const } : plan
     for (const { old, index } of own.toSorted((one, other) => Number(one.old.offset - other.old.offset))) {
+      if (replaced !== null) {
+        const offset = await translateInReplaced(plan, stored, replaced, old.offset, signal)
+        translated[index] = { old, new: { ...old, offset }, outside: null }
+        continue
+      }
       const position = { offset: String(minOffset(old.offset, end)), archivedIndex: null }
       const { offset } = await translateGroupOffset(counted, stored, null, position, toTime, signal)
       const outside = (old.offset > end && 'after') || (old.offset < stored.first && 'before') || null

@@ -16,7 +16,7 @@ import { useCommandLine } from '../command-line.ts'
 import { numbered } from '../data-recovery-setup.ts'
 import { openSimulation } from '../harness.ts'
 import { onceAt, openLiveLoss } from '../live-clients-setup.ts'
-import { stageCluster } from '../lost-data-setup.ts'
+import { produce, readValues, stageCluster } from '../lost-data-setup.ts'
 import { NotingShop } from '../noting-shop.ts'
 import { composeRestore, dumpPartition } from '../restore-setup.ts'
 import type { Simulation } from '../simulation.ts'
@@ -127,4 +127,26 @@ it('works as the ending prints it, from another machine, and for a file', async 
   rmSync(join(store, `${backup}.manifest.json`))
   rmSync(join(store, `${backup}.tar.gz`))
   expect((await run(2, `${command} orders,0,2`)).text).toContain('lacks the backups from which run')
+})
+
+it('translates the present positions after a rescue that has loaded the former topic again', async () => {
+  const { run, cluster, backUp } = await stageCluster(openCommandLine())
+  await backUp()
+  await cluster.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 2n }], NO_ABORT)
+  await produce(cluster, ['orders'], 'd')
+  const backup = await backUp(' --incremental')
+  await cluster.write.restore.deleteTopics(['orders'], NO_ABORT)
+  await run(20, `backup restore ${backup} all --topic orders --offsets mapped --allow change`)
+  await produce(cluster, ['orders'], 'e', 'f')
+  const before = readValues(cluster, 'orders')
+  expect(before).toEqual([...'cdef'])
+
+  const rescue = await run(0, 'recover topic orders --restore-purged --allow change,delete --confirm prod -o json')
+  const positions = [...before.keys(), before.length].map((offset) => `orders,0,${offset}`).join(' ')
+  const { out } = await run(0, `runs translate ${JSON.parse(rescue.out).run} ${positions} -o json`)
+  const after = [...readValues(cluster, 'orders'), 'the end']
+  expect(JSON.parse(out).positions.map(({ newOffset }: { newOffset: number }) => after[newOffset])).toEqual([
+    ...before,
+    'the end',
+  ])
 })

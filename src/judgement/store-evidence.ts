@@ -153,9 +153,16 @@ const describeBothSides = ({ records, isMinimum, newRecords }: LossCounts): stri
 const MAX_ADVISED_TOPICS = 5
 
 /** Old and new records share the offsets of a shortened log, so kdr can only restore the old ones beside it. */
-const formatRestoreToNewTopics = (backup: string, topics: readonly string[] = [], prefix = 'restored.'): Message => {
+const formatRestoreToNewTopics = (
+  backup: string,
+  topics: readonly string[],
+  prefix: string,
+  isOneOfSeveral: boolean,
+): Message => {
   const selection = topics.length > MAX_ADVISED_TOPICS ? [] : topics.flatMap((topic) => ['--topic', topic])
-  return kdr('backup', 'restore', backup, 'all', ...selection, '--no-groups', '--topic-prefix', prefix)
+  // Purged records that this backup lacks are in another of the advised ones.
+  const flags = [...selection, ...(isOneOfSeveral ? ['--retained-only'] : []), '--no-groups', '--topic-prefix', prefix]
+  return kdr('backup', 'restore', backup, 'all', ...flags)
 }
 
 /** The screen has room for this many restores. */
@@ -166,7 +173,9 @@ const KEEP_OLD_DISKS = 'Old disks or an earlier log.dirs may have more than the 
 const adviseOnSmallLoss = (loss: SmallLoss): Message => {
   const restores = loss.sources
     .slice(0, MAX_ADVISED_RESTORES)
-    .map(({ backup, topics }, at) => formatRestoreToNewTopics(backup, topics, `restored${at === 0 ? '' : at + 1}.`))
+    .map(({ backup, topics }, at) =>
+      formatRestoreToNewTopics(backup, topics, `restored${at === 0 ? '' : at + 1}.`, loss.sources.length > 1),
+    )
   const rest = loss.sources.slice(MAX_ADVISED_RESTORES).map(({ backup }) => backup)
   const earlier = rest.length === 0 ? '' : ` Repeat that with another prefix for ${joinTruncated(rest, 3)}.`
   return advise`${describeBothSides(loss)}. ${KEEP_OLD_DISKS}.
@@ -176,9 +185,9 @@ const adviseOnSmallLoss = (loss: SmallLoss): Message => {
 }
 
 /** The ACLs come first, because without them any client may be allowed to read the restored records. */
-const adviseKeepingBoth = ({ logs }: ClusterReset, backup: string): Message => {
+const adviseKeepingBoth = ({ logs, otherBackups = [] }: ClusterReset, backup: string): Message => {
   if (logs === 'shortened')
-    return advise`restore into new topics, and then accept the reset: ${formatRestoreToNewTopics(backup)}`
+    return advise`restore into new topics, and then accept the reset: ${formatRestoreToNewTopics(backup, [], 'restored.', otherBackups.length > 0)}`
   const eachTopic = advise`for each topic: ${kdr('recover', 'topic', 'TOPIC', '--backup', backup)}`
   return logs === 'emptied'
     ? eachTopic
@@ -203,7 +212,7 @@ const adviseRestore = (reset: ClusterReset): Message => {
 }
 
 const adviseOnOtherBackups = ({ otherBackups = [] }: ClusterReset): Message => {
-  const restores = otherBackups.map((backup, at) => formatRestoreToNewTopics(backup, [], `restored${at + 2}.`))
+  const restores = otherBackups.map((backup, at) => formatRestoreToNewTopics(backup, [], `restored${at + 2}.`, true))
   return restores.length === 0
     ? ''
     : advise`. Some lost records are only in another backup: ${joinAdvice(restores, '. Then: ')}`

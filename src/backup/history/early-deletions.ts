@@ -63,32 +63,33 @@ interface SearchedLog {
   readonly expiredUntil: Instant
   readonly maxBytes: number
   /** The size that counts for each offset of which the store has no record. */
-  readonly unknownBytes: number
+  unknownBytes: number
   /** The search has passed the offsets from `reached` on, which have this many records and bytes. */
   reached: bigint
   records: number
   bytes: number
 }
 
+/** An offset without a stored record counts as this many average ones, and at least as a transaction marker. */
+const UNKNOWN_RECORD = { factor: 4, minBytes: 100 }
+/** During a longer backup, a log may grow by more than its size limit. */
+const QUICK_BACKUP_MS = minutes(1)
+
 /**
  * Kafka deletes a record by size only once the log after it fills the limit. The store lacks markers, aborted records
  * and what no backup has read, so these may have filled it. That doubt does not excuse a limit that was lowered.
  */
-const toSearchedLog = (
-  row: PartitionBackup,
-  from: bigint,
-  at: Instant,
-  { generous, last }: PastRetention,
-  largestBatch: number,
-): SearchedLog => {
-  const isLowered = last.bytes < generous.bytes
+const toSearchedLog = (row: PartitionBackup, from: bigint, last: ArchiveManifest, past: PastRetention): SearchedLog => {
+  const { ms, bytes } = past.generous
+  const at = parseInstant(last.finished_at ?? last.backup_date)
+  const hasDoubts = past.last.bytes === bytes && bytes < Infinity
+  const mayBeOvertaken = row.gaps.length > 0 && at - parseInstant(last.backup_date) > QUICK_BACKUP_MS
   return {
     row,
     from,
-    expiredUntil: Math.max(0, at - generous.ms + CLOCK_TOLERANCE_MS),
-    // A gap shows that the log has moved on while the backup read it, by an unknown size.
-    maxBytes: row.gaps.length > 0 && !isLowered && generous.bytes < Infinity ? 0 : generous.bytes,
-    unknownBytes: isLowered ? 0 : largestBatch,
+    expiredUntil: Math.max(0, at - ms + CLOCK_TOLERANCE_MS),
+    maxBytes: hasDoubts && mayBeOvertaken ? 0 : bytes,
+    unknownBytes: hasDoubts ? UNKNOWN_RECORD.minBytes : 0,
     reached: BigInt(row.highWatermark),
     records: 0,
     bytes: 0,
@@ -165,6 +166,8 @@ const searchSegment = async (log: SearchedLog, stored: StoredSegment, signal: Ab
 /** Goes through the part of a chain that the search has not passed yet, and counts its early records. */
 const searchPartition = async (log: SearchedLog, stored: StoredPartition, signal: AbortSignal): Promise<number> => {
   const limit = minOffset(log.reached, BigInt(log.row.logStart))
+  if (log.unknownBytes > 0 && stored.records > 0)
+    log.unknownBytes = Math.max(log.unknownBytes, (UNKNOWN_RECORD.factor * stored.bytes) / stored.records)
   const below: StoredSegment[] = []
   for (const one of stored.segments) {
     if (BigInt(one.segment.baseOffset) >= limit) break
@@ -225,7 +228,6 @@ export const findEarlyDeletions = async (
   const trimmed = listTrimmedRows(last, await read(before), isWanted)
   const topics = listTrimmedTopics(trimmed)
   const retention = await findPastRetention(opened, { backups, topics, suspended }, signal)
-  const at = parseInstant(last.finished_at ?? last.backup_date)
 
   const starts = new PartitionMap(trimmed.map((one) => [one.row, one] as const))
   const logs = new PartitionMap<SearchedLog>()
@@ -244,7 +246,7 @@ export const findEarlyDeletions = async (
       const [{ row, from = 0n } = {}, past] = [starts.get(stored), retention.get(stored.topic)]
       // A log that was once longer has been cut since, and has other records at the same offsets.
       if (!row || !past || !isSameLife({ id: stored.topicId }, row.topicId) || stored.end > BigInt(row.end)) return
-      const log = logs.get(stored) ?? toSearchedLog(row, from, at, past, stored.largestBatch)
+      const log = logs.get(stored) ?? toSearchedLog(row, from, last, past)
       logs.set(stored, log)
       const count = await searchPartition(log, stored, signal)
       if (count === 0) return

@@ -82,6 +82,8 @@ export interface TopicIncident {
   readonly retainedOnly: boolean
   /** How many of the records that stay out were deleted early. */
   readonly early: number
+  /** The retention settings that were more generous before those records went. */
+  readonly formerRetention: EarlyDeletion['formerRetention']
   /** The last backup with the topic in a broken chain. Only a restore with --allow-gaps can use it. */
   readonly remainder: string | null
   /** The ids of the later topics that may have records of a restore with other choices. kdr appends none of theirs. */
@@ -337,6 +339,7 @@ const resolveIncident = async (
       sources,
       retainedOnly,
       early: early?.records ?? 0,
+      formerRetention: early?.formerRetention ?? {},
       remainder: search.remainder ?? null,
       withheld,
       rewrittenAt: isRewritten ? formatInstant(firstWrite) : null,
@@ -397,6 +400,7 @@ export const migrateTopicIncidents = (
   const added = {
     withheld: [],
     early: 0,
+    formerRetention: {},
     chosenAt: null,
     remainder: null,
     rewrittenAt: null,

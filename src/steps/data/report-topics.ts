@@ -19,7 +19,7 @@ import {
   type TopicsReport,
   type UnsavedPeriod,
 } from '../data-context.ts'
-import { adviseOnRescue, describeEarlyRecords } from '../restore/left-out-records.ts'
+import { adviseOnLoweredRetention, adviseOnRescue, describeEarlyRecords } from '../restore/left-out-records.ts'
 import { listPurgeShortfalls, type RecoveredTopic } from './combine-records.ts'
 import { describeTopicObstacle } from './each-topic.ts'
 
@@ -151,7 +151,10 @@ export const reportTopicRecovery = (options: DataRecoveryOptions, progress: Reco
       }
     },
     migrate: migrateTopicsReport,
-    followUps: () => listRescues(options, progress.listTopics()),
+    followUps: () => [
+      ...listRescues(options, progress.listTopics()),
+      ...adviseOnLoweredRetention(progress.listTopics()),
+    ],
     shortfalls: (_, { notRecovered }) => [
       ...listObstacleShortfalls(options, notRecovered, progress.listRefused?.() ?? []),
       ...progress.listTopics().flatMap((each) => [...listTopicShortfalls(each), ...listCountedLosses(each)]),

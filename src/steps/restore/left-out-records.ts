@@ -91,7 +91,7 @@ const countEarlyRecords = (early: EarlyRecords): number => sumBy(early, ({ recor
 
 export const describeEarlyRecords = (early: EarlyRecords): string =>
   `${plural(countEarlyRecords(early), 'record')} of ${joinTruncatedBy(early, ({ topic }) => topic)} ` +
-  `${countEarlyRecords(early) === 1 ? 'was' : 'were'} deleted early, by a purge or a lowered retention`
+  `${countEarlyRecords(early) === 1 ? 'was' : 'were'} deleted early, by a purge or a shorter retention`
 
 /** Describes the records that were not deleted early. Returns null if there are none. */
 const describeOtherRecords = (leftOut: LeftOutRecords): string | null => {
@@ -201,4 +201,19 @@ export const adviseOnLeftOut = (
     wanted.length > 0 ? adviseOnRescue(options, wanted, facts, hasIds) : adviseOnRescue(options, topics, facts, false),
     ...adviseOnEarlierChain(options, leftOut),
   ]
+}
+
+/** The backup has recorded the lowered retention too, so the restore sets it again, on the topic or on the brokers. */
+export const adviseOnLoweredRetention = (
+  topics: readonly Pick<EarlyDeletion, 'topic' | 'formerRetention'>[],
+): readonly FollowUp<Message>[] => {
+  const lowered = topics.filter(({ formerRetention }) => Object.keys(formerRetention).length > 0)
+  const describe = ({ topic, formerRetention }: (typeof lowered)[number]) =>
+    `${topic} had ${Object.entries(formerRetention)
+      .map((setting) => setting.join('='))
+      .join(' and ')}`
+  const text =
+    `correct the retention if it was lowered by mistake, because it also deletes new records: ${joinTruncatedBy(lowered, describe, 3)}. ` +
+    'If the lower value came from the brokers, correct it there'
+  return lowered.length === 0 ? [] : [{ text, command: null }]
 }

@@ -25,7 +25,7 @@ import {
   restoresData,
   sumPlannedRecords,
 } from './context.ts'
-import { adviseOnLeftOut } from './left-out-records.ts'
+import { adviseOnLeftOut, adviseOnLoweredRetention } from './left-out-records.ts'
 
 export const listUnsavedParts = ({ borrowed = [] }: RestoreChain): readonly NotRestoredItem[] =>
   borrowed.flatMap((one) => (one.from ? [] : { what: describeParts([one]), why: 'no backup could read them' }))
@@ -104,7 +104,8 @@ export const listStateFollowUps = (
   const unknown = borrowed.flatMap(({ part, from, names }) => (part === 'settings' && from === null ? names : []))
   const renumbered = listRenumberedTopics(plan.value().partitions)
   const compacted = listCompactedTopics(restore, now)
-  const { leftOut } = plan.value()
+  const { leftOut, topics } = plan.value()
+  const planned = new Set(topics.map(({ topic }) => topic))
   return compact([
     ...(leftOut
       ? adviseOnLeftOut(
@@ -113,6 +114,7 @@ export const listStateFollowUps = (
           leftOut.topics.every((topic) => findTopicId(now, topic) !== null),
         )
       : []),
+    ...adviseOnLoweredRetention((restore.options.earlyDeletions ?? []).filter(({ topic }) => planned.has(topic))),
     renumbered.length > 0 && {
       text:
         `the records of ${renumbered.join(', ')} have new offsets: ` +

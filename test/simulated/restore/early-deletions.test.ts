@@ -55,7 +55,8 @@ describe('a mistyped retention', () => {
   it('is undone by the printed command while the restored topic still has it', async () => {
     const { run, deploy } = await stageMistake({})
     const target = deploy()
-    await run(20, `${RESTORE} --restore-retention`)
+    const { text } = await run(20, `${RESTORE} --restore-retention`)
+    expect(text).toMatch(/To do: correct the retention .*: audit had retention.ms=604800000/)
     expect(readRetention(target, 'audit')).toBe('1000')
     await run(0, `recover topic audit --restore-purged --restore-retention ${GRANTS}`, 'another machine')
     expect(readValues(target, 'audit')).toEqual([...'abcd'])
@@ -114,4 +115,20 @@ it('counts only the young records of a segment that has both kinds', async () =>
   deploy()
   const { text } = await run(0, 'backup restore latest all --topic clicks --dry-run')
   expect(text).toMatch(/1 record of clicks was deleted early.*--restore-purged.*also deleted 2 older records/)
+})
+
+it.each(['', ' --incremental'])('sees a purge far below the size limit, also of unread records (%s)', async (flags) => {
+  const { run, deploy, cluster, backUp } = await stageCluster(openCommandLine())
+  await createTopics(cluster, ['sized'], { 'retention.bytes': '100000' })
+  const fill = () => produce(cluster, ['sized'], ...Array.from({ length: 200 }, (_, at) => `record-${at}`))
+  await fill()
+  await backUp()
+  await fill()
+  await purge(cluster, 'sized', 400n)
+  await fill()
+  await backUp(flags)
+  deploy()
+  expect(JSON.parse((await run(20, `${RESTORE} -o json`)).out).leftOut.early).toEqual([
+    { topic: 'sized', records: 200 },
+  ])
 })

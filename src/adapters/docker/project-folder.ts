@@ -3,8 +3,19 @@
 // `docker compose up` in the usual folder, so kdr uses the usual folder if it is complete.
 //
 // A backup may name any folder. So the folder must look like this project, and no Compose file or `.env` is taken from
-// it. Nothing here changes or removes a file.
-import { chmodSync, chownSync, existsSync, mkdirSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
+// it. Nothing here changes or removes a file, or a folder that has one.
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  rmdirSync,
+  statSync,
+} from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
@@ -235,16 +246,28 @@ export const describeFolder = (
   }
 }
 
+/** Whether the path is an empty folder of root, as Docker makes it even for a mere read of a stopped container's disk. */
+const isMadeByDocker = (path: string): boolean => {
+  const { uid, mode } = lstatSync(path)
+  return uid === 0 && mode === 0o40755 && listProjectEntries(path)?.length === 0
+}
+
 /**
  * Creates the mounted folders that only the copy has, such as a lost `./data`, empty and with the copy's owner and
- * mode. Docker would create them for root, and most images could not write to them.
+ * mode. Docker would create them for root, and most images could not write to them. If it has already done so
+ * for a node's data, that empty folder is replaced.
  */
 export const createMountedFolders = ({ path, copy }: ProjectFolder, services: readonly ComposeService[]): void => {
+  const nodeData = services.flatMap(listBoundDataFolders)
   for (const to of compact(services.flatMap(({ otherMounts }) => otherMounts.map(({ source }) => source)))) {
     const from = movePath(to, path, copy)
-    if (existsSync(to) || !isFolder(from)) continue
+    if (from === to || !isFolder(from)) continue
+    const exists = existsSync(to)
+    if (exists && !(nodeData.some((data) => isInsideFolder(`${data}/`, to)) && isMadeByDocker(to))) continue
     const { mode, uid, gid } = statSync(from)
     try {
+      // Only root could change its mode, but the owner of the project may remove it.
+      if (exists) rmdirSync(to)
       mkdirSync(to, { recursive: true })
       chmodSync(to, mode)
       chownSync(to, uid, gid)

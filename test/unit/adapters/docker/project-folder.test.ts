@@ -138,3 +138,19 @@ it("creates a lost data folder empty, with the mode of the copy's", async () => 
   createMountedFolders(await choose(), listServices(usual))
   expect([statSync(join(usual, 'data')).mode & 0o777, readdirSync(join(usual, 'data'))]).toEqual([0o777, []])
 })
+
+it.runIf(process.getuid?.() === 0)('replaces the empty data folder that Docker has made, and no other', async () => {
+  for (const name of ['data', 'state']) {
+    for (const folder of [copy, usual]) mkdirSync(join(folder, name))
+    chmodSync(join(copy, name), 0o777)
+  }
+  const readModesAfter = async (mode: number) => {
+    for (const name of ['data', 'state']) chmodSync(join(usual, name), mode)
+    createMountedFolders(await choose(), listServices(usual))
+    return ['data', 'state'].map((name) => statSync(join(usual, name)).mode & 0o777)
+  }
+  expect(await readModesAfter(0o755)).toEqual([0o777, 0o755])
+  expect(await readModesAfter(0o700)).toEqual([0o700, 0o700])
+  write(usual, 'data/logs/meta.properties')
+  expect(await readModesAfter(0o755)).toEqual([0o755, 0o755])
+})

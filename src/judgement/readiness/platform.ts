@@ -424,7 +424,7 @@ const checkDataVolumes = (facts: ReadinessFacts): CheckOutcome | null => {
       ? unknownReadiness(`kdr cannot see where ${joinTruncated(withoutVolumes)} stores its data`)
       : passReadiness(examined, text, NO_NODE_ANSWER)
 
-  if (platform === 'docker') return passUnlessUnseen('data is on named volumes')
+  if (platform === 'docker') return passUnlessUnseen('data is on volumes or folders that outlive the containers')
   const deletedOnScaleDown = members.value
     .filter(({ workload }) => workload.known && workload.value?.deletesClaims.whenScaled === true)
     .map(({ name }) => name)

@@ -64,11 +64,15 @@ const findLooseFolders = async (
   const absent = findAbsentServices(services, containers)
   if (absent.length === 0 || engine.endpoint.kind !== 'socket') return []
   const folder = await getCompose(project, []).locate(containers, signal)
-  // Containers from the copy would not mount data that is in the usual folder.
-  const formatGiveBack = (data: string) =>
-    folder?.problem && !isInsideFolder(data, folder.copy)
-      ? `${folder.problem.why}, so mend that first${folder.problem.command ? `: ${folder.problem.command}` : ''}`
-      : `${commands.compose} up --no-start --no-recreate`
+  const create = 'up --no-start --no-recreate'
+  const formatGiveBack = (data: string): string => {
+    // Containers from the copy would not mount data that is in the usual folder.
+    if (folder?.problem && !isInsideFolder(data, folder.copy))
+      return `${folder.problem.why}, so mend that first${folder.problem.command ? `: ${folder.problem.command}` : ''}`
+    if (folder === null || folder.path === folder.copy) return `${commands.compose} ${create}`
+    // The copy may be out of date, and a shorter retention in it would delete these records.
+    return `in ${folder.path}, with the files and variables that you deploy with, run ${commands.docker} compose -p ${shellQuote(project)} ${create}`
+  }
   return absent.flatMap((service) =>
     findSurvivingData(service, folder).map((name) => ({
       name,

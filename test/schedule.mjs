@@ -107,7 +107,7 @@ export const SCHEDULE = [
   },
   { when: 'ci', tier: 'contract', files: ['contract/real-(directory|kafka-requests|released-leases|s3|system)'] },
   { when: 'ci', tier: 'hosts', files: ['hosts/*'] },
-  { when: 'ci', tier: 'docker', files: ['docker/recovery'] },
+  { when: 'ci', tier: 'docker', files: ['docker/(project-folder|recovery)'] },
   // CI starts everything that kdr ships: here the image, and the jobs that `kdr readiness` prints.
   {
     when: 'ci',

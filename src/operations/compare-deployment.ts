@@ -1,5 +1,6 @@
 // Reads the deployment files and the cluster, or what a backup has kept of it, and compares them.
 import { openArchive } from '../backup/read/read-archive.ts'
+import { compact } from '../collections.ts'
 import { errorMessage, KdrError, unlessAborted } from '../errors.ts'
 import {
   compareDeployment,
@@ -10,13 +11,18 @@ import {
 import { advise, shellLine } from '../model/advice.ts'
 import type { DeployedNode } from '../model/deployment-facts.ts'
 import { type Known, known, unknown } from '../model/known.ts'
+import { callWithin } from '../ports/async.ts'
 import type { DeploymentFactReader, DeploymentRefresh } from '../ports/platform.ts'
 import type { RebuildOptions } from '../scenarios/shared/scenario.ts'
-import { minutes } from '../units.ts'
-import type { OperationPorts } from './ports.ts'
+import { formatDuration, minutes, seconds } from '../units.ts'
+import { findStore } from './backups.ts'
+import type { OperationPorts, StoreAccess } from './ports.ts'
+import { readNewestBackupName } from './recover/choose-backup.ts'
 import type { World } from './world.ts'
 
 const COMPARISON_TIMEOUT_MS = minutes(1)
+/** A repair needs no backup, so a store that does not answer must not hold it up for long. */
+const REPAIR_READ_TIMEOUT_MS = seconds(20)
 
 /** Returns null if the platform has no facts, or no file is named. A rebuild then uses what the platform still has. */
 const findFactReader = ({ ports, settings: { platform } }: World, files: readonly string[]) => {
@@ -29,9 +35,10 @@ const compareWithNodes = async (
   files: readonly string[],
   nodes: readonly DeployedNode[],
   signal: AbortSignal,
+  folder?: string,
 ): Promise<DeploymentComparison> => {
   const names = nodes.map(({ name }) => name)
-  return compareDeployment(await reader.readFiles(files, names, signal), nodes)
+  return compareDeployment(await reader.readFiles(files, names, signal, folder), nodes)
 }
 
 /**
@@ -68,6 +75,59 @@ const noteDifferences = (
   for (const why of unread) note(`note: not compared with the deployment files: ${why}`)
 }
 
+const readDeployedNodes = (chosen: StoreAccess, name: string, signal: AbortSignal) =>
+  chosen.use(async (store) => {
+    const archive = await openArchive(store, name, await chosen.loadKeyring(), signal)
+    return (await archive.metadata(signal)).deployedNodes
+  })
+
+/** `fixes` say how to get what ran. */
+const noteDifferencesAtBackup = (
+  ports: OperationPorts,
+  comparison: DeploymentComparison,
+  fixes: readonly string[],
+): void => {
+  noteDifferences(ports, comparison, 'the cluster that was backed up', 'at the backup')
+  if (comparison.differences.length === 0) return
+  for (const fix of fixes) ports.note(fix)
+  ports.note('If records have survived, a differing setting applies to them at once: a shorter retention deletes them.')
+}
+
+/** Reads the files in the folder in which kdr will run them, because its `env_file` and mounts may differ. */
+const noteDifferencesOfFiles = async (
+  ports: OperationPorts,
+  world: World,
+  reader: DeploymentFactReader,
+  files: readonly string[],
+  backedUp: readonly DeployedNode[],
+): Promise<void> => {
+  const signal = world.ports.clock.deadline(COMPARISON_TIMEOUT_MS, ports.interrupt.signal)
+  const folder = await reader.findOtherFolder?.(files, signal)
+  noteDifferencesAtBackup(
+    ports,
+    await compareWithNodes(reader, files, backedUp, signal, folder),
+    compact([
+      'kdr builds what the files say. To build what ran, change them first, unless that caused the loss.',
+      folder && `Each env_file and each mounted file comes from ${folder}, so change those there.`,
+    ]),
+  )
+}
+
+/** A container keeps the settings that it was created with, so a later correction of the files must not hide them. */
+const noteDifferencesOfUnstarted = (
+  ports: OperationPorts,
+  unstarted: readonly DeployedNode[],
+  backedUp: readonly DeployedNode[],
+): void => {
+  const before = backedUp.filter(({ name }) => unstarted.some((each) => each.name === name))
+  noteDifferencesAtBackup(ports, compareDeployment(unstarted, before), [
+    'These containers were created from the files, and have not run yet. To start what ran, correct the files, and ' +
+      'create the containers again first.',
+  ])
+}
+
+const NO_FACTS_NOTE = 'note: the backup does not say how the cluster was deployed, so the files may be out of date'
+
 const noteDifferencesToBackup = async (
   ports: OperationPorts,
   world: World,
@@ -75,19 +135,46 @@ const noteDifferencesToBackup = async (
 ): Promise<void> => {
   const reader = findFactReader(world, deployment)
   if (reader === null || backup === null || backup.acceptLossy) return
-  const { signal } = ports.interrupt
-  const chosen = ports.stores.at(backup.store)
-  const { deployedNodes } = await chosen.use(async (store) =>
-    (await openArchive(store, backup.name, await chosen.loadKeyring(), signal)).metadata(signal),
-  )
-  if (deployedNodes === undefined)
-    return ports.note('note: the backup does not say how the cluster was deployed, so the files may be out of date')
+  const backedUp = await readDeployedNodes(ports.stores.at(backup.store), backup.name, ports.interrupt.signal)
+  if (backedUp === undefined) return ports.note(NO_FACTS_NOTE)
+  await noteDifferencesOfFiles(ports, world, reader, deployment, backedUp)
+}
 
-  const deadline = world.ports.clock.deadline(COMPARISON_TIMEOUT_MS, signal)
-  const comparison = await compareWithNodes(reader, deployment, deployedNodes, deadline)
-  noteDifferences(ports, comparison, 'the cluster that was backed up', 'at the backup')
-  if (comparison.differences.length > 0)
-    ports.note('kdr builds what the files say. To build what ran, change them first, unless that caused the loss.')
+const noteUncompared = ({ note }: OperationPorts, why: string): void =>
+  note(`note: kdr cannot tell whether the files are out of date: ${why}`)
+
+/**
+ * Prints how the files differ from the newest backup, if a repair may start nodes from them on their old disks. It
+ * refuses nothing, and throws only after an interrupt.
+ */
+export const noteDifferencesOfMissingNodes = async (ports: OperationPorts, world: World): Promise<void> => {
+  const { clock, platform } = world.ports
+  const reader = platform.rebuild?.facts
+  if (reader === undefined) return
+  const { signal: interrupt } = ports.interrupt
+  const readInTime = <T>(what: string, read: (signal: AbortSignal) => Promise<T>): Promise<T> =>
+    callWithin(clock, REPAIR_READ_TIMEOUT_MS, read, {
+      parent: interrupt,
+      buildError: () => new Error(`${what} did not answer within ${formatDuration(REPAIR_READ_TIMEOUT_MS)}`),
+    })
+  try {
+    const [files, unstarted = []] = await readInTime(
+      'the platform',
+      async (signal) => [await reader.listFilesOfMissingNodes(signal), await reader.readUnstarted?.(signal)] as const,
+    )
+    if (files.length + unstarted.length === 0) return
+    const backup = await readInTime('the backup store', async (signal) => {
+      const name = findStore(ports.stores) && (await readNewestBackupName(ports, world, signal))
+      return name === null ? null : { nodes: await readDeployedNodes(ports.stores.choose(), name, signal) }
+    })
+    if (backup === null) return noteUncompared(ports, 'it has found no backup of this cluster')
+    if (backup.nodes === undefined) return ports.note(NO_FACTS_NOTE)
+    if (files.length > 0) await noteDifferencesOfFiles(ports, world, reader, files, backup.nodes)
+    if (unstarted.length > 0) noteDifferencesOfUnstarted(ports, unstarted, backup.nodes)
+  } catch (error) {
+    interrupt.throwIfAborted()
+    noteUncompared(ports, errorMessage(error))
+  }
 }
 
 /**
@@ -101,13 +188,12 @@ export const noteDeploymentDifferences = async (
   isRehearsal: boolean,
 ): Promise<void> => {
   const { signal } = ports.interrupt
-  const noteFailure = (why: string) => ports.note(`note: kdr cannot tell whether the files are out of date: ${why}`)
   const compared = isRehearsal ? await compareRunningDeployment(world, options.deployment, signal) : null
   if (compared === null)
     return noteDifferencesToBackup(ports, world, options).catch(
-      unlessAborted(signal, (error) => noteFailure(errorMessage(error))),
+      unlessAborted(signal, (error) => noteUncompared(ports, errorMessage(error))),
     )
-  if (!compared.known) return noteFailure(compared.why)
+  if (!compared.known) return noteUncompared(ports, compared.why)
 
   const { differences, fix, commands } = compared.value
   noteDifferences(ports, compared.value, 'the cluster that runs')

@@ -588,8 +588,22 @@ export interface DeploymentRefresh {
 export interface DeploymentFactReader {
   /** The nodes that the platform has now. It leaves out those of an operator, which no files describe. */
   readRunning(signal: AbortSignal): Promise<readonly DeployedNode[]>
-  /** The nodes that the files would create. Those in `names` count even if the files do not show their roles. */
-  readFiles(files: readonly string[], names: readonly string[], signal: AbortSignal): Promise<readonly DeployedNode[]>
+  /**
+   * The nodes that the files would create. Those in `names` count even if the files do not show their roles. Relative
+   * paths start at the files, as on a machine that has nothing else. `folder` is the answer of `findOtherFolder`.
+   */
+  readFiles(
+    files: readonly string[],
+    names: readonly string[],
+    signal: AbortSignal,
+    folder?: string,
+  ): Promise<readonly DeployedNode[]>
+  /** The folder in which kdr would run the files now, if that is not their own. */
+  readonly findOtherFolder?: (files: readonly string[], signal: AbortSignal) => Promise<string | undefined>
+  /** The files from which a repair would create the nodes that the platform lacks. Empty if it would use none. */
+  listFilesOfMissingNodes(signal: AbortSignal): Promise<readonly string[]>
+  /** The nodes that were created from the deployment files, as by a printed command, and have never started. */
+  readonly readUnstarted?: (signal: AbortSignal) => Promise<readonly DeployedNode[]>
   /** What `readRunning` needs beyond the permissions to read the cluster's state. Omitted: nothing. */
   readonly listReads?: (signal: AbortSignal) => ReturnType<SavedDeploymentAccess['listReads']>
   /** Says how to make the files match the running cluster. */

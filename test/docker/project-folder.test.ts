@@ -72,13 +72,37 @@ it('prints a command that creates a removed container in the usual folder, from 
   expect(await readDataMount()).toBe(join(shells.folder, 'data'))
 })
 
+it('compares the mounted settings of the usual folder, and names the files of a container that is missing or new', async () => {
+  const settings = join(shells.folder, 'settings', 'server.properties')
+  writeFileSync(settings, 'log.retention.hours=1')
+  onTestFinished(() => writeFileSync(settings, ''))
+  const { platform, rebuild } = open()
+  const { facts } = rebuild
+  assert(facts)
+  const files = await facts.listFilesOfMissingNodes(newDeadline())
+  expect(files).toEqual([join(copy, 'compose.json')])
+  const folder = await facts.findOtherFolder?.(files, newDeadline())
+  const read = async (where?: string) => JSON.stringify(await facts.readFiles(files, [], newDeadline(), where))
+  expect(await read(folder)).toContain('log.retention.hours')
+  expect(await read()).not.toContain('log.retention.hours')
+
+  await platform.members(newDeadline())
+  const start = platform.commands.start(BROKER)
+  execFileSync('sh', ['-c', start.replace('up -d', 'up --no-start')], { stdio: 'pipe' })
+  expect(await facts.listFilesOfMissingNodes(newDeadline())).toEqual([])
+  expect(await facts.readUnstarted?.(newDeadline())).toMatchObject([{ name: 'kafka' }])
+  await shells.docker('start', BROKER)
+  expect(await facts.readUnstarted?.(newDeadline())).toEqual([])
+})
+
 it('starts no node on data that has survived there, even if the operator has given it up', async () => {
   mkdirSync(join(shells.folder, 'data', 'orders-0'), { recursive: true })
   writeFileSync(join(shells.folder, 'data', 'meta.properties'), 'version=0\nbroker.id=872\ncluster.id=abc\n')
   const { rebuild, deploy } = open()
-  expect(await rebuild.unusedVolumes(newDeadline())).toMatchObject([
-    { name: join(shells.folder, 'data'), state: { value: 'intact' } },
-  ])
+  const unused = await rebuild.unusedVolumes(newDeadline())
+  expect(unused).toMatchObject([{ name: join(shells.folder, 'data'), state: { value: 'intact' } }])
+  expect(unused[0]?.giveBack).toContain(`in ${shells.folder}, `)
+  expect(unused[0]?.giveBack).not.toContain(copy)
   await expect(deploy()).rejects.toMatchObject({ code: 'old-data' })
 })
 

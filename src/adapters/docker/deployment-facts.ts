@@ -28,6 +28,8 @@ import {
 import { type DockerContainer, isContainerUp } from './containers.ts'
 import { readContainerFile } from './identity/container-reads.ts'
 import { openMountReader, unescapeDollars } from './identity/service-evidence.ts'
+import { findAbsentServices } from './nodes.ts'
+import type { DockerSettings } from './project.ts'
 
 /** `source` is a path of the host, the name of a volume, or null for a volume without a name. */
 interface NodeMount {
@@ -134,12 +136,16 @@ const readContainerFacts = async (
 const listInlinePaths = (definition: ComposeService | undefined): readonly string[] =>
   (definition?.configs ?? []).filter(({ source }) => source === undefined).map(({ path }) => path)
 
-const readRunningServices = async (context: DockerRebuild, signal: AbortSignal): Promise<readonly DeployedNode[]> => {
+const readRunningServices = async (
+  context: DockerRebuild,
+  signal: AbortSignal,
+  isWanted: (container: DockerContainer) => boolean = () => true,
+): Promise<readonly DeployedNode[]> => {
   const { containers, services } = await context.readSnapshot(signal)
   const byService = Map.groupBy(containers.filter(keepsClusterData), ({ service }) => service)
   const nodes = [...byService].map(async ([name, all]) => {
     const container = all.find(isContainerUp) ?? all[0]
-    if (container === undefined) return null
+    if (container === undefined || !isWanted(container)) return null
     const definition = listVisibleServices(services).find(({ service }) => service === name)
     const { facts, ...rest } = await readContainerFacts(context, container, listInlinePaths(definition), signal)
     const count = { name: 'number of containers', value: String(all.length) }
@@ -199,16 +205,19 @@ export const adviseComposeRefresh = (
   return { fix, commands: [`${pack} | tar -C ${shellQuote(copy)} -xp`] }
 }
 
-/** `ownFiles` are the Compose files of the platform's settings, which a rebuild uses if it has no others. */
-export const openComposeFacts = (context: DockerRebuild, ownFiles: readonly string[]): DeploymentFactReader => {
+/** The settings' `files` are the project's own Compose files, which a rebuild uses if it has no others. */
+export const openComposeFacts = (
+  context: DockerRebuild,
+  { files: ownFiles, deployment = [] }: Pick<DockerSettings, 'files' | 'deployment'>,
+): DeploymentFactReader => {
   const { project } = context
   const resolvePaths = (files: readonly string[]) => (files.length > 0 ? files : ownFiles).flatMap(resolveComposeFiles)
   return {
     readRunning: (signal) => readRunningServices(context, signal),
-    readFiles: async (files, names, signal) => {
+    readFiles: async (files, names, signal, folder) => {
       const paths = resolvePaths(files)
       const { foreign } = await context.readSnapshot(signal)
-      const { services } = await context.readServices(context.getCompose(project, paths), signal)
+      const { services } = await context.readServices(context.getCompose(project, paths, folder !== undefined), signal)
       if (!services.known) {
         const hint = services.hint ?? 'correct deployment in the configuration, or the files that it names'
         throw usageError(services.why, hint, 'bad-deployment')
@@ -216,7 +225,27 @@ export const openComposeFacts = (context: DockerRebuild, ownFiles: readonly stri
       const nodes = services.value.filter(
         (each) => names.includes(each.service) || (keepsClusterData(each) && !foreign?.has(each.service)),
       )
-      return Promise.all(nodes.map((each) => readServiceFacts(each, project, dirname(paths[0] ?? ''))))
+      return Promise.all(nodes.map((each) => readServiceFacts(each, project, folder ?? dirname(paths[0] ?? ''))))
+    },
+    findOtherFolder: async (files, signal) => {
+      const { containers } = await context.readSnapshot(signal)
+      const folder = await context.getCompose(project, resolvePaths(files), true).locate(containers, signal)
+      return folder === null || folder.path === folder.copy ? undefined : folder.path
+    },
+    listFilesOfMissingNodes: async (signal) => {
+      const files = ownFiles.length > 0 && ownFiles.every((file) => existsSync(file)) ? ownFiles : deployment
+      if (files.length === 0) return []
+      const { containers, services } = await context.readSnapshot(signal)
+      if (!findAbsentServices(services, containers).some(keepsClusterData)) return []
+      // Without a folder, Compose gets the files that the other containers were created from.
+      return (await context.getCompose(project, []).locate(containers, signal)) === null ? [] : files
+    },
+    readUnstarted: async (signal) => {
+      if (deployment.length === 0) return []
+      const isNew = ({ inspected, labels }: DockerContainer) =>
+        inspected.State.Status === 'created' &&
+        deployment.some((path) => isInsideFolder(labels[CONFIG_FILES_LABEL]?.split(',')[0] ?? '', path))
+      return readRunningServices(context, signal, isNew)
     },
     adviseRefresh: async (files, signal) => {
       const { containers } = await context.readSnapshot(signal)

@@ -179,7 +179,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     },
     workloads: null,
     rebuild: {
-      facts: openComposeFacts(rebuildContext, settings.files),
+      facts: openComposeFacts(rebuildContext, settings),
       applications: (named, signal) => listDockerApplications(rebuildContext, named, signal),
       unusedVolumes: (signal) => findLooseDockerVolumes(rebuildContext, signal),
       plan: async (otherFiles, signal) => (await readComposeDeployment(rebuildContext, otherFiles, signal)).plan,

@@ -34,15 +34,11 @@ const findWholeBackup = async ({ store, signal }: BackupSearch, backups: readonl
   return backups[0]?.name ?? null
 }
 
-/**
- * Returns the id in the newest backup or saved state of the cluster with this name, or null if the store has neither.
- * Throws the store's errors.
- */
-export const findStoredClusterId = async (search: BackupSearch, cluster: string): Promise<StoredClusterId | null> => {
-  const [listed, names, ofState] = await Promise.all([
+/** `backups` are those of the cluster with this name, newest first. */
+const listBackupsOfCluster = async (search: BackupSearch, cluster: string) => {
+  const [listed, names] = await Promise.all([
     listRebuildCandidates(search.store, search.signal),
     listSavedNames(search.store, search.signal),
-    findIdOfSavedState(search, cluster),
   ])
   const regular = listed.filter(({ isSavedCopy }) => !isSavedCopy)
   const own = await listOwnClusters(search, regular)
@@ -54,9 +50,23 @@ export const findStoredClusterId = async (search: BackupSearch, cluster: string)
     return isNamed && ofId.length > 0 ? ofId.some(({ name }) => name === cluster) : own.some((each) => each.id === id)
   }
   const ids = unique(regular.flatMap(({ clusterId }) => clusterId ?? [])).filter(isOfCluster)
-  const ofBackups = regular.flatMap(({ clusterId: id, name, at }) =>
-    id !== null && ids.includes(id) ? [{ id, source: name, at }] : [],
-  )
+  return { regular, own, backups: regular.filter(({ clusterId }) => clusterId !== null && ids.includes(clusterId)) }
+}
+
+/** Returns the name of the cluster's newest backup that is not damaged, or null. Throws the store's errors. */
+export const findNewestBackupOfCluster = async (search: BackupSearch, cluster: string): Promise<string | null> =>
+  (await listBackupsOfCluster(search, cluster)).backups.find(({ defect }) => defect?.kind !== 'damaged')?.name ?? null
+
+/**
+ * Returns the id in the newest backup or saved state of the cluster with this name, or null if the store has neither.
+ * Throws the store's errors.
+ */
+export const findStoredClusterId = async (search: BackupSearch, cluster: string): Promise<StoredClusterId | null> => {
+  const [{ regular, own, backups: ofCluster }, ofState] = await Promise.all([
+    listBackupsOfCluster(search, cluster),
+    findIdOfSavedState(search, cluster),
+  ])
+  const ofBackups = ofCluster.flatMap(({ clusterId: id, name, at }) => (id === null ? [] : [{ id, source: name, at }]))
   const [newest] = compact([ofState, ...ofBackups]).sort((a, b) => b.at - a.at)
   if (newest === undefined) return null
 

@@ -1,9 +1,9 @@
 // Helps to choose the backup from which a completely lost cluster is rebuilt. A backup store may have the backups of
 // several clusters, and a lost cluster cannot tell its id. So this file collects other facts that identify it, such as
 // its broker addresses. The choice itself is made in src/backup/choose.
-import type { BackupCriteria } from '../../backup/choose/candidates.ts'
+import type { BackupCriteria, BackupSearch } from '../../backup/choose/candidates.ts'
 import { explainReadFailure } from '../../backup/choose/rebuild.ts'
-import { findStoredClusterId } from '../../backup/choose/stored-cluster-id.ts'
+import { findNewestBackupOfCluster, findStoredClusterId } from '../../backup/choose/stored-cluster-id.ts'
 import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options.ts'
 import { omitUndefined } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
@@ -91,8 +91,13 @@ export const buildBackupCriteria = async (
   }
 }
 
-/** Reads the id that this cluster has in the store. Returns null if there is no such id, or no store yet. */
-export const readStoredClusterId = async (ports: OperationPorts, world: World, signal: AbortSignal) => {
+/** Looks for something of this cluster in the store. Returns null if there is no store yet. */
+const searchStoreOfCluster = async <T>(
+  ports: OperationPorts,
+  world: World,
+  find: (search: BackupSearch, cluster: string) => Promise<T | null>,
+  signal: AbortSignal,
+): Promise<T | null> => {
   const chosen = ports.stores.choose()
   // `isOwn` recognises the backups of Strimzi, whose clusters have no StatefulSet.
   const { isOwn: _, ...criteria } = await buildBackupCriteria(ports, world, chosen, {
@@ -101,9 +106,17 @@ export const readStoredClusterId = async (ports: OperationPorts, world: World, s
     lost: false,
   })
   return chosen
-    .use((store) => findStoredClusterId({ store, criteria, opener: null, signal }, world.name))
+    .use((store) => find({ store, criteria, opener: null, signal }, world.name))
     .catch(onCode(null, 'no-such-store'))
 }
+
+/** Reads the id that this cluster has in the store, or null if it has none. */
+export const readStoredClusterId = (ports: OperationPorts, world: World, signal: AbortSignal) =>
+  searchStoreOfCluster(ports, world, findStoredClusterId, signal)
+
+/** Reads the name of this cluster's newest backup, or null if it has none. */
+export const readNewestBackupName = (ports: OperationPorts, world: World, signal: AbortSignal) =>
+  searchStoreOfCluster(ports, world, findNewestBackupOfCluster, signal)
 
 /** Wraps `source`, so that its error for a damaged backup or a wrong key names the next best backup. */
 export const withNextBestBackupHint = (

@@ -149,6 +149,8 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
   }
   // `data` has the options for recovering one topic or group. Without it, the scenario repairs nodes.
   if (data === undefined) {
+    if (rebuild === undefined && world.ports.platform.rebuild?.facts !== undefined)
+      await (await import('../compare-deployment.ts')).noteDifferencesOfMissingNodes(withStoreOfRun, world)
     const { stateBeforeFault: survey } = plan
     const sources = {
       ...buildDiskRecoverySources(withStoreOfRun, world, began),

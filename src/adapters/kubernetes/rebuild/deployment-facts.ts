@@ -235,7 +235,10 @@ const adviseKubeRefresh = (
   return { fix, commands: [`${save} && cp -p ${path} ${old} && mv ${next} ${path}`] }
 }
 
-export const openKubeFacts = (context: KubeRebuildContext, inspector: PodInspector): DeploymentFactReader => {
+export const openKubeFacts = (
+  context: KubeRebuildContext,
+  inspector: PodInspector,
+): Omit<DeploymentFactReader, 'listFilesOfMissingNodes'> => {
   const { client, selectors } = context
   let hasIdentified = false
 

@@ -83,7 +83,7 @@ export const openKubeRebuild = (
   let mayBeLost = false
   const applications = openKubeApplications(context, configuredApplications, () => source)
 
-  /** Whether volumes have outlived the namespace, so that any recovery of nodes creates it. */
+  /** Whether nodes have outlived their StatefulSet or namespace, so that any recovery of nodes creates that. */
   const hasKeptNodes = async (signal: AbortSignal): Promise<boolean> =>
     selectors.readManifests().length > 0 &&
     (await inspector.readRoster(await takeKubeSnapshot(client, signal), selectors, signal)).some(
@@ -102,7 +102,10 @@ export const openKubeRebuild = (
     },
     reader: {
       ...applications.reader,
-      facts: openKubeFacts(context, inspector),
+      facts: {
+        ...openKubeFacts(context, inspector),
+        listFilesOfMissingNodes: async (signal) => ((await hasKeptNodes(signal)) ? deployment : []),
+      },
       unusedVolumes: async (signal) =>
         listStrimziVolumes(client, await listUnboundVolumes(client, selectors, signal), source, signal),
       plan: async (files, signal) => {

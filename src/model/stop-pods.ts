@@ -41,14 +41,18 @@ const planStatefulSetStop = (set: NodeWorkload, pods: readonly PodToStop[], exte
   const others = Array.from({ length: extent === 'pods' ? set.replicas : 0 }, (_, at) => set.first + at)
     .filter((each) => !ordinals.includes(each) && (each < first || each >= first + replicas))
     .map((each) => `${set.name}-${each}`)
+  const deletesClaims = set.deletesClaims.whenScaled || set.deletesClaims.whenDeleted
   return {
     steps: compact([
-      (set.deletesClaims.whenScaled || set.deletesClaims.whenDeleted) && formatKeepClaimsArguments(set.name),
+      deletesClaims && formatKeepClaimsArguments(set.name),
       first === set.first
         ? `scale statefulset ${shellQuote(set.name)} --replicas=${replicas}`
         : formatPatch(set.name, { ordinals: { start: first }, replicas }),
     ]),
-    caution: others.length > 0 && `that also stops ${joinTruncated(others)}`,
+    cautions: [
+      others.length > 0 && `that also stops ${joinTruncated(others)}`,
+      deletesClaims && `${set.name} then keeps its volume claims, until you set its policy back`,
+    ],
   }
 }
 
@@ -77,10 +81,10 @@ const planWorkloadStop = (place: Place, pods: readonly PodToStop[], extent: Stop
   const tool = valueOrSafeChoice(pod.owner, null)
   const isReconciled = tool !== null && tool.isPassive !== true
   if (isReconciled && tool.pause === null) return null
-  const { steps, caution } = planStatefulSetStop(workload, pods, extent)
+  const { steps, cautions } = planStatefulSetStop(workload, pods, extent)
   return {
     command: compact([isReconciled && tool.pause, ...steps.map(kubectl)]).join(' && '),
-    cautions: compact([caution, isReconciled && tool.pauseNote]),
+    cautions: compact([...cautions, isReconciled && tool.pauseNote]),
   }
 }
 

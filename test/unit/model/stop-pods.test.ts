@@ -70,6 +70,6 @@ it('is part of the advice after a deleted claim', () => {
   const claims = [{ claim: 'data-kafka-1', volume: 'pv', reclaim: 'Retain' }]
   const stop = planPodStop(PLACE, [makePod('kafka-1', DELETES)])
   expect(spellCommands(adviseAfterRetain({ namespace: null, claims, command: null, stop }))).toMatch(
-    /"whenScaled":"Retain".* && .*--replicas=0/,
+    /until you set its policy back.*"whenScaled":"Retain".* && .*--replicas=0/,
   )
 })

@@ -72,6 +72,8 @@ const lookAround = ({ ledger, points, chainStarts }: History, time: number) => {
     first: getState(Math.min(chainStart, time)),
     isBlurred: earlier === undefined || later?.isMerged === true,
     mayLack: !earlier || !later || between.some(({ destroys, what }) => destroys || what.includes(REWOUND_TOPIC)),
+    /** A restore to a time cannot load what only an earlier chain has, and says so. */
+    hasPurgeInEarlierChain: ledger.some(({ at, what }) => what.startsWith('purge') && at < chainStart),
     /** The state of the last topic with this name that began before the moment and is this incarnation. */
     findLast: (name: string, topic: LedgerTopic) =>
       ledger.findLast(({ at, state }) => at <= time && ifSame(topic, state.get(name)))?.state.get(name),
@@ -93,13 +95,17 @@ function* judgeMissing({ moment, before, next }: Around, { topics, isComplete }:
   }
 }
 
-function* judgeSettings(name: string, { settings }: RestoredTopic, old?: LedgerTopic, fresh?: LedgerTopic) {
+function* judgeSettings(name: string, { topics, retainedOnly }: Restore, old?: LedgerTopic, fresh?: LedgerTopic) {
+  const { settings } = topics.get(name) as RestoredTopic
+  const hasPurgedRecords = !retainedOnly && old?.logs.some(({ start }) => start > 0) === true
   const expected = (old ?? fresh)?.settings ?? {}
   for (const key of new Set([...Object.keys(expected), ...Object.keys(settings)])) {
     // kdr replaces a retention that would delete the restored records.
     const savesRecords = key.startsWith('retention.') && expected['retention.ms'] === SHORT_RETENTION
     const mayDiffer = savesRecords && (old === undefined || fresh?.settings['retention.ms'] !== SHORT_RETENTION)
-    if (settings[key] !== expected[key] && !mayDiffer)
+    // A lowered retention stays off where purged records are back.
+    const staysOff = savesRecords && hasPurgedRecords && settings[key] === '-1'
+    if (settings[key] !== expected[key] && !mayDiffer && !staysOff)
       yield `wrong setting: ${name} has ${key}=${settings[key]}, not ${expected[key]}`
   }
 }
@@ -111,7 +117,7 @@ function* judgeTopic(around: Around, restore: Restore, name: string, topic: Ledg
   if (then === undefined && !around.isBlurred) yield `later topic: ${name}`
   if (restore.isComplete && then !== undefined && !ifSame(topic, around.moment.get(name)))
     yield `deleted topic: ${name}`
-  yield* judgeSettings(name, got, old, fresh)
+  yield* judgeSettings(name, restore, old, fresh)
   const hadGrown = old === undefined || then?.logs.length !== old.logs.length
   if (![old?.logs.length, hadGrown && fresh?.logs.length].includes(got.logs.length))
     yield `wrong partitions: ${name} has ${got.logs.length}`
@@ -140,7 +146,8 @@ function* judgeTopic(around: Around, restore: Restore, name: string, topic: Ledg
 export const judgeRestore = (history: History, restore: Restore): readonly string[] => {
   const around = lookAround(history, restore.time)
   const problems = [...judgeMissing(around, restore)]
-  if (!restore.isComplete && !around.mayLack) problems.push('false alarm: the backups have every record')
+  const mayLack = around.mayLack || (!restore.retainedOnly && around.hasPurgeInEarlierChain)
+  if (!restore.isComplete && !mayLack) problems.push('false alarm: the backups have every record')
   for (const name of restore.topics.keys()) {
     // The topic must be one of the incarnations that the two backups have.
     const verdicts = [around.before.get(name), around.next.get(name)]

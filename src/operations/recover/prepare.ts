@@ -20,6 +20,7 @@ import {
 } from '../../scenarios/shared/scenario.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { openRecoveryStore, openRestoreSources, releaseLeasesOfEndedRun } from '../backups.ts'
+import { noteDifferencesOfMissingNodes } from '../compare-deployment.ts'
 import { compareWithStore } from '../diagnose/evidence.ts'
 import type { OperationPorts } from '../ports.ts'
 import type { RecoveryPlan } from '../requests.ts'
@@ -150,7 +151,7 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
   // `data` has the options for recovering one topic or group. Without it, the scenario repairs nodes.
   if (data === undefined) {
     if (rebuild === undefined && world.ports.platform.rebuild?.facts !== undefined)
-      await (await import('../compare-deployment.ts')).noteDifferencesOfMissingNodes(withStoreOfRun, world)
+      await noteDifferencesOfMissingNodes(withStoreOfRun, world)
     const { stateBeforeFault: survey } = plan
     const sources = {
       ...buildDiskRecoverySources(withStoreOfRun, world, began),

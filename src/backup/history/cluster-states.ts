@@ -138,7 +138,7 @@ export const skipDamagedFile = (error: unknown): null => {
   throw error
 }
 
-/** Also returns null for a backup that kdr cannot decrypt, because an older chain may have another key. */
+/** Returns null for a damaged backup, and for one that kdr cannot decrypt: an older chain may have another key. */
 export const skipUnreadable = (error: unknown): null => (hasCode(error, 'wrong-key') ? null : skipDamagedFile(error))
 
 /** A cluster may be deployed several times before it is restored. kdr looks back over this many resets. */

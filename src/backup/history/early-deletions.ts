@@ -214,7 +214,7 @@ const tryOpenChain = async (
     (await openChainOnce(opened, last.name, signal).catch(skipUnreadable))) ??
   []
 
-/** It opens no chain unless a log start has moved within the window. Throws an outage of the store. */
+/** Opens a chain only if a log start has moved within the window. Throws an outage of the store. */
 export const findEarlyDeletions = async (
   opened: OpenedStore,
   { name, toTime, isWanted, suspended }: EarlyDeletionQuery,

@@ -24,7 +24,7 @@ type Acls = readonly AclBinding[]
 export interface LastAcls {
   /** The ACLs that say who could read the topic. */
   readonly deciding: Acls
-  /** These, and all that it has had since. */
+  /** The deciding ACLs, and all that the topic has had since. */
   readonly all: Acls
   /** Whether they are from before the loss of a DENY or of the last ACL. */
   readonly areEarlier: boolean

@@ -99,7 +99,7 @@ interface PurgeQuery {
   readonly named: BackupManifest | null
 }
 
-/** It goes by the most generous retention, because the last one may be the mistake that has deleted the records. */
+/** Searches by the most generous retention, because the last one may be the mistake that has deleted the records. */
 const searchLineage = async (
   finder: IncarnationFinder,
   search: TopicSearch,

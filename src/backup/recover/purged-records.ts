@@ -47,7 +47,7 @@ export interface PurgeSources {
   readonly starts: readonly bigint[]
   /** The most generous recent retention. */
   readonly retention: Retention
-  /** Its settings that have been lowered since. */
+  /** The settings of that retention which have been lowered since. */
   readonly formerRetention: Retention
   readonly warnings: readonly string[]
 }

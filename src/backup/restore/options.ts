@@ -91,7 +91,7 @@ export interface RestoreOptions {
   readonly isRetentionOnly?: true
   /** The retention settings that earlier runs have left off, by topic id, or by name without an id. */
   readonly leftRetention?: Readonly<Record<string, Readonly<Record<string, string | null>>>>
-  /** Also has the retention that runs have left off, and that was turned on since. */
+  /** Every retention that runs have left off, even if it was turned on since. */
   readonly suspendedRetention?: SuspendedRetention
   /** The rates of earlier loads from this store, newest first. Without this field, the plan has no forecast. */
   readonly measuredLoads?: readonly MeasuredLoad[]
@@ -258,7 +258,7 @@ export interface LeftOutRecords extends DeletedRecords {
   readonly emptied: readonly string[]
   /** The emptied topics whose records were not yet past their retention. */
   readonly unexpired: readonly string[]
-  /** Those of the records that were deleted early. */
+  /** How many of the left-out records of each topic were deleted early. */
   readonly early: readonly { readonly topic: string; readonly records: number }[]
   /** The groups that had not read all of these records. */
   readonly unreadBy: readonly string[]
